@@ -2,20 +2,21 @@
 
 These checks run before a request reaches the log. The common ones are derived from the request's
 struct: names are well-formed, numbers are not negative, texts and lists are bounded. An operation's
-own rules are in the ``check`` of its `Operation`.
+own rules are in the ``check`` of its `Operation`. `RequestChecks` combines both.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cache, partial
 from operator import attrgetter
-from typing import Any
+from typing import Any, Protocol
 
 from msgspec import NODEFAULT, Struct, inspect
 
 from coordinator.api.field_rules import invalid
 from coordinator_sdk.errors import InvalidRequest
+from coordinator_sdk.protocol.consumers import GivenBack
 
 NAME_BYTES_MAX = 256
 SHORT = NAME_BYTES_MAX // 4
@@ -34,9 +35,24 @@ NAMES = ("namespace", "name", "service", "topic", "instance", "owner", "ticket",
 RARE = ("holds", "also")
 """Fields that are usually empty. They are skipped here and validated by the operation's
 ``check``."""
+ANY_TEXT = {(GivenBack, "reason")}
+"""Fields that may contain control characters. The SDK puts a handler's exception here, and refusing
+it would fail the other messages of the same request."""
 
 Check = Callable[[Any], None]
 _Rule = Callable[[str, Any], None]
+
+
+class Declared(Protocol):
+    """What an operation declares about the validation of its requests."""
+
+    @property
+    def check(self) -> Check | None:
+        """Its own rules."""
+
+    @property
+    def checks_fields(self) -> bool:
+        """Whether ``check`` replaces the checks of the fields."""
 
 
 def check_name(field: str, value: str) -> None:
@@ -103,7 +119,7 @@ def _check_timeout(field: str, value: int | None) -> None:
 
 def _check_number(field: str, value: int) -> None:
     if not 0 <= value <= INT64_MAX:
-        raise invalid(field, "must not be negative")
+        raise invalid(field, "must not be negative" if value < 0 else f"at most {INT64_MAX}")
 
 
 def _check_text(field: str, value: str) -> None:
@@ -114,12 +130,12 @@ def _check_text(field: str, value: str) -> None:
     refuse_controls(field, value, "\t\n")
 
 
-def _check_list(field: str, value: list[Any]) -> None:
+def _check_list(check_item: _Rule | None, field: str, value: list[Any]) -> None:
     if len(value) > LIST_MAX:
         raise invalid(field, f"at most {LIST_MAX} of them")
-    for index, item in enumerate(value):
-        if type(item) is str:
-            _check_text(f"{field}[{index}]", item)
+    if check_item is not None:
+        for index, item in enumerate(value):
+            check_item(f"{field}[{index}]", item)
 
 
 def _check_map(field: str, value: dict[str, Any]) -> None:
@@ -134,30 +150,98 @@ def _check_map(field: str, value: dict[str, Any]) -> None:
             _check_number(f"{field}.{key}", item)
 
 
+class RequestChecks:
+    """Builds the one check of each request type, which applies wherever such a request appears.
+
+    A request inside another one, such as a publish in an acknowledgement, is found by the types of
+    the outer request's fields. So no operation can forget to validate its parts.
+
+    Args:
+        operations: The operations by request type.
+    """
+
+    def __init__(self, operations: Mapping[type[Any], Declared]) -> None:
+        self._operations = operations
+
+    def of(self, kind: type[Struct]) -> Check | None:
+        """Return the check of a struct: its fields, then its operation's own rules, if any."""
+        operation = self._operations.get(kind)
+        own = None if operation is None else operation.check
+        if operation is not None and operation.checks_fields:
+            return own
+        fields = self.of_fields(kind)
+        if own is None:
+            return fields
+
+        def both(body: Any) -> None:
+            fields(body)
+            own(body)
+
+        return both
+
+    def of_fields(self, kind: type[Struct]) -> Check:
+        """Build the check that follows from the types of a struct's fields."""
+        info = inspect.type_info(kind)
+        assert isinstance(info, inspect.StructType)
+        rules = [
+            (part.name, rule)
+            for part in info.fields
+            if part.name not in RARE
+            and (kind, part.name) not in ANY_TEXT
+            and (rule := self._rule(part, part.type)) is not None
+        ]
+        names = [field for field, rule in rules if rule is check_name]
+        texts = names + [
+            field for field, rule in rules if rule in (_check_optional_name, _check_text)
+        ]
+        others = [(field, rule) for field, rule in rules if field not in texts]
+        if len(texts) < 2:
+            return partial(_check_each, rules)
+        name_count, texts_of = len(names), attrgetter(*texts)
+
+        def check(body: Any) -> None:
+            values: tuple[str, ...] = texts_of(body)
+            # Fast path: nearly all texts are short and printable, which one test shows for all.
+            is_plain = max(map(len, values)) <= SHORT and "".join(values).isprintable()
+            _check_each(others if is_plain and "" not in values[:name_count] else rules, body)
+
+        return check
+
+    def _rule(self, part: inspect.Field, info: inspect.Type) -> _Rule | None:
+        """Return the rule for a field's value, or for the items of its list, by their type."""
+        if isinstance(info, inspect.Metadata):
+            return self._rule(part, info.type)
+        if isinstance(info, inspect.UnionType):
+            options = [option for option in info.types if not isinstance(option, inspect.NoneType)]
+            assert len(options) == 1, f"{part.name}: a union needs `checks_fields`"
+            inner = self._rule(part, options[0])
+            return inner and (lambda field, value: None if value is None else inner(field, value))
+        if isinstance(info, inspect.StructType):
+            check = self.of(info.cls)
+            return check and partial(check_part, check)
+        if isinstance(info, inspect.ListType):
+            is_text = isinstance(info.item_type, inspect.StrType)
+            return partial(
+                _check_list, _check_text if is_text else self._rule(part, info.item_type)
+            )
+        return _scalar_rule(part, info)
+
+
 @cache
 def check_struct(kind: type[Struct]) -> Check:
-    """Build the validator of a request type from the types of its fields."""
-    info = inspect.type_info(kind)
-    assert isinstance(info, inspect.StructType)
-    rules = [
-        (part.name, rule)
-        for part in info.fields
-        if part.name not in RARE and (rule := _rule(part)) is not None
-    ]
-    names = [field for field, rule in rules if rule is check_name]
-    texts = names + [field for field, rule in rules if rule in (_check_optional_name, _check_text)]
-    others = [(field, rule) for field, rule in rules if field not in texts]
-    if len(texts) < 2:
-        return partial(_check_each, rules)
-    name_count, texts_of = len(names), attrgetter(*texts)
+    """Return the field checks of a struct that contains no other request."""
+    return RequestChecks({}).of_fields(kind)
 
-    def check(body: Any) -> None:
-        values: tuple[str, ...] = texts_of(body)
-        # Fast path: nearly all texts are short and printable, which one test shows for all of them.
-        is_plain = max(map(len, values)) <= SHORT and "".join(values).isprintable()
-        _check_each(others if is_plain and "" not in values[:name_count] else rules, body)
 
-    return check
+def check_part(check: Check, field: str, value: Any) -> None:
+    """Check a part of a request; an error names the part's field by its whole path."""
+    try:
+        check(value)
+    except InvalidRequest as error:
+        inner = error.details.get("field", "")
+        # etcd's texts do not begin with the field, and clients compare them.
+        message = f"{field}.{error.message}" if error.message.startswith(inner) else error.message
+        raise type(error)(message, **error.details | {"field": f"{field}.{inner}"}) from None
 
 
 def _check_each(rules: list[tuple[str, _Rule]], body: Any) -> None:
@@ -165,22 +249,7 @@ def _check_each(rules: list[tuple[str, _Rule]], body: Any) -> None:
         rule(field, getattr(body, field))
 
 
-def _rule(part: inspect.Field) -> _Rule | None:
-    info, is_optional = part.type, False
-    if isinstance(info, inspect.UnionType):
-        options = [option for option in info.types if not isinstance(option, inspect.NoneType)]
-        is_optional = len(options) < len(info.types)
-        info = options[0] if len(options) == 1 else info
-    rule = _plain_rule(part, info)
-    if rule is None or not is_optional:
-        return rule
-    inner = rule
-    return lambda field, value: None if value is None else inner(field, value)
-
-
-def _plain_rule(part: inspect.Field, info: inspect.Type) -> _Rule | None:
-    if isinstance(info, inspect.Metadata):
-        info = info.type
+def _scalar_rule(part: inspect.Field, info: inspect.Type) -> _Rule | None:
     if part.name.endswith("ttl_ms"):
         return check_ttl
     if part.name.endswith("timeout_ms"):
@@ -191,19 +260,6 @@ def _plain_rule(part: inspect.Field, info: inspect.Type) -> _Rule | None:
         if part.name in NAMES:
             return check_name if part.default is NODEFAULT else _check_optional_name
         return _check_text
-    if isinstance(info, inspect.ListType):
-        return _check_list
     if isinstance(info, inspect.DictType):
         return _check_map
-    if isinstance(info, inspect.StructType):
-        inner = check_struct(info.cls)
-        return lambda field, value: _check_nested(field, inner, value)
     return None
-
-
-def _check_nested(field: str, check: Check, value: Any) -> None:
-    try:
-        check(value)
-    except InvalidRequest as error:
-        path = f"{field}.{error.details.get('field', '')}"
-        raise InvalidRequest(f"{field}.{error.message}", field=path) from None

@@ -18,7 +18,7 @@ from coordinator.api.answer_cache import AnswerCache
 from coordinator.api.auth.authentication import address_of
 from coordinator.api.auth.authorization import authorize, redact
 from coordinator.api.auth.caller import Caller
-from coordinator.api.checks import Check, check_struct
+from coordinator.api.checks import Check, RequestChecks
 from coordinator.api.connection import Connection, OneCall
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.large_changes import COUNTED_CHANGES, SMALL_BYTES, LargeChangeBudget
@@ -83,6 +83,7 @@ class Dispatcher:
 
     Attributes:
         table: The handlers by request type. A handler raises if it refuses the request at once.
+        checks: Builds the check of each request type.
         served: How many requests of each type were served, by tag.
         plain: For some request types, the predicate for whether a request can be proposed in a
             batch.
@@ -111,6 +112,7 @@ class Dispatcher:
                 self.operations[kind] = operation
         # Each count is a list of one number, which a handler increments without a lookup.
         self._counts = {str(kind.__struct_config__.tag): [0] for kind in self.operations}
+        self.checks = RequestChecks(self.operations)
         self._answer_cache = AnswerCache()
         self.table = HandlerTable(self._compile)
         self.plain = {
@@ -170,7 +172,7 @@ class Dispatcher:
 
     def _compile(self, kind: type[Any]) -> Serve:
         operation, count = self.operations[kind], self._counts[str(kind.__struct_config__.tag)]
-        check = _checks(kind, operation)
+        check = self.checks.of(kind)
         if isinstance(operation, ChangeOrRead):
             serve = self._transaction(operation, check, count)
         elif isinstance(operation, Change):
@@ -263,21 +265,6 @@ class Dispatcher:
             )
 
         return serve
-
-
-def _checks(kind: type[Struct], operation: Operation) -> Check | None:
-    own = operation.check
-    if operation.checks_fields:
-        return own
-    general = check_struct(kind)
-    if own is None:
-        return general
-
-    def both(body: Any) -> None:
-        general(body)
-        own(body)
-
-    return both
 
 
 def _check_size(body: Struct, most: int) -> int:

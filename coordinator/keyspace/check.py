@@ -139,6 +139,8 @@ def _check_range(op: Range, at: str, strict: bool) -> None:
         ("max_mod_revision", op.max_mod_revision),
         ("min_create_revision", op.min_create_revision),
         ("max_create_revision", op.max_create_revision),
+        ("max_staleness_ms", op.max_staleness_ms),
+        ("min_revision", op.min_revision),
     )
     for name, number in numbers:
         if number < 0:

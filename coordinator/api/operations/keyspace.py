@@ -36,7 +36,7 @@ from coordinator.api.registry import (
 from coordinator.keyspace import PLAIN, USER, PendingRange, StoredLease, check, only_reads
 from coordinator.replica.commands import is_large
 from coordinator_sdk import errors
-from coordinator_sdk.errors import CoordinatorError, InvalidRequest
+from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import (
     Compact,
     Delete,
@@ -105,7 +105,7 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
         ),
         Range: Live(
             _range,
-            _check_range,
+            check.check,
             authorizes_itself=True,
             checks_fields=True,
             route=Route(
@@ -204,13 +204,6 @@ def cap_limit(op: Range) -> None:
     """Cap the limit of a range answered in JSON, which is slow to encode; see ``more``."""
     if not 0 < op.limit < JSON_KEYS_MAX:
         op.limit = JSON_KEYS_MAX
-
-
-def _check_range(op: Range) -> None:
-    check.check(op)
-    for field in ("max_staleness_ms", "min_revision"):
-        if getattr(op, field) < 0:
-            raise InvalidRequest(f"{field} must not be negative", field=field)
 
 
 def _range(connection: Connection, id: int, op: Range) -> None:

@@ -29,9 +29,12 @@ def require_program(program: str) -> None:
 
 
 def header_variables(headers: Mapping[str, str]) -> dict[str, str]:
-    """Convert message headers to environment variables, in the style of CGI."""
+    """Convert message headers to environment variables, in the style of CGI.
+
+    A variable can't contain a zero byte, which release 0.5 could store; it is replaced by U+FFFD.
+    """
     return {
-        f"COORD_HEADER_{re.sub('[^A-Z0-9]', '_', name.upper())}": value
+        f"COORD_HEADER_{re.sub('[^A-Z0-9]', '_', name.upper())}": value.replace("\0", "\ufffd")
         for name, value in headers.items()
     }
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 
 from coordinator.api.checks import check_name
-from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
@@ -15,7 +14,6 @@ from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.domains.locks.events import EVENTS
 from coordinator.domains.locks.model import VIEW
-from coordinator.keyspace import check
 from coordinator_sdk.errors import (
     Conflict,
     GuardFailed,
@@ -40,7 +38,7 @@ from coordinator_sdk.protocol.locks import (
 
 
 def _check_txn(request: LockTxn) -> None:
-    """Refuse a transaction that can never succeed, or that may take long."""
+    """Check the names of the locks, and refuse a transaction that may take long."""
     for place, name in enumerate(request.also):
         check_name(f"also[{place}]", name)
     check_set([request.name, *request.also])
@@ -48,11 +46,6 @@ def _check_txn(request: LockTxn) -> None:
         raise invalid(
             "txn", "may only use single keys at the current revision; for more, take the lock"
         )
-
-
-def _admit_txn(connection: Connection, id: int, request: LockTxn) -> None:
-    """Refuse a transaction that the keyspace would refuse by itself."""
-    check.check(request.txn, connection.limits.txn_ops)
 
 
 LOCKS = GrantApi(VIEW)
@@ -71,7 +64,6 @@ API = DomainApi(
         LockShare: LOCKS.change("share", "Downgrade an exclusive lock to a shared one"),
         LockTxn: Change(
             _check_txn,
-            admit=_admit_txn,
             route=Route(
                 "POST /locks/{name:path}/txn",
                 "Run a transaction if a lock has no holder and no waiter",

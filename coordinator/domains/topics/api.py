@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from coordinator.api.checks import check_struct
+from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_choice, invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.http.streaming import StreamPosition
+from coordinator.api.reading import NowView
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View
 from coordinator.domains.topics import model, selection
 from coordinator.domains.topics.commands import AGE_TICK_MIN_MS, DOMAIN
@@ -25,7 +28,7 @@ from coordinator.domains.topics.serving import serve_subscribe, serve_subscriber
 from coordinator.domains.topics.signals.operations import OPERATIONS as SIGNALS
 from coordinator.domains.topics.totals import TopicTally
 from coordinator_sdk import errors
-from coordinator_sdk.errors import NotFound
+from coordinator_sdk.errors import InvalidRequest, NotFound
 from coordinator_sdk.protocol.topics import (
     EARLIEST,
     LAST,
@@ -60,6 +63,17 @@ def _check_create(request: TopicCreate) -> None:
     retention = request.retention
     if retention is not None and 0 < retention.max_age_ms < AGE_TICK_MIN_MS:
         raise invalid("retention.max_age_ms", f"0 for no limit, or at least {AGE_TICK_MIN_MS}")
+
+
+def _admit_delete(connection: Connection, id: int, request: TopicDelete) -> None:
+    """Check the names, unless the topic exists: release 0.5 could store ones that are invalid."""
+    try:
+        check_struct(TopicDelete)(request)
+        check_topic(request)
+    except InvalidRequest:
+        view = NowView(connection.node.keyspace)
+        if model.read_topic(view, request.namespace, request.topic) is None:
+            raise
 
 
 def _check_subscribe(request: TopicSubscribe) -> None:
@@ -169,7 +183,11 @@ API = DomainApi(
                 },
             ),
         ),
-        TopicDelete: Change(check_topic, route=Route("DELETE /topics/{topic}", "Delete a topic")),
+        TopicDelete: Change(
+            admit=_admit_delete,
+            checks_fields=True,
+            route=Route("DELETE /topics/{topic}", "Delete a topic"),
+        ),
         TopicGet: Query(
             _get,
             check_topic,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from coordinator.api.checks import NAME_BYTES_MAX, check_name, check_struct
+from coordinator.api.checks import NAME_BYTES_MAX, check_name, check_part, check_struct
 from coordinator.api.field_rules import invalid
 from coordinator.domains.topics import model
 from coordinator.domains.topics.patterns import check_topic_name
@@ -20,26 +20,22 @@ AT_MS_MAX: Final = 253_402_300_799_999
 """The end of the year 9999."""
 
 
-def check_publish(request: TopicPublish | MessageDraft, within: str = "") -> None:
+def check_publish(request: TopicPublish | MessageDraft) -> None:
     """Refuse a message that can't be published.
-
-    Args:
-        request: The message.
-        within: The prefix of its field names, if it is a part of another request.
 
     Raises:
         InvalidRequest: It names the field.
     """
-    check_topic_name(f"{within}topic", request.topic, wildcards=False)
+    check_topic_name("topic", request.topic, wildcards=False)
     if len(request.headers) > HEADERS_MAX:
-        raise invalid(f"{within}headers", f"at most {HEADERS_MAX} of them")
+        raise invalid("headers", f"at most {HEADERS_MAX} of them")
     for name, value in request.headers.items():
         if len(value.encode()) > HEADER_BYTES_MAX:
-            raise invalid(f"{within}headers.{name}", f"at most {HEADER_BYTES_MAX} bytes")
+            raise invalid(f"headers.{name}", f"at most {HEADER_BYTES_MAX} bytes")
     if request.id:
-        check_name(f"{within}id", request.id)
+        check_name("id", request.id)
     if request.delay_ms or request.at_ms:
-        _check_time(request, within)
+        _check_time(request)
 
 
 def is_plain(request: TopicPublish) -> bool:
@@ -66,7 +62,7 @@ def _has_valid_names(namespace: str, topic: str) -> bool:
     return _is_valid(TopicPublish(namespace, topic, b""))
 
 
-def _check_time(request: TopicPublish | MessageDraft, within: str) -> None:
+def _check_time(request: TopicPublish | MessageDraft) -> None:
     if request.delay_ms and request.at_ms:
         field, rule = "delay_ms", "not together with at_ms"
     elif request.expected_sequence is not None:
@@ -77,7 +73,7 @@ def _check_time(request: TopicPublish | MessageDraft, within: str) -> None:
         field, rule = "at_ms", f"Unix time in milliseconds, from 0 to {AT_MS_MAX}"
     else:
         return
-    raise invalid(within + field, rule)
+    raise invalid(field, rule)
 
 
 def check_publish_many(request: TopicPublishMany) -> None:
@@ -89,12 +85,5 @@ def check_publish_many(request: TopicPublishMany) -> None:
     if not 1 <= len(request.messages) <= PUBLISHED_MAX:
         raise invalid("messages", f"from 1 to {PUBLISHED_MAX} of them")
     check_struct(TopicPublishMany)(request)
-    check_fields = check_struct(MessageDraft)
     for number, message in enumerate(request.messages):
-        within = f"messages[{number}]."
-        try:
-            check_fields(message)
-        except InvalidRequest as error:
-            field = f"{within}{error.details.get('field', '')}"
-            raise InvalidRequest(f"{within}{error.message}", field=field) from None
-        check_publish(message, within)
+        check_part(check_publish, f"messages[{number}]", message)

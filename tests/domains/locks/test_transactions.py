@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from coordinator.api.limits.settings import Limits
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator_sdk import AcquireTimeout, Client, GuardFailed, WouldDeadlock, ops, sync
 from coordinator_sdk.errors import Conflict, InvalidRequest, UpgradeNeeded
@@ -88,10 +89,9 @@ async def test_potentially_slow_operations_are_rejected(small: Small, txn: Txn) 
 
 
 @pytest.mark.parametrize("most", [2, 200])
-async def test_the_usual_operation_limit_applies(small: Small, most: int) -> None:
+async def test_the_usual_operation_limit_applies(most: int) -> None:
     """The member's own limit holds, whether it is lower or higher than usual."""
-    connection = small.connect()
-    connection.limits = replace(connection.limits, txn_ops=most)
+    connection = Small(replace(Limits(), txn_ops=most)).connect()
     puts: list[Any] = [Put(b"%d" % number, b"") for number in range(most + 1)]
     with pytest.raises(InvalidRequest, match="too many operations"):
         connection.ask(LockTxn(NS, NAME, Txn(success=puts)))

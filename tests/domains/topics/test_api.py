@@ -328,10 +328,10 @@ async def test_a_guarded_publish_needs_the_live_token(small):
         (MessageSettle(NS, "g", 1, -1), "token"),
         (DeadLetterReplay(NS, "g", ["1.0"] * 101), "ids"),
         (complete(puts=[Put(b"k", b"1")], deletes=[Delete(b"k")]), "puts"),
-        (complete(publishes=[TopicPublish(NS, "a.*", b"")]), "publishes.topic"),
+        (complete(publishes=[TopicPublish(NS, "a.*", b"")]), "publishes[0].topic"),
         (
             complete(publishes=[TopicPublish(NS, "a", b"", {"k": "x" * 1025})]),
-            "publishes.headers.k",
+            "publishes[0].headers.k",
         ),
     ],
 )

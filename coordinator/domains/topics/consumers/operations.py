@@ -17,8 +17,6 @@ from coordinator.domains.topics.consumers.commands import LETTERS_MAX
 from coordinator.domains.topics.consumers.feed import serve_follow
 from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE
 from coordinator.domains.topics.patterns import check_pattern, check_topic_name
-from coordinator.domains.topics.publishing import check_publish
-from coordinator.keyspace import check
 from coordinator.wire import systemkey
 from coordinator_sdk import errors
 from coordinator_sdk.errors import InvalidRequest, NotFound
@@ -99,15 +97,11 @@ def _check_complete(request: MessageComplete) -> None:
         raise InvalidRequest(
             f"puts, deletes and publishes: at most {EFFECTS_MAX} together", field="puts"
         )
-    for write in writes:
-        check.check(write)
     if len({write.key for write in writes}) < len(writes):
         raise InvalidRequest("puts and deletes: each key at most once", field="puts")
     for delete in request.deletes:
         if delete.range_end:
             raise invalid("deletes.range_end", "only single keys can be deleted here")
-    for publish in request.publishes:
-        check_publish(publish, "publishes.")
 
 
 def _check_letters(request: DeadLetterReplay | DeadLetterDrop) -> None:
