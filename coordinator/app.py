@@ -89,6 +89,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     schedule = BackupSchedule(node)
     feed = StatusFeed(node, connection_slots, schedule)
     metrics = Metrics()
+    metrics.on_error = node.containment.report
     monitor = Monitor(node, {domain.domain.name: domain.events for domain in domains}, metrics)
     groups = {
         "Keys": keyspace.operations(limits) | watches.operations(),

@@ -79,6 +79,8 @@ class Metrics:
 
     def __init__(self) -> None:
         self.group = ""
+        self.on_error: Callable[[str, Exception], None] | None = None
+        """Called if a metric can't be read, which is then left out; if None, `render` raises."""
         self._metrics: dict[str, Metric] = {}
         self._histograms: dict[str, ReadHistograms] = {}
 
@@ -119,13 +121,23 @@ class Metrics:
         lines: list[str] = []
         for metric in self._metrics.values():
             lines += (f"# HELP {metric.name} {metric.help}", f"# TYPE {metric.name} {metric.kind}")
-            if metric.name in self._histograms:
-                for labels, histogram in self._histograms[metric.name]():
-                    lines += _buckets(metric.name, labels, histogram)
-            else:
-                for labels, value in metric.samples():
-                    lines.append(f"{metric.name}{_labels(labels)} {_number(value)}")
+            try:
+                lines += self._sample_lines(metric)
+            except Exception as error:
+                if self.on_error is None:
+                    raise
+                self.on_error(f"Reading the metric {metric.name}", error)
         return "\n".join(lines) + "\n"
+
+    def _sample_lines(self, metric: Metric) -> list[str]:
+        name = metric.name
+        if name in self._histograms:
+            return [
+                line
+                for labels, histogram in self._histograms[name]()
+                for line in _buckets(name, labels, histogram)
+            ]
+        return [f"{name}{_labels(labels)} {_number(value)}" for labels, value in metric.samples()]
 
 
 def _buckets(name: str, labels: Labels, histogram: Histogram) -> list[str]:

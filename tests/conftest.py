@@ -5,10 +5,13 @@ import os
 import time
 from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
+from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from coordinator.node.containment import Containment
 from coordinator_sdk import Client, jobs
 from coordinator_sdk._grants import grants
 from coordinator_sdk.testing import CoordinatorProcess, running
@@ -91,6 +94,25 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         for number, path in enumerate(files):
             places[path] = FIRST.get(path.parent.name, number / len(files))
     items.sort(key=lambda item: places[item.path])
+
+
+@pytest.fixture(autouse=True)
+def no_contained_failures(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Fail a test in which a member of this process has contained an exception.
+
+    A test that provokes one says so by taking ``caplog``, or with the mark ``provokes_failures``.
+    """
+    failures: list[str] = []
+    report = Containment.report
+
+    def note(self: Containment, task: str, error: BaseException, *about: Any, **how: Any) -> None:
+        failures.append(f"{task}: {error!r}")
+        report(self, task, error, *about, **how)
+
+    with patch.object(Containment, "report", note):
+        yield
+    if "caplog" not in request.fixturenames:
+        assert not failures or request.node.get_closest_marker("provokes_failures"), failures[0]
 
 
 @pytest.fixture

@@ -23,6 +23,7 @@ from coordinator.api.limits.settings import Limits
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import Clocks, stop
 from coordinator.api.trace import TRACE
+from coordinator.node.containment import Subject
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
@@ -228,7 +229,9 @@ class Connection(Responder):
 
     def break_off(self, ids: Sequence[int], error: Exception) -> None:
         """End streams after an unexpected exception; they end after the loop's current turn."""
-        logger.error("a stream failed unexpectedly: %r", error, exc_info=error)
+        request = self.requests.get(ids[0]) if ids else None
+        subject = Subject.of_request(self.node.machine.domain_of.get(type(request), ""), request)
+        self.node.containment.report("Serving a stream", error, subject)
         failure = Internal("the member failed to continue this stream; its log says more")
         broken = tuple(ids)
 

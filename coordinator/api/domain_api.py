@@ -27,8 +27,8 @@ class DomainApi:
 
     Attributes:
         duty: The domain's background work, such as proposing what is due. Given the member, it
-            returns a function that is called several times a second; an exception there stops the
-            member.
+            returns a function that is called several times a second. It reports a record that
+            makes it raise to `Node.containment`, and continues with the next one.
         other_routes: HTTP routes that are written by hand.
         tallies: Factories of the tallies that count its records for metrics.
         searchable_kinds: The record kinds whose names are searchable.

@@ -257,6 +257,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     probe_sockets = listen_for_probes(config)
     domains = apis()
     node = Node(config, [domain.domain for domain in domains], shared_log=shared_log)
+    asyncio.get_running_loop().set_exception_handler(node.containment.handle_loop_exception)
     systemd = Systemd(os.environ)
     watchdog = asyncio.ensure_future(systemd.feed_watchdog())
     try:

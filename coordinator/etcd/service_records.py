@@ -86,14 +86,16 @@ class ServiceRecords:
 
     def _changes(self, events: Events) -> list[Event]:
         """Derive the events for DNS records from the events of one revision."""
-        return [
-            change
-            for space, event in events
-            if space == SYSTEM
-            for zone in self._zones
-            if zone.instances[0] <= event.kv.key < zone.instances[1]
-            for change in zone.changes(event)
-        ]
+        changes: list[Event] = []
+        for space, event in events:
+            for zone in self._zones if space == SYSTEM else ():
+                if not zone.instances[0] <= event.kv.key < zone.instances[1]:
+                    continue
+                try:
+                    changes += zone.changes(event)
+                except Exception as error:
+                    self._node.containment.report("Deriving DNS records", error, event.kv.key)
+        return changes
 
     # ------------------------------------------------------------- operations
 

@@ -87,6 +87,7 @@ class WatchHub:
         compact_revision: Watches cannot start below it.
         derive: Returns, for the events of a revision, the events of derived keys, which are not
             stored. For watches of the space `DERIVED`.
+        on_listener_error: Receives the exceptions of local watches; they are raised if it is None.
     """
 
     def __init__(self, log: RevisionLog, compact_revision: int = 0) -> None:
@@ -105,6 +106,7 @@ class WatchHub:
         self._deliveries = 0
         """Number of deliveries in this turn."""
         self.derive: Callable[[Events], list[Event]] = lambda events: []
+        self.on_listener_error: Callable[[Exception], None] | None = None
         self._deriving = 0
         """Number of watches of the space `DERIVED`."""
 
@@ -305,12 +307,19 @@ class WatchHub:
         Args:
             op: What to watch.
             on_events: Called with the last revision and the events of one or more whole revisions.
-            on_lost: Called with the compact revision, if undelivered history was compacted.
+            on_lost: Called with the compact revision, if undelivered history was compacted;
+                also after ``on_events`` has raised. The watch has ended by then.
 
         Returns:
             The watcher; end it with ``cancel(watcher.sink, watcher.stream)``.
         """
-        return self.watch(LocalSink(on_events, on_lost), LOCAL_STREAM, op)
+        return self.watch(LocalSink(on_events, on_lost, self._listener_failed), LOCAL_STREAM, op)
+
+    def _listener_failed(self, sink: LocalSink, error: Exception) -> None:
+        if self.on_listener_error is None:
+            raise error
+        self.remove(sink)
+        self.on_listener_error(error)
 
     def cancel(self, sink: EventSink, stream: int) -> bool:
         """End a watch without notifying it; return whether it existed."""

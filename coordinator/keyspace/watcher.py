@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, Protocol
 
+from coordinator.wire.culprit import mark_culprit
 from coordinator_sdk.protocol.kv import (
     Event,
     EventType,
@@ -233,9 +234,13 @@ class Lag(NamedTuple):
 
 
 class LocalSink:
-    """Hands the events of one watcher to a function inside the server. Never full."""
+    """Hands the events of one watcher to a function inside the server. Never full.
 
-    __slots__ = ("_on_events", "_on_lost")
+    If that function raises, it has missed events: ``on_error`` ends the watch, and ``on_lost`` lets
+    its owner recover as it does after a compaction.
+    """
+
+    __slots__ = ("_on_error", "_on_events", "_on_lost")
 
     is_full = False
 
@@ -243,7 +248,9 @@ class LocalSink:
         self,
         on_events: Callable[[int, list[Event]], None],
         on_lost: Callable[[int], None] | None,
+        on_error: Callable[[LocalSink, Exception], None],
     ) -> None:
+        self._on_error = on_error
         self._on_events = on_events
         self._on_lost = on_lost
 
@@ -251,6 +258,18 @@ class LocalSink:
         """Pass an item on."""
         item = batch.item
         if isinstance(item, WatchEvents):
-            self._on_events(item.revision, item.events)
-        elif isinstance(item, WatchCancelled) and self._on_lost is not None:
-            self._on_lost(item.compact_revision)
+            try:
+                self._on_events(item.revision, item.events)
+            except Exception as error:
+                mark_culprit(error, item.events[0].kv.key)
+                self._on_error(self, error)
+                self._lose(item.revision)
+        elif isinstance(item, WatchCancelled):
+            self._lose(item.compact_revision)
+
+    def _lose(self, revision: int) -> None:
+        try:
+            if self._on_lost is not None:
+                self._on_lost(revision)
+        except Exception as error:
+            self._on_error(self, error)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.keyspace.watch import WatchHub
 from coordinator.node.boot import Booted, boot
+from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.faults.disk_stall import DiskStall
 from coordinator.node.group import Group, GroupHost, MemberRemoved, MembershipEnded
@@ -32,7 +33,8 @@ from coordinator.replica.effects import VALID_MS, Proposal, refused_retry
 from coordinator.replica.requests import Outcome
 from coordinator.storage.errors import StorageClosed, StorageError
 from coordinator.transport.network import StreamNetwork
-from coordinator.wire.command import FORMAT
+from coordinator.wire.command import FORMAT, LeaseExpire, TimerFire
+from coordinator.wire.culprit import culprit_of
 from coordinator_sdk.errors import (
     CoordinatorError,
     NotApplied,
@@ -59,7 +61,6 @@ if TYPE_CHECKING:
     from coordinator.storage.backup import BackupStatus
     from coordinator.tls.credentials import TlsCredentials
     from coordinator.transport.interfaces import PeerNetwork
-    from coordinator.wire.raft import Entry
     from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
     from coordinator_sdk.protocol.kv import Event
 
@@ -81,6 +82,7 @@ class Node:
         group: This member's view of the cluster; available once `start` has opened the directory.
         cluster_id: Id of the cluster.
         member_id: Id of this member.
+        containment: Receives the exceptions that must not stop the member.
     """
 
     def __init__(
@@ -96,13 +98,14 @@ class Node:
         self._started_ms = self._environment.monotonic_ns() // 1_000_000
         self.failure: BaseException | None = None
         self.stopped = asyncio.Event()
+        self.containment = Containment()
         self._domains = domains
         self._booted: Booted | BootedReplica | None = None
         self._network: PeerNetwork | None = None
         self.on_machine: list[Callable[[], None]] = []
         """Called after a snapshot has replaced the machine and the keyspace."""
         self.on_tick: list[Callable[[], None]] = []
-        """Called several times a second."""
+        """Called several times a second; exceptions are contained."""
         self.on_changes: Callable[[int, Events], None] | None = None
         """Called with each revision and its events, except those that `Replica.on_run` gets."""
         self._loop: TurnLoop
@@ -129,10 +132,11 @@ class Node:
         self.member_id = booted.identity.member_id
         self.replica: Replica = booted.replica
         self.machine = booted.machine
-        self.machine.on_fault = _log_fault
-        self.replica.on_callback_error = _log_broken_answer
+        self.machine.on_fault = self._report_fault
+        self.replica.on_callback_error = partial(self.containment.report, "Answering a request")
         self.keyspace = booted.machine.keyspace
         self.hub = WatchHub(self.keyspace.log, self.keyspace.compact_revision)
+        self.hub.on_listener_error = partial(self.containment.report, "Following changes")
         self.replica.on_run = self.hub.publish_run
         self._housekeeping = Housekeeping.of(self.machine, self.config)
         self._persistence = Persistence(
@@ -148,6 +152,7 @@ class Node:
         )
         self.catch_up = self._watch_catchup.catch_up
         self.group = self._make_group(booted)
+        self.group.leader_watch.containment = self.group.relay.containment = self.containment
         self._loop = TurnLoop(
             self.replica,
             booted.log,
@@ -284,8 +289,7 @@ class Node:
         self.refusal = error
         if error is not None:
             self._persistence.save_facts()
-            for callback in self.on_refusal:
-                callback(error)
+            self.containment.call_each(self.on_refusal, error)
 
     # Client requests.
 
@@ -517,13 +521,23 @@ class Node:
     def _switch_machine(self, machine: Machine) -> None:
         """Switch to the state machine of an installed snapshot."""
         machine.members_version = self.machine.members_version + 1
-        machine.on_fault = _log_fault
+        machine.on_fault = self._report_fault
         self.machine = machine
         self.keyspace = machine.keyspace
         self._wake_sweep_waiters()
         self._housekeeping = Housekeeping.of(machine, self.config)
-        for callback in self.on_machine:
-            callback()
+        self.containment.call_each(self.on_machine)
+
+    def _report_fault(self, command: Any, error: Exception) -> None:
+        """Report a command that raised in ``apply``, and was rolled back on every member."""
+        task = f"Applying {command.__struct_config__.tag}"
+        if key := culprit_of(error) or (command.key if isinstance(command, TimerFire) else b""):
+            self.containment.report(task, error, key, is_retried=True)
+        elif isinstance(command, LeaseExpire):
+            self.containment.report(task, error, Subject(name=f"{command.lease:016x}"))
+        else:
+            domain = self.machine.domain_of.get(type(command), "")
+            self.containment.report(task, error, Subject.of_request(domain, command))
 
     def _publish(self, revision: int, events: list[tuple[int, Event]]) -> Iterator[None] | None:
         if self.on_changes is not None:
@@ -558,22 +572,15 @@ class Node:
         )
         if self.failure is not None:
             return
-        self.connected_clients.tick(self.replica.now_ms)
+        self.containment.call_each((self.connected_clients.tick,), self.replica.now_ms)
         if self.hub.is_lagging:
             self.catch_up()
-        for callback in self.on_tick:
-            callback()
+        self.containment.call_each((*self.on_tick, self._keep_house))
+
+    def _keep_house(self) -> None:
         replica = self.replica
         for body, cause in self._housekeeping.due(replica.now_ms, is_leader=replica.is_leader):
             replica.propose_internal(body, cause)
-
-
-def _log_broken_answer(error: Exception) -> None:
-    _log.error("a caller could not be answered: %r", error, exc_info=error)
-
-
-def _log_fault(entry: Entry, error: Exception) -> None:
-    _log.error("entry %d could not be applied and was undone", entry.index, exc_info=error)
 
 
 def _future() -> asyncio.Future[Any]:

@@ -14,6 +14,7 @@ from coordinator.replica import membership, restore
 from coordinator.replica.entry import EntryTxn
 from coordinator.replica.fencing import check_fencing_token
 from coordinator.replica.members import Member
+from coordinator.replica.skipping import SKIP_FORMAT
 from coordinator.sessions.commands import apply_close, apply_open
 from coordinator.wire.command import (
     AlarmSet,
@@ -119,8 +120,18 @@ def _is_due(txn: EntryTxn, command: LeaseExpire) -> bool:
 def apply_lease_continue(txn: EntryTxn, command: LeaseContinue) -> None:
     """Run the ``on_lease_end`` hooks that did not fit into the entry that ended their lease."""
     machine = txn.machine
-    pending = [machine.hooks.popleft() for _ in range(min(len(machine.hooks), LARGE))]
-    machine.end_lease_hooks(txn, iter(pending))
+    hooks, skip = machine.hooks, set(command.skip)
+    batch = [hooks.popleft() for _ in range(min(len(hooks), LARGE + len(skip)))]
+    queued = len(hooks)
+    try:
+        machine.end_lease_hooks(txn, (record for record in batch if record.key not in skip))
+    except Exception:
+        if txn.format >= SKIP_FORMAT:  # The queue is no part of the transaction, so restore it.
+            while len(hooks) > queued:
+                hooks.pop()
+            hooks.extendleft(reversed(batch))
+        raise
+    hooks.extend(record for record in batch if record.key in skip)
 
 
 def apply_timer_fire(txn: EntryTxn, command: TimerFire) -> None:

@@ -18,6 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from coordinator.replica.entry import granted_at
+from coordinator.replica.skipping import SkipList
 from coordinator.replica.timers import DeadlineClock, TimerRecord
 from coordinator.wire.command import LeaseContinue, LeaseExpire, Sweep, TimerFire
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from coordinator.replica.machine import Machine
+    from coordinator.replica.requests import Outcome
 
 WORK_MAX: Final = 100
 """Records per batch, counted separately for leases and for timers. A single lease or timer may
@@ -73,6 +75,7 @@ class LeaderClock:
         self._is_batch_in_flight = False
         """Whether that batch is still to be applied."""
         self._proposed_ms = -BUSY_MS
+        self._failed_hooks = SkipList()
 
     def for_machine(self, machine: Machine) -> LeaderClock:
         """Return a new clock of the same kind for another machine."""
@@ -172,20 +175,26 @@ class LeaderClock:
         self._proposed_ms = now_ms
         last, last_cause = due.pop()
         for body, cause in due:
-            propose(body, cause)
+            propose(body, cause, self._note_outcome if type(body) is LeaseContinue else None)
         propose(last, last_cause, partial(self._decided, self._batch))
 
     def _upkeep(self) -> list[tuple[Any, str]]:
         """Return the next commands that continue deferred lease hooks and compaction."""
         upkeep: list[tuple[Any, str]] = []
-        if self.machine.hooks:
-            upkeep.append((LeaseContinue(), "hooks"))
+        if hooks := self.machine.hooks:
+            skip = self._failed_hooks.keys(self._now_ms)
+            if not set(skip).issuperset(record.key for record in hooks):
+                upkeep.append((LeaseContinue(skip), "hooks"))
         if self.machine.keyspace.is_sweepable:
             upkeep += [(Sweep(), "compaction")] * SWEEPS_MAX
         return upkeep
 
-    def _decided(self, batch: int, _: object) -> None:
+    def _note_outcome(self, outcome: Outcome | None) -> None:
+        self._failed_hooks.note(outcome, self._now_ms)
+
+    def _decided(self, batch: int, outcome: Outcome | None) -> None:
         """Note that a batch's last command, and so the whole batch, has been applied or refused."""
+        self._note_outcome(outcome)
         if batch == self._batch:
             self._is_batch_in_flight = False
 

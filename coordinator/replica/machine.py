@@ -34,9 +34,11 @@ from coordinator.replica.effects import Applied
 from coordinator.replica.entry import EntryTxn
 from coordinator.replica.requests import Outcome, RequestTable, StoredOutcome
 from coordinator.replica.runs import plain_puts
+from coordinator.replica.skipping import CULPRIT, SKIP_FORMAT
 from coordinator.replica.timers import TimerRecord, TimerTable
 from coordinator.wire import systemkey
 from coordinator.wire.command import FIRST_TIMELINE, CommandCodec, Envelope
+from coordinator.wire.culprit import culprit_of, mark_culprit
 from coordinator.wire.raft import ConfState, Entry
 from coordinator_sdk.errors import Internal, NoSpace, NotApplied, OutcomeUnknown
 from coordinator_sdk.protocol.kv import KeyValue, Put
@@ -105,6 +107,8 @@ class Machine:
         self.domains = {domain.name: domain for domain in domains}
         self.applies: dict[type[Any], Any] = dict(commands.CORE)
         self.consuming: frozenset[type[Any]] = frozenset(commands.CONSUMING)
+        self.domain_of: dict[type[Any], str] = {}
+        """The name of the domain of each command and query that has one."""
         self.rules = dict(CORE_RULES)
         """The permission rule of each command and query."""
         self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
@@ -139,8 +143,8 @@ class Machine:
         self.hooks: deque[KeyValue] = deque()
         """Records of ended leases whose ``on_lease_end`` has not run yet."""
         self.lease_listener: LeaderClock | None = None
-        self.on_fault: Callable[[Entry, Exception], None] | None = None
-        """Called with the entry and the exception when applying hits a bug."""
+        self.on_fault: Callable[[Any, Exception], None] | None = None
+        """Called with the command and the exception when applying hits a bug."""
         self.conf_state = ConfState()
         self.has_shared_log = False
         """Whether another system keeps the log, so that replicas come and go without a vote."""
@@ -172,6 +176,7 @@ class Machine:
 
     def _add_domain(self, domain: Domain) -> None:
         self.rules |= domain.rules
+        self.domain_of |= dict.fromkeys((*domain.commands, *domain.rules), domain.name)
         for kind, command in domain.commands.items():
             self.applies[kind] = command.apply
             if command.rule is None:
@@ -334,12 +339,16 @@ class Machine:
     ) -> Applied:
         """Roll an entry back that was refused, or whose command raised an unexpected error."""
         txn.rollback()
+        if isinstance(error, (MemoryError, RecursionError)):
+            raise error  # Not deterministic: other members may apply the entry.
+        key, is_refusal = culprit_of(error), isinstance(error, NotApplied)
+        # A hook or timer has no caller to refuse, so a refusal from it is a fault as well.
+        if self.on_fault is not None and (key or not is_refusal):
+            self.on_fault(envelope.body, error)
         if not isinstance(error, NotApplied):
-            if isinstance(error, (MemoryError, RecursionError)):
-                raise error  # Not deterministic: other members may apply the entry.
-            if self.on_fault is not None:
-                self.on_fault(entry, error)
             error = Internal("applying the command failed by a mistake of ours; nothing changed")
+        if key and self.format >= SKIP_FORMAT and hasattr(envelope.body, "skip"):
+            error.details[CULPRIT] = key
         return self._finish(entry, envelope, self.refusal(error))
 
     def earlier_outcome(self, envelope: Envelope[Any]) -> Outcome | None:
@@ -370,7 +379,7 @@ class Machine:
         except Exception as error:
             # A bug in a rule denies the command; it must not stop the member.
             if self.on_fault is not None:
-                self.on_fault(Entry(self.term, self.index + 1), error)
+                self.on_fault(envelope.body, error)
             return self.refusal(Internal("judging the command failed by a mistake of ours"))
         return None
 
@@ -538,16 +547,27 @@ class Machine:
                 continue
             if budget:
                 budget -= 1
-                domain.on_lease_end(txn, record)
+                try:
+                    domain.on_lease_end(txn, record)
+                except Exception as error:
+                    mark_culprit(error, record.key)
+                    raise
             else:
                 self.hooks.append(record)
 
     def fire_timer(self, txn: EntryTxn, key: bytes, record: TimerRecord) -> None:
         """Run a timer that is due."""
-        self.timers.cancel(key)
+        if self.format >= SKIP_FORMAT:
+            txn.cancel_timer(key)  # A rollback restores the timer, so that the leader retries it.
+        else:
+            self.timers.cancel(key)
         domain = self.domains.get(record.domain)
         if domain is not None and domain.on_timer is not None:
-            domain.on_timer(txn, key)
+            try:
+                domain.on_timer(txn, key)
+            except Exception as error:
+                mark_culprit(error, key)
+                raise
 
     def timer_work(self, key: bytes, record: TimerRecord) -> int:
         """Return how many records a timer may change; 1 unless its domain declares more."""

@@ -11,9 +11,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from threading import Thread
 
+import httpx
 import pytest
 from playwright.sync_api import Browser, expect
 
+from coordinator.domains.schedules import due_runs
 from coordinator_sdk import Client as AsyncClient
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import EmbeddedCoordinator, embedded, running, running_cluster
@@ -85,6 +87,26 @@ def test_a_stuck_lock_is_explained(browser: Browser) -> None:
             first_screen(tab, "lock_stuck", "Lock nightly is stuck", "worker-7", "usually 4 s")
             first_screen(tab, "lock_stuck", "1 waiter", "coordctl lock release nightly --reason")
         waiting.join(20)
+        expect(tab.page.locator("[data-finding]")).to_have_count(0)
+
+
+@pytest.mark.provokes_failures
+def test_a_record_that_fails_is_named(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The screen names a schedule that the leader can't plan, until it is deleted."""
+
+    def without_zones(every: str, zone: str) -> None:
+        raise LookupError(zone)
+
+    monkeypatch.setattr(due_runs, "timetable_of", without_zones)
+    with (
+        embedded() as server,
+        Client(server.url) as client,
+        tab_of(browser, server.url, viewport=SCREEN) as tab,
+    ):
+        httpx.put(f"{server.url}/v1/schedules/nightly", json={"every": "1h"}).raise_for_status()
+        tab.open()
+        first_screen(tab, "task_failed", "Planning a schedule failed for 'nightly'", "delete")
+        client.schedules.remove("nightly")
         expect(tab.page.locator("[data-finding]")).to_have_count(0)
 
 

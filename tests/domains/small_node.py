@@ -21,13 +21,14 @@ from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.limits.settings import Limits
-from coordinator.api.operations import sessions
+from coordinator.api.operations import keyspace, sessions
 from coordinator.api.operations import watches as streams
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS, apis
 from coordinator.keyspace import SYSTEM
 from coordinator.keyspace.watch import WatchHub
+from coordinator.node.containment import Containment
 from coordinator.node.peers.relay import Relay
 from coordinator.node.serving.turns import Turns
 from coordinator.replica.effects import Applied
@@ -78,6 +79,7 @@ class SmallNode:
         standing = SimpleNamespace(lead=0)
         self.replica: Any = SimpleNamespace(wall_ms=self.clock_ms, standing=standing)
         self.turns = Turns()
+        self.containment = Containment()
         self.on_tick: list[Callable[[], None]] = []
         self.on_refusal: list[Callable[[CoordinatorError], None]] = []
         self.refusal: CoordinatorError | None = None
@@ -282,15 +284,17 @@ class TestedConnection(Connection):
 class Small:
     """A member, its operations and its application."""
 
-    def __init__(self) -> None:
+    def __init__(self, limits: Limits | None = None) -> None:
+        limits = limits or Limits()
         self.node = SmallNode()
         node: Any = self.node
         groups = [
+            keyspace.operations(limits),
             streams.operations(),
             sessions.operations(apis()),
             *(api.operations for api in apis()),
         ]
-        self.dispatcher = Dispatcher(node, groups, Limits())
+        self.dispatcher = Dispatcher(node, groups, limits)
         self.clients = 0
 
     def connect(self) -> TestedConnection:

@@ -57,7 +57,8 @@ async def test_a_raising_callback_does_not_stop_the_node(
         await node.execute(Put(b"b", b"2"))
         assert node.failure is None
         assert value(node, b"a") == b"1"
-    assert caplog.text.count("a caller could not be answered") == 2
+    assert caplog.text.count("Answering a request failed") == 1
+    assert [failure.count for failure in node.containment.failures] == [2]
 
 
 async def test_failed_database_stops_the_node(tmp_path: Path):

@@ -100,7 +100,7 @@ class Member:
         self.log, contents = open_memory_log(self.files)
         self.store = MemoryStateStore(self.database)
         self.machine: Machine = run(load_machine(self.domains, self.store))
-        self.machine.on_fault = lambda entry, error: self.faults.append(error)
+        self.machine.on_fault = lambda command, error: self.faults.append(error)
         if self.machine.index == 0:
             metadata = boot.first_snapshot((MEMBER,), contents)
             if contents.install is None:

@@ -125,6 +125,7 @@ class Host:
             # Whoever starts it says who the members are now.
             self.config = replace(self.config, initial_cluster=self.cluster.initial_cluster())
         node = Node(self.config, DOMAINS, Environment(self, self._rng.getrandbits(64)))
+        node.containment.report = self._complain_of_contained  # type: ignore[method-assign]
         node.on_tick += [DueRuns(node).tick, Refills(node).tick, Prober(node, ask).tick]
         node.on_tick.append(DueMessages(node).tick)
         self.cluster.nodes.append(node)
@@ -147,6 +148,10 @@ class Host:
             self._note_failure(node.failure)
         self.node = None
         self._leave_network(is_silent=False)
+
+    def _complain_of_contained(self, task: str, error: BaseException, *_: object, **__: object):
+        """Fail the run for an exception that a member would contain: it is a bug all the same."""
+        self.cluster.complain(f"{self.name}: {task} failed: {error!r}")
 
     def _note_failure(self, failure: BaseException) -> None:
         self.counts["failures"] += 1

@@ -6,12 +6,12 @@ All of it is collected periodically, whether or not it is requested, so a reques
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.monitoring.client_accounts import ClientAccounts
-from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
+from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription, Find
 from coordinator.api.monitoring.event_log import EventLog
+from coordinator.api.monitoring.failure_findings import FailureFindings
 from coordinator.api.monitoring.formatting import span
 from coordinator.api.monitoring.member_findings import MemberFindings
 from coordinator.api.monitoring.metric_samples import SAMPLE_MS, MetricSamples
@@ -38,7 +38,6 @@ CHANGES_MAX: Final = 1000
 SESSIONS_MAX: Final = 5000
 """How many sessions are scanned to name a client."""
 
-_log = logging.getLogger("coordinator.monitoring")
 _Key = tuple[str, int, str, str, str]
 
 
@@ -68,6 +67,7 @@ class Monitor:
         self.events = EventLog()
         self.since_ms = node.replica.wall_ms
         self._members = MemberFindings(node, self.events)
+        self._failures = FailureFindings(node)
         self._findings: dict[_Key, ClusterFinding] = {}
         self._first_texts: dict[_Key, str] = {}
         """The text of each finding when it first appeared."""
@@ -100,22 +100,20 @@ class Monitor:
     # ------------------------------------------------------------- checks
 
     def _tick(self) -> None:
-        """Run the checks that are due. An exception is logged, and does not stop the member."""
+        """Run the checks that are due."""
         now_ms = self._node.replica.now_ms
-        try:
-            self._members.tick()
-            if now_ms - self._checked_ms >= CHECK_MS:
-                self._checked_ms = now_ms
-                self._check(now_ms)
-        except Exception:
-            _log.exception("monitoring the member failed")
+        self._members.tick()
+        if now_ms - self._checked_ms >= CHECK_MS:
+            self._checked_ms = now_ms
+            self._check(now_ms)
 
     def _check(self, now_ms: int) -> None:
         wall_ms = self._node.replica.wall_ms
         if now_ms - self._deep_checked_ms >= DEEP_CHECK_MS:
             self._deep_checked_ms = now_ms
             self._check_deep(wall_ms)
-        self._update_findings([*self._members.find(wall_ms), *self._deep_findings], wall_ms)
+        members = self._run_finder(self._members.find, wall_ms)
+        self._update_findings([*members, *self._failures.find(), *self._deep_findings], wall_ms)
         if now_ms - self._sampled_ms >= SAMPLE_MS:
             self._sampled_ms = now_ms
             self.metrics.sample(wall_ms)
@@ -126,10 +124,19 @@ class Monitor:
         others = [member for member in node.machine.members if member != node.member_id]
         if others:
             node.group.statuses.ask(others)
-        self._deep_findings = [
-            *self.accounts.find(wall_ms, self._client_name, node.member_id),
-            *(finding for find in self._finders for finding in find(wall_ms)),
-        ]
+        finders = (self._find_floods, *self._finders)
+        self._deep_findings = [each for find in finders for each in self._run_finder(find, wall_ms)]
+
+    def _find_floods(self, wall_ms: int) -> Iterator[ClusterFinding]:
+        return self.accounts.find(wall_ms, self._client_name, self._node.member_id)
+
+    def _run_finder(self, find: Find, wall_ms: int) -> list[ClusterFinding]:
+        """Return a finder's findings; if it raises, those of the others are still shown."""
+        try:
+            return list(find(wall_ms))
+        except Exception as error:
+            self._node.containment.report("Looking for problems", error)
+            return []
 
     def _update_findings(self, current: list[ClusterFinding], wall_ms: int) -> None:
         """Replace the findings, and log an event for each one that is new or resolved."""
@@ -171,10 +178,10 @@ class Monitor:
         operation = machine.audit_log.last_operation
         if operation not in self._operations:
             return
-        try:
-            for space, event in events[:CHANGES_MAX]:
-                if space != SYSTEM:
-                    continue
+        for space, event in events[:CHANGES_MAX]:
+            if space != SYSTEM:
+                continue
+            try:
                 namespace, domain, kind, *name = systemkey.unpack(event.kv.key)
                 hooks = self._domains.get(str(domain))
                 describe = None if hooks is None else hooks.describers.get(str(kind))
@@ -182,8 +189,8 @@ class Monitor:
                 if happening is not None:
                     where = {"domain": str(domain), "namespace": str(namespace)}
                     self.events.note(machine.clock_ms, happening, revision=revision, **where)
-        except Exception:
-            _log.exception("recording the events of revision %d failed", revision)
+            except Exception as error:
+                self._node.containment.report("Describing an event", error, event.kv.key)
 
     # ------------------------------------------------------------- metrics
 

@@ -135,15 +135,14 @@ class ChangeStream:
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
         """Receive the changes of one or more revisions, or the end of the kept history."""
         item = batch.item
-        if isinstance(item, WatchProgress):
-            self._connection.send([self._id], self.source.change(revision, []))
-            return
-        if not isinstance(item, WatchEvents):
-            self._is_watching = False
-            self._fail_compacted(self._hub.compact_revision)
-            return
         try:
-            self._send_changes(item.events, revision)
+            if isinstance(item, WatchEvents):
+                self._send_changes(item.events, revision)
+            elif isinstance(item, WatchProgress):
+                self._connection.send([self._id], self.source.change(revision, []))
+            else:
+                self._is_watching = False
+                self._fail_compacted(self._hub.compact_revision)
         except Exception as error:
             self._connection.break_off([self._id], error)
 

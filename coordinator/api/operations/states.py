@@ -44,10 +44,10 @@ class RecordFollower:
 
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
         """Receive a change of a record from the watch hub."""
-        if isinstance(batch.item, WatchCancelled):
-            # A snapshot replaced the state, without the history in between.
-            self.open()
         try:
+            if isinstance(batch.item, WatchCancelled):
+                # A snapshot replaced the state, without the history in between.
+                self.open()
             self.send_state()
         except Exception as error:
             self.connection.break_off([self.id], error)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.reading import NowView, in_turns
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
     from coordinator.keyspace.records import Events
     from coordinator.node.node import Node
 
-_log = logging.getLogger("coordinator.api")
+_TASK: Final = "Counting records for metrics"
 WORK_PER_TURN: Final = 20_000
 """Units of work in one turn; skipping a revision that changed one user key costs one unit."""
 CHANGE_WORK: Final = 10
@@ -55,17 +54,19 @@ class TallyFollower:
         self._touched: dict[Tally, None] = {}
         """The tallies that have received changes of the next revision."""
         self._is_scheduled = False
+        self._needs_recount = False
+        """Whether a tally has failed to follow a change, so that its counts may be wrong."""
         self._count_lock = asyncio.Lock()
         node.on_tick.append(self._tick)
 
     async def catch_up(self) -> None:
         """Bring the tallies up to date; the first call counts all records.
 
-        An exception in a tally is logged and causes a recount; it does not affect the member.
+        A record that makes a tally raise is reported and left out of that tally.
         """
         try:
             async with self._count_lock:
-                while self._keyspace is not self._node.keyspace:
+                while self._needs_recount or self._keyspace is not self._node.keyspace:
                     await self._count()
             while not self.follow():
                 await self._node.turns.next()
@@ -77,13 +78,16 @@ class TallyFollower:
         """Run the tallies' `Tally.refine`, for at most `REFINE_STEPS_MAX` unfinished steps."""
         left = REFINE_STEPS_MAX
         for tally in self.tallies:
-            while left and not tally.refine(NowView(self._node.keyspace)):
-                left -= 1
-                await self._node.turns.next()
+            try:
+                while left and not tally.refine(NowView(self._node.keyspace)):
+                    left -= 1
+                    await self._node.turns.next()
+            except Exception as error:
+                self._node.containment.report(_TASK, error)
 
     async def _count(self) -> None:
         keyspace = self._node.keyspace
-        self._keyspace = None
+        self._keyspace, self._needs_recount = None, False
         self._touched.clear()
         for tally in self.tallies:
             tally.clear()
@@ -111,7 +115,10 @@ class TallyFollower:
             for records in view.chunks(start, end) if wanted else ():
                 for tally, name in wanted:
                     for record in records:
-                        tally.add(name, record)
+                        try:
+                            tally.add(name, record)
+                        except Exception as error:
+                            self._node.containment.report(_TASK, error, record.key)
                 yield
             start = end
             yield
@@ -124,8 +131,8 @@ class TallyFollower:
             self._follow_in_turns()
 
     def _reset(self, error: Exception) -> None:
-        """Log an error, and have the next scrape recount, as the tallies can't be trusted."""
-        _log.error("counting the stored records failed: %r", error, exc_info=error)
+        """Report an error, and have the next scrape recount, as the tallies can't be trusted."""
+        self._node.containment.report(_TASK, error)
         if self._keyspace is not None:
             self._keyspace.log.release(self)
             self._keyspace = None
@@ -177,7 +184,11 @@ class TallyFollower:
             _, domain, kind, *_ = event.kv.key.split(b"\0", 3)
             for tally, name in self._subscribers.get((domain, kind), ()):
                 self._touched[tally] = None
-                tally.change(name, event.prev_kv, event.kv if event.kv.version else None)
+                try:
+                    tally.change(name, event.prev_kv, event.kv if event.kv.version else None)
+                except Exception as error:
+                    self._node.containment.report(_TASK, error, event.kv.key)
+                    self._needs_recount = True
 
 
 def _part(text: str) -> bytes:

@@ -45,12 +45,17 @@ class Refills:
         view = NowView(node.keyspace)
         before, self._proposed_ms = self._proposed_ms, {}
         for record in self._scan.next_page(view, *all_due()):
-            _, _, _, namespace, name = map(str, systemkey.unpack(record.key))
             proposed_ms = before.get(record.key, -RETRY_MS)
-            if self._needs_refill(view, namespace, name, proposed_ms):
-                proposed_ms = replica.now_ms
-                refill = LimitRefill(namespace, name, node.term, proposed_ms)
-                replica.propose_internal(refill, "refill")
+            try:
+                _, _, _, namespace, name = map(str, systemkey.unpack(record.key))
+                if self._needs_refill(view, namespace, name, proposed_ms):
+                    proposed_ms = replica.now_ms
+                    refill = LimitRefill(namespace, name, node.term, proposed_ms)
+                    replica.propose_internal(refill, "refill")
+            except Exception as error:
+                node.containment.report(
+                    "Refilling a rate limit", error, record.key, is_retried=True
+                )
             self._proposed_ms[record.key] = proposed_ms
 
     def _needs_refill(self, view: NowView, namespace: str, name: str, proposed_ms: int) -> bool:

@@ -5,6 +5,7 @@ The usual time is the median of the earlier holds that are still in the lock's h
 
 from __future__ import annotations
 
+from itertools import chain
 from shlex import quote
 from statistics import median
 from typing import TYPE_CHECKING, Final
@@ -53,10 +54,11 @@ class StuckLocks:
     def find(self, now_ms: int) -> list[ClusterFinding]:
         """Return the stuck locks among those scanned so far."""
         view = NowView(self._node.keyspace)
-        for key in list(self._stuck):
-            self._check_lock(view, key, now_ms)
-        for key in self._next_queues(view):
-            self._check_lock(view, key, now_ms)
+        for key in chain(list(self._stuck), self._next_queues(view)):
+            try:
+                self._check_lock(view, key, now_ms)
+            except Exception as error:
+                self._node.containment.report("Checking whether a lock is stuck", error, key)
         return list(self._stuck.values())
 
     def _next_queues(self, view: NowView) -> Iterator[bytes]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
@@ -47,7 +48,7 @@ WORKERS = GrantApi(model.WORKERS_VIEW)
 
 
 def _check_set(request: ScheduleSet) -> None:
-    timetable_of(request.every, request.zone)
+    timetable_of(request.every, request.zone).after(time.time_ns() // 1_000_000)
     check_choice("overlap", request.overlap, OVERLAPS)
     check_between("late_ms", request.late_ms, LATE_MS_MIN, LATE_MS_MAX)
     check_between("tries", request.tries, 1, TRIES_MAX)

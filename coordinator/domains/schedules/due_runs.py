@@ -16,12 +16,15 @@ from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import ScheduleDue, ScheduleMiss
 from coordinator.domains.schedules.timetable import Timetable, timetable_of
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import InvalidRequest
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from coordinator.domains.schedules.model import ScheduleRecord
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.kv import KeyValue
+
+    _Plan = Callable[[str, str, ScheduleRecord, int], None]
 
 _log = logging.getLogger("coordinator.schedules")
 
@@ -40,8 +43,9 @@ class DueRuns:
         self._node = node
         self._proposed: dict[tuple[bytes, int], int] = {}
         """When each key that was due in the last tick was proposed, by key and revision."""
-        self._unplannable: set[tuple[str, str]] = set()
-        """Schedules that this member cannot plan, by namespace and name."""
+        self._overdue: set[tuple[bytes, int]] = set()
+        """Those of them that have failed or been retried. They stay at the head of the index, so
+        each tick reads that many more keys."""
         self._term = 0
         self._wall_clock = WallClockMonitor()
         self._check_at_ms: int | None = None
@@ -57,7 +61,7 @@ class DueRuns:
             return
         is_new_term = node.term != self._term
         if is_new_term:
-            self._term, self._proposed, self._unplannable = node.term, {}, set()
+            self._term, self._proposed, self._overdue = node.term, {}, set()
         if self._wall_clock.may_have_gone_back(
             replica.now_ms, replica.wall_ms, is_new_term=is_new_term
         ):
@@ -68,17 +72,34 @@ class DueRuns:
 
     def _propose_due(self, now_ms: int, wall_ms: int) -> None:
         view = NowView(self._node.keyspace)
-        due = view.scan(*model.due_until(wall_ms), limit=DUE_PER_TICK + len(self._unplannable))
+        due = view.scan(*model.due_until(wall_ms), limit=DUE_PER_TICK + len(self._overdue))
         if not due and not self._proposed:
             return
         before, self._proposed = self._proposed, {}
         for record in due:
-            at_ms = before.get((record.key, record.mod_revision))
+            version = record.key, record.mod_revision
+            at_ms = before.get(version)
             if at_ms is None or now_ms - at_ms > RETRY_MS:
+                if not self._plan(self._propose, view, record, wall_ms) or at_ms is not None:
+                    self._overdue.add(version)
                 at_ms = now_ms
-                if (schedule := _schedule_of(view, record)) is not None:
-                    self._propose(*schedule, wall_ms)
-            self._proposed[record.key, record.mod_revision] = at_ms
+            self._proposed[version] = at_ms
+        self._overdue &= self._proposed.keys()
+
+    def _plan(self, plan: _Plan, view: NowView, due: KeyValue, wall_ms: int) -> bool:
+        """Call ``plan`` for the schedule of a ``due`` key; report it and return False if it raises.
+
+        A stored schedule may have no next time: another member has accepted it with other zone
+        tables, or an earlier release without checking it in its zone.
+        """
+        try:
+            if (schedule := _schedule_of(view, due)) is not None:
+                plan(*schedule, wall_ms)
+        except Exception as error:
+            containment = self._node.containment
+            containment.report("Planning a schedule", error, due.key, is_retried=True, log=_log)
+            return False
+        return True
 
     def _propose(self, namespace: str, name: str, schedule: ScheduleRecord, wall_ms: int) -> None:
         """Propose the missed runs and the due planned time of one schedule."""
@@ -88,9 +109,7 @@ class DueRuns:
                 propose(ScheduleMiss(namespace, name, planned_ms), "late")
         if schedule.is_paused or schedule.next_ms > wall_ms:
             return
-        timetable = self._timetable_of(namespace, name, schedule)
-        if timetable is None:
-            return
+        timetable = timetable_of(schedule.every, schedule.zone)
         planned_ms, run_ms = schedule.next_ms, 0
         if planned_ms:
             run_ms = timetable.latest(planned_ms, wall_ms)
@@ -111,8 +130,7 @@ class DueRuns:
         view = NowView(self._node.keyspace)
         _, start = model.due_until(wall_ms)
         for record in self._check_scan.next_page(view, start, model.all_due()[1]):
-            if (schedule := _schedule_of(view, record)) is not None:
-                self._plan_earlier(*schedule, wall_ms)
+            self._plan(self._plan_earlier, view, record, wall_ms)
         if self._check_scan.is_complete:
             self._check_at_ms = now_ms + RETRY_MS if self._has_planned_earlier else None
             self._has_planned_earlier = False
@@ -120,10 +138,9 @@ class DueRuns:
     def _plan_earlier(
         self, namespace: str, name: str, schedule: ScheduleRecord, wall_ms: int
     ) -> None:
-        timetable = self._timetable_of(namespace, name, schedule)
-        if schedule.is_paused or timetable is None:
+        if schedule.is_paused:
             return
-        next_ms = next_after(timetable, schedule, wall_ms)
+        next_ms = next_after(timetable_of(schedule.every, schedule.zone), schedule, wall_ms)
         if next_ms < schedule.next_ms:
             command = ScheduleDue(
                 namespace,
@@ -136,19 +153,6 @@ class DueRuns:
             )
             self._node.replica.propose_internal(command, "clock set back")
             self._has_planned_earlier = True
-
-    def _timetable_of(
-        self, namespace: str, name: str, schedule: ScheduleRecord
-    ) -> Timetable | None:
-        try:
-            timetable = timetable_of(schedule.every, schedule.zone)
-        except InvalidRequest as error:  # Accepted by a member with other zone tables.
-            if (namespace, name) not in self._unplannable:
-                self._unplannable.add((namespace, name))
-                _log.warning("schedule %r will not run while this member leads: %s", name, error)
-            return None
-        self._unplannable.discard((namespace, name))
-        return timetable
 
 
 def _schedule_of(view: NowView, due: KeyValue) -> tuple[str, str, ScheduleRecord] | None:

@@ -57,14 +57,22 @@ class Timetable:
             raise invalid("every", f"{self._every!r} matches no date") from None
 
     def after(self, at_ms: int) -> int:
-        """Return the first planned time after some time."""
+        """Return the first planned time after some time.
+
+        Raises:
+            InvalidRequest: There is none, because the zone skips every time that matches.
+        """
         if self._interval_ms:
             return (at_ms // self._interval_ms + 1) * self._interval_ms
         for moment in CronSim(self._every, _moment(at_ms, self._zone)):
             planned_ms = int(moment.timestamp()) * 1000
             if planned_ms > at_ms:  # Else this local time is occurring for the second time.
                 return planned_ms
-        raise AssertionError("a plan that has a time has a next one")
+        raise invalid(
+            "every",
+            f"{self._every!r} never runs in {self._zone}: its times are all in the hour that is "
+            "skipped when the clocks go forward",
+        )
 
     def latest(self, planned_ms: int, now_ms: int) -> int:
         """Return the last planned time that has come by now; ``planned_ms`` is one of them."""

@@ -15,7 +15,7 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Final
 from zlib import crc32
 
-from coordinator.api.duties import RangeScan, is_on_duty
+from coordinator.api.duties import RETRY_MS, RangeScan, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import ServiceProbed
@@ -114,10 +114,19 @@ class Prober:
             if record.key not in self._failures:
                 self._failures[record.key] = _ProbeFailures()
                 # A new leader finds all instances at once, so it spreads their first probes.
-                stored = None if self._has_found_all else self._read(record.key)
-                at_ms = now_ms if stored is None else _next_ms(record.key, stored[1], now_ms)
-                heappush(self._lanes[0].due, (at_ms, record.key))
+                try:
+                    stored = None if self._has_found_all else self._read(record.key)
+                    at_ms = now_ms if stored is None else _next_ms(record.key, stored[1], now_ms)
+                except Exception as error:
+                    self._retry_later(record.key, error)
+                else:
+                    heappush(self._lanes[0].due, (at_ms, record.key))
         self._has_found_all |= self._scan.is_complete
+
+    def _retry_later(self, key: bytes, error: BaseException) -> None:
+        """Report an instance that could not be probed; it keeps its status meanwhile."""
+        self._node.containment.report("Probing an instance", error, key, is_retried=True, log=_log)
+        heappush(self._lanes[0].due, (self._node.replica.now_ms + RETRY_MS, key))
 
     def _read(self, key: bytes) -> tuple[KeyValue, Instance] | None:
         """Read the instance of a probe key; None if it is gone or has no probe any more."""
@@ -132,17 +141,23 @@ class Prober:
         now_ms = self._node.replica.now_ms
         while lane.due and lane.due[0][0] <= now_ms and len(lane.tasks) < PROBES_PER_LANE:
             key = heappop(lane.due)[1]
-            stored = self._read(key)
+            try:
+                stored = self._read(key)
+            except Exception as error:
+                self._retry_later(key, error)
+                continue
             if stored is None:
                 del self._failures[key]
                 continue
             task = asyncio.create_task(self._probe(key, *stored), name="probe")
             lane.tasks.add(task)
-            task.add_done_callback(partial(self._on_probe_done, lane))
+            task.add_done_callback(partial(self._on_probe_done, lane, key))
 
-    def _on_probe_done(self, lane: _Lane, task: asyncio.Task[None]) -> None:
+    def _on_probe_done(self, lane: _Lane, key: bytes, task: asyncio.Task[None]) -> None:
         lane.tasks.discard(task)
         if lane in self._lanes and not self._node.is_stopping:
+            if not task.cancelled() and (error := task.exception()) is not None:
+                self._retry_later(key, error)
             self._start_due(lane)
 
     async def _probe(self, key: bytes, record: KeyValue, instance: Instance) -> None:

@@ -29,6 +29,7 @@ from coordinator.domains.topics.patterns import Patterns
 from coordinator.domains.topics.replay import PublishedRecords, Replay
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.wire import systemkey
+from coordinator.wire.culprit import mark_culprit
 from coordinator_sdk.protocol.kv import Event, EventType
 from coordinator_sdk.protocol.topics import (
     SEQUENCE,
@@ -91,6 +92,9 @@ class Outlet(Protocol):
         Returns:
             False if it has read all of it; then ``work`` is never called.
         """
+
+    def break_off(self, ids: Sequence[int], error: Exception) -> None:
+        """Report an unexpected exception, and end the streams ``ids`` with an error."""
 
 
 _GroupKey = tuple[int, str, tuple[tuple[str, str], ...]]
@@ -171,6 +175,12 @@ class LiveSubscription:
             return
         if self.outlet.defer(self.schedule):
             return
+        try:
+            self._replay_some()
+        except Exception as error:  # Skipping the message would leave a silent gap.
+            self.outlet.break_off([self.id], error)
+
+    def _replay_some(self) -> None:
         records = self._fanout.records()
         if not self.replay.is_current(records):
             read = self.replay.read(records, BATCH_MESSAGES_MAX, BATCH_BYTES_MAX, self.budget)
@@ -350,7 +360,11 @@ class Fanout:
                 route = self._route(name, event.kv.key)
             topic, groups = route
             if groups:
-                message = model.message_view(topic, event.kv)
+                try:
+                    message = model.message_view(topic, event.kv)
+                except Exception as error:
+                    mark_culprit(error, event.kv.key)
+                    raise
                 for group in groups:
                     if group.headers and not group.headers.items() <= message.headers.items():
                         group.filtered_out += 1
@@ -395,17 +409,25 @@ class Fanout:
                 longest_wait = 0  # Only one group per turn jumps the queue.
             group.turns_waited = 0
             sent_to += len(group.members)
-            pending, group.pending = group.pending, []
-            for batch in _batches(pending) if pending else ():
-                self._send(group, batch)
-                for message in batch:
-                    group.positions[message.topic] = message.sequence
-                group.revision = batch[-1].revision
-            if group.filtered_out >= FILTER_SCAN_MAX:
-                self._send_progress(group)
+            try:
+                self._flush_group(group)
+            except Exception as error:
+                for member in list(group.members):
+                    member.outlet.break_off([member.id], error)
+                    member.cancel()
         if later:
             self._pending += later
             self.call_soon(self.flush)
+
+    def _flush_group(self, group: _PatternGroup) -> None:
+        pending, group.pending = group.pending, []
+        for batch in _batches(pending) if pending else ():
+            self._send(group, batch)
+            for message in batch:
+                group.positions[message.topic] = message.sequence
+            group.revision = batch[-1].revision
+        if group.filtered_out >= FILTER_SCAN_MAX:
+            self._send_progress(group)
 
     def _send_progress(self, group: _PatternGroup) -> None:
         """Send the members their progress, because many messages were filtered out."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 
+from coordinator.node.containment import Containment
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -19,12 +21,14 @@ class LeaderState(ABC):
     Attributes:
         on_lost: Called once each time `is_leaderless` becomes true.
         on_found: Called once each time it becomes false again.
+        containment: Receives the exceptions of these callbacks.
         leaders_seen: Number of leader changes seen, including from no leader to one.
     """
 
     def __init__(self) -> None:
         self.on_lost: list[Callable[[], None]] = []
         self.on_found: list[Callable[[], None]] = []
+        self.containment = Containment()
         self.leaders_seen = 0
 
     @property
@@ -43,5 +47,4 @@ class LeaderState(ABC):
         """The error that requests get while `is_leaderless`."""
 
     def _notify(self, *, is_lost: bool) -> None:
-        for callback in self.on_lost if is_lost else self.on_found:
-            callback()
+        self.containment.call_each(self.on_lost if is_lost else self.on_found)

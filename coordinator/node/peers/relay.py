@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import logging
 from typing import TYPE_CHECKING, Final, Protocol
 
+from coordinator.node.containment import Containment
 from coordinator.wire.peer import PeerFrame, Relayed, encode_frame
 
 if TYPE_CHECKING:
@@ -12,7 +12,6 @@ if TYPE_CHECKING:
 
     from coordinator.transport.interfaces import Links
 
-_log = logging.getLogger("coordinator.node")
 
 WAITING_BYTES_MAX: Final = 4 << 20
 """Backlog of a link at which relayed messages are dropped, so that replication has priority."""
@@ -39,11 +38,13 @@ class Relay:
 
     Attributes:
         receivers: The receiver of each domain, by the domain's name.
+        containment: Receives the exceptions of the receivers.
     """
 
     def __init__(self, network: Links) -> None:
         self._network = network
         self.receivers: dict[str, Receiver] = {}
+        self.containment = Containment()
 
     def is_linked(self, member: int) -> bool:
         """Whether there is a link to a member."""
@@ -60,21 +61,16 @@ class Relay:
         return missed
 
     def take(self, member: int, relayed: Relayed) -> None:
-        """Deliver another member's message; an exception is only logged."""
+        """Deliver another member's message."""
         receiver = self.receivers.get(relayed.domain)
         if receiver is None:
             return  # This member is still starting, or has no such domain.
-        try:
-            receiver.receive(member, relayed.data)
-        except Exception as error:
-            _log.error("a message from member %016x failed: %r", member, error, exc_info=error)
+        self.containment.call_each((receiver.receive,), member, relayed.data)
 
     def linked(self, member: int) -> None:
         """Notify the receivers that the link to a member is up."""
-        for receiver in self.receivers.values():
-            receiver.linked(member)
+        self.containment.call_each([each.linked for each in self.receivers.values()], member)
 
     def lost(self, member: int) -> None:
         """Notify the receivers that the link to a member is down."""
-        for receiver in self.receivers.values():
-            receiver.lost(member)
+        self.containment.call_each([each.lost for each in self.receivers.values()], member)

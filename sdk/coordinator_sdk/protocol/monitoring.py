@@ -18,7 +18,7 @@ class ClusterFinding(Struct, array_like=True):
 
     Attributes:
         kind: ``no_leader``, ``member_lost``, ``no_space``, ``corrupt``, ``lock_stuck``,
-            ``subscriber_stuck`` or ``client_flood``.
+            ``subscriber_stuck``, ``client_flood`` or ``task_failed``.
         level: ``bad`` or ``warning``.
         found: What is wrong, in a sentence.
         advice: What to do about it.

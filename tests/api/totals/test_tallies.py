@@ -113,7 +113,7 @@ async def test_a_failing_tally_loses_only_its_own_figures(
         opened = await member.ask("POST", "/v1/sessions", {"ttl_ms": 3_600_000})
         assert opened.status == 201
         assert (await member.ask("GET", "/metrics")).status == 200
-        assert "counting the stored records failed" in caplog.text
+        assert "Counting records for metrics failed" in caplog.text
         monkeypatch.undo()
         text = (await member.ask("GET", "/metrics")).body.decode()
         assert "\ncoordinator_sessions 1\n" in text

@@ -39,6 +39,9 @@ class FakeOutlet:
         self.deliveries: list[tuple[list[int], bytes]] = []
         self.deferred: list[Callable[[], None]] = []
 
+    def break_off(self, ids: Sequence[int], error: Exception) -> None:
+        raise error
+
     def send(self, ids: Sequence[int], item: Struct) -> None:
         self.deliver(ids, 0, self.codec.encode_value(item))
 

@@ -23,6 +23,7 @@ from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX, selected
 from coordinator.keyspace import SYSTEM
+from coordinator.node.containment import Subject
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, MessagesReady
@@ -171,7 +172,12 @@ class FollowedGroup:
         if not self._waiting:
             return False
         view = NowView(self._feed.node.keyspace)
-        names, count = self._find(view)
+        try:
+            names, count = self._find(view)
+        except Exception as error:
+            self.report(error)
+            self._recheck_later()
+            return False
         self._unchecked -= TOPICS_PER_CHECK
         if not count:
             if self._unchecked > 0:
@@ -183,10 +189,18 @@ class FollowedGroup:
             follower.notify(names)
             if follower.budget > 0:
                 self._waiting.append(follower)
+        self._recheck_later()
+        return True
+
+    def report(self, error: Exception) -> None:
+        """Report an unexpected exception; the feed continues with the other groups."""
+        subject = Subject(records.DOMAIN, self._feed.namespace, self.name)
+        self._feed.node.containment.report("Notifying a consumer group", error, subject)
+
+    def _recheck_later(self) -> None:
         if self._recheck_timer is None:
             loop = asyncio.get_running_loop()
             self._recheck_timer = loop.call_later(RECHECK_SECONDS, self._on_recheck_timer)
-        return True
 
     def _on_recheck_timer(self) -> None:
         self._recheck_timer = None
@@ -297,8 +311,11 @@ class ConsumerFeed:
         """Recover from missed events: watch again, and recheck every group."""
         self._watch(kind, on_events)
         for group in list(self._groups.values()):
-            self._reload(group)
-            self._survey(group, "")
+            try:
+                self._reload(group)
+                self._survey(group, "")
+            except Exception as error:
+                group.report(error)
 
     def join(self, connection: Connection, id: int, request: ConsumerGroupFollow) -> Follower:
         """Create a follower of a group; `FollowedGroup.join` starts it."""

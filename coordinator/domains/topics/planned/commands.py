@@ -7,7 +7,7 @@ often it proposes.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from msgspec import Struct
 
@@ -18,6 +18,7 @@ from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.planned.records import Delay, Due, PlannedRecord
 from coordinator.replica.domain import DomainCommand, DomainTxn
 from coordinator.wire import systemkey
+from coordinator.wire.culprit import mark_culprit
 from coordinator_sdk.errors import NotApplied, NotFound
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.publishing import PlannedMessageCancel, PlannedMessageList
@@ -36,9 +37,16 @@ AHEAD_MS: Final = 2000
 
 
 class PlannedMessagesPublish(Struct, array_like=True, tag="topics.publish_planned"):
-    """Proposed by the leader: publish the next messages that are due by ``until_ms``."""
+    """Proposed by the leader: publish the next messages that are due by ``until_ms``.
+
+    Attributes:
+        skip: The ``due`` keys of messages that have failed; they stay planned.
+    """
+
+    fields_since: ClassVar = {"skip": 6}
 
     until_ms: int
+    skip: list[bytes] = []
 
 
 class PlannedMessagesMove(Struct, array_like=True, tag="topics.move_planned"):
@@ -134,11 +142,16 @@ def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
 
 def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> None:
     """Publish the next messages that are due."""
-    size = 0
-    for due in txn.scan(*records.due_until(command.until_ms), limit=DUE_PER_ENTRY):
+    size, skip = 0, set(command.skip)
+    scanned = txn.scan(*records.due_until(command.until_ms), limit=DUE_PER_ENTRY + len(skip))
+    for due in [each for each in scanned if each.key not in skip][:DUE_PER_ENTRY]:
         if size >= DUE_BYTES_MAX:
             return
-        size += _publish(txn, due, command.until_ms)
+        try:
+            size += _publish(txn, due, command.until_ms)
+        except Exception as error:
+            mark_culprit(error, due.key)
+            raise
 
 
 def _message_at(txn: DomainTxn, place: Due) -> KeyValue:

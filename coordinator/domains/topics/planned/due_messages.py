@@ -14,9 +14,11 @@ from coordinator.domains.topics.planned.commands import (
     PlannedMessagesPublish,
     is_ahead,
 )
+from coordinator.replica.skipping import SkipList
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
+    from coordinator.replica.requests import Outcome
 
 ENTRIES_MAX: Final = 2
 """Most entries with due messages in flight, so that other writes are not held up."""
@@ -44,6 +46,7 @@ class DueMessages:
         self._is_in_flight = False
         """Whether that batch is still to be applied."""
         self._proposed_ms = 0
+        self._failed = SkipList()
 
     def tick(self) -> None:
         """Propose what is due; to be called often."""
@@ -67,18 +70,23 @@ class DueMessages:
 
     def _propose_due(self, now_ms: int, wall_ms: int) -> None:
         view = NowView(self._node.keyspace)
-        due = view.scan(*records.due_until(wall_ms), limit=ENTRIES_MAX * DUE_PER_ENTRY)
+        skip = self._failed.keys(now_ms)
+        due = view.scan(*records.due_until(wall_ms), limit=ENTRIES_MAX * DUE_PER_ENTRY + len(skip))
+        if skip:
+            skipped = set(skip)
+            due = [each for each in due if each.key not in skipped]
         if not due:
             return
         self._batch += 1
         self._is_in_flight, self._proposed_ms = True, now_ms
         batch = self._batch
 
-        def on_done(_: object) -> None:
+        def on_done(outcome: Outcome | None) -> None:
+            self._failed.note(outcome, now_ms)
             if batch == self._batch:
                 self._is_in_flight = False
 
-        propose, body = self._node.replica.propose_internal, PlannedMessagesPublish(wall_ms)
+        propose, body = self._node.replica.propose_internal, PlannedMessagesPublish(wall_ms, skip)
         for _ in range(DUE_PER_ENTRY, len(due), DUE_PER_ENTRY):
             propose(body, "planned")
         propose(body, "planned", on_done)
@@ -88,7 +96,12 @@ class DueMessages:
         view = NowView(self._node.keyspace)
         checked = view.scan(start, records.due_at()[1], limit=CHECKED_PER_TICK)
         for due in checked:
-            if is_ahead(due, wall_ms):
+            try:
+                must_move = is_ahead(due, wall_ms)
+            except Exception as error:
+                self._node.containment.report("Checking a delayed message", error, due.key)
+                continue
+            if must_move:
                 command = PlannedMessagesMove(due.key, wall_ms)
                 self._node.replica.propose_internal(command, "clock set back")
                 return due.key  # The next tick finds those that this entry leaves.

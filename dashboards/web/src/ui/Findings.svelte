@@ -7,14 +7,15 @@
   let { findings }: { findings: readonly ClusterFinding[] } = $props();
 
   /** The page of the finding's subject, if it has one. */
-  function place({ domain, name }: ClusterFinding): string {
+  function place({ kind, domain, name }: ClusterFinding): string {
+    if (kind === "task_failed") return "";
     if (domain === "topics" && !/[*>]/.test(name)) return href("topics", [name]);
     return domain === "locks" ? href("locks", [], new URLSearchParams({ filter: name })) : "";
   }
 </script>
 
 <ul>
-  {#each findings as finding (JSON.stringify([finding.kind, finding.member, finding.namespace, finding.name]))}
+  {#each findings as finding (JSON.stringify([finding.kind, finding.member, finding.domain, finding.namespace, finding.name]))}
     {@const to = place(finding)}
     <li class={finding.level} data-finding={finding.kind}>
       <span class="sign" aria-hidden="true">▲</span>
