@@ -1,0 +1,1 @@
+"""A stateful property test: generated valid requests of every operation, against a real member."""

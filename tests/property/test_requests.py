@@ -1,0 +1,31 @@
+"""No valid request stops a member, gets ``internal``, or is lost in a restart."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from coordinator.domains.schedules import api as schedules_api
+from coordinator.domains.schedules.timetable import timetable_of
+from tests.property.requests.trial import Coverage, Trial, Violation
+
+
+@pytest.mark.timeout(180)
+async def test_a_member_survives_valid_requests_of_every_operation(tmp_path):
+    """Every operation gets generated requests, while time passes and the member restarts."""
+    coverage = Coverage()
+    for seed in (1, 2):
+        await Trial(seed, tmp_path / str(seed), coverage).run(steps=600)
+    assert coverage.operations - coverage.sent.keys() == set()
+    assert len(coverage.succeeded) > len(coverage.operations) * 2 / 3
+
+
+@pytest.mark.provokes_failures
+async def test_a_schedule_that_cannot_be_planned_would_be_found(tmp_path, monkeypatch):
+    """Without the check of a cron expression in its own zone, the generated requests find one."""
+
+    def check_in_utc_only(every, zone):
+        return SimpleNamespace(after=lambda at_ms: 0, offset_s=timetable_of(every, zone).offset_s)
+
+    monkeypatch.setattr(schedules_api, "timetable_of", check_in_utc_only)
+    with pytest.raises(Violation, match=r"Planning a schedule failed .* never runs"):
+        await Trial(1, tmp_path, Coverage()).run(steps=1500, only="schedules.")
