@@ -169,7 +169,7 @@ def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
         return number, at
     shift = 0
     while True:
-        if at >= len(block) or shift > 7 * INTEGER_BYTES_MAX:
+        if at >= len(block) or shift >= 7 * INTEGER_BYTES_MAX:
             raise _broken("a number is malformed")
         byte = block[at]
         at += 1

@@ -167,7 +167,7 @@ def read_body(image: bytes, offset: int, header: RecordHeader, salt: int) -> byt
     body = image[start : start + header.length]
     if len(body) != header.length or google_crc32c.extend(salt, body) != header.body_sum:
         return None
-    if body[0] == MASKED:
+    if body and body[0] == MASKED:
         return b"".join((b"\xdd", _masked(body[1:-1], salt), CLOSING))
     return body
 

@@ -23,7 +23,7 @@ def _seed(*, huffman: bool, table_bytes: int) -> bytes:
 
 
 SEEDS = [_seed(huffman=coded, table_bytes=size) for coded in (False, True) for size in (100, 4096)]
-FAULTS: dict[str, bytes] = {}
+FAULTS = {"an integer with six continuation bytes": b"\7\x3f" + b"\x80" * 5 + b"\0"}
 
 
 def parse(data: bytes) -> bool:

@@ -5,9 +5,12 @@ batches, separated by `SEPARATOR`, which get valid checksums, since a fuzzer rar
 """
 
 import contextlib
+import struct
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+
+import google_crc32c
 
 from coordinator.storage import record, segment
 from coordinator.storage.errors import LogDamaged
@@ -65,7 +68,12 @@ SEEDS = [
     *(b"\0" + _records(batches) for batches in _JOINED),
     b"\0" + _records(_JOINED[-1])[:-300],  # A torn write.
 ]
+_NO_BODY = struct.pack("<IIQQ", 0, SALT, 1, segment.RECORDS_START)
 FAULTS = {
+    "an intact record with an empty body": b"\0"
+    + record.MAGIC
+    + struct.pack("<I", google_crc32c.extend(SALT, _NO_BODY))
+    + _NO_BODY,
     "a batch with a wrong index in its middle": b"\1"
     + record.encode_batch(StoredBatch(entries=[Entry(1, 1), Entry(1, 7), Entry(1, 3)])),
     "a batch with a deeply nested unknown field": b"\1\x95\xc0\x90\xc0\xc0" + b"\x91" * 5000,
