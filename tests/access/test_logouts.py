@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import msgspec
 import pytest
 
@@ -70,6 +72,12 @@ def test_the_limit_revives_no_token_and_affects_no_other_user(member: Member) ->
         assert all(refuses(machine, proof) for proof in revoked)
         assert not refuses(machine, external("ana", 2 * LOGOUTS_MAX))
         assert [refuses(machine, external("bob", at)) for at in (1, 2, 3)] == [False, True, False]
+
+
+def test_the_documented_limit_matches_the_code(repository: Path) -> None:
+    """The page on authentication names the limit that members apply."""
+    page = (repository / "docs/howto/authentication.md").read_text(encoding="utf-8")
+    assert f"more than {LOGOUTS_MAX} logouts" in page
 
 
 def test_a_wrong_clock_revives_no_token(member: Member) -> None:

@@ -157,7 +157,7 @@ async def test_29_consumers_resume_at_another_restored_member(tmp_path: Path):
             for payload in (b"1", b"2"):
                 await writer.topics.publish("t", payload)
             for position in (saved, lost):
-                resumed = reader.topics.subscribe("t", after={"t": position}, on_gap="skip")
+                resumed = reader.topics.subscribe("t", after={"t": position}, on_gap="continue")
                 async with resumed as subscription:
                     assert [(await anext(subscription)).payload for _ in "12"] == [b"1", b"2"]
                     assert bool(subscription.gaps) == (position == lost)

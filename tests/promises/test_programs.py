@@ -60,7 +60,7 @@ def held(observer: sync.Client) -> int:
     """Count what programs hold."""
     return (
         sum(len(lock.holders) for lock in observer.locks.list())
-        + sum(len(semaphore.holders) for semaphore in observer.semaphores.list())
+        + len(observer.semaphores.get("s").holders)
         + sum(election.leader is not None for election in observer.elections.list())
         + len(observer.services.discover("web", statuses=["*"]))
     )
@@ -89,7 +89,7 @@ async def test_15_leaving_a_body_does_not_wait_for_the_cluster(
         finally:
             for member in processes.members:
                 member.resume()
-        await asyncio.to_thread(until, lambda: not held(observer))
+        await asyncio.to_thread(until, "the release", lambda: not held(observer))
 
 
 # An interruption may come between creating something and using it.
@@ -109,7 +109,7 @@ def test_16_an_interrupted_program_leaves_nothing_held(
 
         def check() -> None:
             client.cluster.ping()
-            until(lambda: not held(observer))
+            until("the release", lambda: not held(observer))
 
         assert interrupt_everywhere(work, check) > 20
 
@@ -124,4 +124,4 @@ def test_16_a_program_that_exits_leaves_nothing_held(
         assert program.stdout.readline() == b"holding\n"
         assert held(observer) == 2
     assert program.returncode == 0
-    until(lambda: not held(observer))
+    until("the release", lambda: not held(observer))

@@ -99,6 +99,7 @@ def register_probed(server: CoordinatorProcess) -> None:
     """Register a server as an instance that it probes itself, for longer than a test takes."""
     session = ask(server.url, "POST", "/v1/sessions", b'{"ttl_ms": 600000}')[1]["session"]
     probe = {"kind": "http", "target": "/livez", "every_ms": 1000}
+    probe["failures"] = 100  # A slow restart of the server must not change its status.
     instance = {"session": session, "instance": "one", "address": "127.0.0.1", "port": server.port}
     body = json.dumps(instance | {"probe": probe}).encode()
     status, answer = ask(server.url, "POST", "/v1/services/probed/instances", body)

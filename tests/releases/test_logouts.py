@@ -60,10 +60,14 @@ async def test_logouts_are_replicated_from_the_last_upgrade_on(
 
         new, old = members[0], members[-1]
         release.take(old)
-        await start()
+        if engine is None:
+            await start()
+        else:  # The old replica comes first, or the new one would raise the format on its own.
+            old.start(60)
+            new.start(60)
+        assert new.status()["format"] == release.format
         assert post(old, "auth/init", password=PASSWORD).status_code == 200
         assert accepting([new, old], logged_out(new)) == [False, True]
-        assert new.status()["format"] == release.format
         old.stop()
         today(old)
         old.start(60)

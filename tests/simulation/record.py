@@ -253,8 +253,8 @@ def recording(record: Record) -> Iterator[None]:
             record.counts["installs"] += 1
             record.note(f"{order.standing.id:x} installs {append.snapshot.metadata.index}")
 
-    def fault(entry: Entry, error: Exception) -> None:
-        record.violate(f"entry {entry.index} met a mistake in the code: {error!r}")
+    def fault(node: Any, command: Any, error: Exception) -> None:
+        record.violate(f"{type(command).__name__} met a mistake in the code: {error!r}")
 
     observers: list[tuple[Any, str, Any]] = [
         (Replica, "_applied", applied),
@@ -263,7 +263,7 @@ def recording(record: Record) -> Iterator[None]:
         (RaftOrder, "persisted", persisted),
         (RaftOrder, "__init__", begin),
         (Outbox, "add", add),
-        (node_module, "_log_fault", fault),
+        (node_module.Node, "_report_fault", fault),
         (Replica, "_applied_run", applied_run),
         (Replica, "_in_slices", in_slices),
     ]

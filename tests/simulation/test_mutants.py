@@ -72,7 +72,8 @@ def test_instrumentation_is_removed_afterwards():
         of_replica = [Replica._applied, Replica._applied_run, Replica.set_leading, Replica.turn]
         of_replica.append(Replica._in_slices)
         of_order = [RaftOrder.persisted, RaftOrder.__init__]
-        return [*of_replica, *of_order, Outbox.add, node._log_fault, persistence.CUT_CHECK_ENTRIES]
+        of_node = [node.Node._report_fault, persistence.CUT_CHECK_ENTRIES]
+        return [*of_replica, *of_order, Outbox.add, *of_node]
 
     before = replaced()
     with recording(Record()), small_scale():

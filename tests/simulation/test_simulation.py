@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from tests.simulation.__main__ import floors, main
+from tests.simulation.faults import Profile
 from tests.simulation.run import simulate, size_of
 
 SMOKE_SEEDS = [1, 2, 4, 7]
@@ -33,6 +34,14 @@ def test_runs_of_puts_keep_every_promise():
     result = simulate(3)
     assert result.violations == []
     assert result.counts["runs of puts"] > 100
+
+
+@pytest.mark.slow
+def test_logouts_keep_every_promise():
+    """No member accepts a token after its logout, whatever fails meanwhile."""
+    result = simulate(1, Profile(more=("logouts",)))
+    assert result.violations == []
+    assert result.counts["logouts"] > 10
 
 
 def test_smoke_covers_every_size():
