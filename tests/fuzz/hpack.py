@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import hpack
 
@@ -17,7 +18,12 @@ def _seed(*, huffman: bool, table_bytes: int) -> bytes:
     encoder = hpack.Encoder()
     encoder.header_table_size = table_bytes
     headers = [(":method", "POST"), (":path", "/etcdserverpb.KV/Put"), ("token", "t" * 130)]
-    lists = [headers, headers, [("a", "b", True), ("te", "trailers")], headers[::-1]]
+    lists: list[list[Any]] = [
+        headers,
+        headers,
+        [("a", "b", True), ("te", "trailers")],
+        headers[::-1],
+    ]
     blocks = [encoder.encode(fields, huffman=huffman) for fields in lists]
     return b"".join(bytes([len(block)]) + block for block in blocks)
 

@@ -32,7 +32,7 @@ ACCEPTED = (
     b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
     b"Sec-WebSocket-Accept: KEY\r\nSec-WebSocket-Protocol: coordinator.v1.msgpack\r\n\r\n"
 )
-PENDING = (kv.Put(b"k", b"v"), kv.Range(b"k"))
+PENDING: tuple[Any, ...] = (kv.Put(b"k", b"v"), kv.Range(b"k"))
 """The requests with the ids 1 and 2, which wait for their answers."""
 
 

@@ -174,6 +174,14 @@ def test_a_damaged_file_is_rejected_and_replaced(tmp_path: Path, damage: str) ->
     assert file.read() is not None
 
 
+def test_an_intact_file_with_other_content_is_rejected(tmp_path: Path) -> None:
+    """A file whose checksum is right, but which holds no copy, raises `ValueError` as well."""
+    file = CopyFile(tmp_path, SCOPE, [])
+    file.write(msgspec.structs.replace(stored(), revision="text"))
+    with pytest.raises(ValueError, match="Expected `int`"):
+        file.read()
+
+
 def test_processes_share_a_file(tmp_path: Path) -> None:
     """A reader gets a complete copy while other processes write."""
     files = [CopyFile(tmp_path, SCOPE, []) for _ in range(3)]

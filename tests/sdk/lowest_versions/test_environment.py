@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 TESTS = (
     *("tests/sdk/lowest_versions/test_use.py", "tests/sdk/test_codec.py"),
+    "tests/sdk/test_copy.py",
     *("tests/sdk/connection/test_connection.py", "tests/sdk/connection/test_tls.py"),
     *("tests/sdk/test_telemetry.py", "tests/sdk/instances/test_transports.py"),
     *("tests/sdk/contrib", "tests/domains/services/test_channels.py"),
@@ -59,12 +60,13 @@ def test_the_sdk_works_at_its_lowest_versions(
     build = (sys.executable, "-m", "build", "--no-isolation", "--wheel", "--outdir", tmp_path)
     run(*build, ROOT / "sdk", cwd=tmp_path)
     run(programs / "uv", "venv", "--quiet", "--python", python, tmp_path / "venv", cwd=tmp_path)
-    wanted = [*tmp_path.glob("*.whl"), *lowest_versions(), *TOOLS, *TOOLS_OF_EXTRAS]
+    wanted = [*map(str, tmp_path.glob("*.whl")), *lowest_versions(), *TOOLS, *TOOLS_OF_EXTRAS]
     run(programs / "uv", "pip", "install", "--quiet", "--python", own, *wanted, cwd=tmp_path)
 
     # Outside the checkout the server can't be imported, so the SDK starts the program on the PATH.
     shutil.copytree(ROOT / "tests", tmp_path / "tests", ignore=shutil.ignore_patterns("*.pyc"))
     (tmp_path / "tests/domains/conftest.py").unlink()  # It imports the server.
+    shutil.copy(Path(__file__).with_name("root_conftest.py"), tmp_path / "tests/conftest.py")
     (tmp_path / "pytest.ini").write_text(SETTINGS)
     monkeypatch.setenv("PATH", str(programs), prepend=os.pathsep)
     selection = ("-k", "not slow and not postgresql", "--maxfail=5")
