@@ -13,6 +13,7 @@ from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import Put, Watch
 from tests.access import people
 from tests.api.auth import test_walk
+from tests.api.auth.test_permissions import body_of
 from tests.api.people import ROOT, Person, allow, propose
 from tests.api.together import guard
 from tests.api.users import COST, KEYS, PASSWORD, Guarded
@@ -66,7 +67,7 @@ async def test_39_anonymous_requests_are_rejected(size: int, tmp_path: Path):
                     connection.caller.client
                 )
                 for kind in test_walk.OPERATIONS:
-                    refused = await socket.call(test_walk.body_of(kind))
+                    refused = await socket.call(body_of(kind))
                     assert refused.code == "unauthenticated", kind
 
 
