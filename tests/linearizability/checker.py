@@ -94,32 +94,38 @@ def violations(history: Iterable[Operation]) -> list[Violation]:
 
 def check_register(operations: list[Operation]) -> list[Operation] | None:
     """Look for an order; return None if there is one, else the operations where it gets stuck."""
-    search = _Search(simplified(operations))
+    search = _Search(*simplified(operations))
     return None if search.succeeds() else search.stuck
 
 
-def simplified(operations: list[Operation]) -> list[Operation]:
-    """Leave out what shows nothing, and bound what is unknown, without changing the verdict.
+def simplified(operations: list[Operation]) -> tuple[list[Operation], list[Operation]]:
+    """Bound what is unknown, and set aside what nobody saw, without changing the verdict.
 
-    Where all values are distinct and only puts and reads occur, a put that nobody knows about and
-    nobody has read might as well not have happened, and one that has been read happened before
-    the first such read returned. Without this every unknown put would double the search.
+    Where all values are distinct and nothing is deleted, an unknown write that has been read
+    happened before the first such read returned. One whose value nobody read or expected matters
+    only as the reason why a swap failed. Without this every unknown write would double the search.
+
+    Returns:
+        The operations to order, and the unseen writes.
     """
     kept = [one for one in operations if one.is_known or one.kind != GET]
-    written = [one.value for one in kept if one.kind == PUT]
-    if len(written) != len(set(written)) or any(one.kind not in (PUT, GET) for one in kept):
-        return kept
+    written = [one.value for one in kept if one.kind in (PUT, SWAP)]
+    if len(written) != len({*written} - {None}) or any(one.kind == DELETE for one in kept):
+        return kept, []
     read: dict[Value, float] = {}
     for one in kept:
         if one.kind == GET:
             read[one.value] = min(one.returned, read.get(one.value, FOREVER))
-    bounded = []
+    expected = {one.expected for one in kept if one.kind == SWAP}
+    bounded, unseen = [], []
     for one in kept:
-        if one.is_known:
+        if not one.is_known and one.value in read:
+            bounded.append(replace(one, returned=max(one.called, read[one.value]), succeeded=True))
+        elif one.is_known or one.value in expected:
             bounded.append(one)
-        elif one.value in read:
-            bounded.append(replace(one, returned=max(one.called, read[one.value])))
-    return bounded
+        else:
+            unseen.append(one)
+    return bounded, unseen
 
 
 def step(state: Value, operation: Operation) -> tuple[bool, Value]:
@@ -155,7 +161,10 @@ class _Search:
         stuck: The operations that were pending where the search got furthest.
     """
 
-    def __init__(self, operations: list[Operation]) -> None:
+    def __init__(self, operations: list[Operation], unseen: list[Operation]) -> None:
+        unseen = sorted(unseen, key=lambda one: one.called)
+        self._unseen_puts = [one for one in unseen if one.kind == PUT]
+        self._unseen_swaps = {one.expected: one for one in reversed(unseen) if one.kind == SWAP}
         self._operations = sorted(operations, key=lambda one: (one.called, one.returned))
         self._head = _Entry(-1, None)
         self.stuck: list[Operation] = []
@@ -176,19 +185,22 @@ class _Search:
     def succeeds(self) -> bool:
         """Tell whether there is an order."""
         state: Value = None
-        happened = 0
-        seen: set[tuple[int, Value]] = set()
-        taken: list[tuple[_Entry, Value]] = []
+        happened = puts_used = 0
+        seen: set[tuple[int, Value, int]] = set()
+        taken: list[tuple[_Entry, Value, int]] = []
         furthest = -1
         entry = self._head.after
         while entry is not None:
             if entry.returning is not None:
                 fits, after = step(state, self._operations[entry.id])
-                known = (happened | 1 << entry.id, after)
+                used = puts_used
+                if not fits and (write := self._reason_for_failure(entry, state, puts_used)):
+                    fits, after, used = True, write.value, puts_used + (write.kind == PUT)
+                known = (happened | 1 << entry.id, after, used)
                 if fits and known not in seen:
                     seen.add(known)
-                    taken.append((entry, state))
-                    happened, state = known
+                    taken.append((entry, state, puts_used))
+                    happened, state, puts_used = known
                     _lift(entry)
                     entry = self._head.after
                     continue
@@ -200,15 +212,30 @@ class _Search:
                 self.stuck = self._around(entry.id, taken)
             if not taken:
                 return False
-            entry, state = taken.pop()
+            entry, state, puts_used = taken.pop()
             happened &= ~(1 << entry.id)
             _unlift(entry)
             entry = entry.after
         return True
 
-    def _around(self, id: int, taken: list[tuple[_Entry, Value]]) -> list[Operation]:
+    def _reason_for_failure(self, entry: _Entry, state: Value, puts_used: int) -> Operation | None:
+        """Return an unseen write that can happen just before a failed swap, and make it fail.
+
+        An unseen swap is preferred, as no state recurs. The puts are alike, so they go in order.
+        """
+        operation = self._operations[entry.id]
+        if operation.kind != SWAP or operation.succeeded:
+            return None
+        while entry.returning is not None:
+            assert entry.after is not None
+            entry = entry.after
+        latest = self._operations[entry.id].returned
+        writes = [self._unseen_swaps.get(state), *self._unseen_puts[puts_used : puts_used + 1]]
+        return next((one for one in writes if one is not None and one.called <= latest), None)
+
+    def _around(self, id: int, taken: list[tuple[_Entry, Value, int]]) -> list[Operation]:
         late = self._operations[id]
-        recent = {entry.id for entry, _ in taken[-SHOWN_MAX // 2 :]}
+        recent = {entry.id for entry, *_ in taken[-SHOWN_MAX // 2 :]}
         pending = {
             number
             for number, one in enumerate(self._operations)

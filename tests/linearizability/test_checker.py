@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from itertools import permutations
 
 import pytest
@@ -198,6 +199,25 @@ def test_the_checker_agrees_with_brute_force_on_distinct_values(history: list[Op
             one = op(GET, one.called, one.returned, b"%d" % (1 + (one.value == B)))
         distinct.append(one)
     assert (check_register(distinct) is None) == is_linearizable(distinct)
+
+
+@given(st.lists(operations().filter(lambda one: one.kind != DELETE), max_size=6))
+def test_the_checker_agrees_with_brute_force_on_distinct_swaps(history: list[Operation]):
+    """The verdict is the same when unseen writes serve only to explain failed swaps."""
+    values = iter([A, B, C, b"d", b"e", b"f"])
+    distinct = [one if one.kind == GET else replace(one, value=next(values)) for one in history]
+    assert (check_register(distinct) is None) == is_linearizable(distinct)
+
+
+def test_many_unseen_writes_are_decided():
+    """Each unseen put explains one failed swap, and a hundred of them do not prolong the search."""
+    unseen = [op(PUT, 0, FOREVER, b"unseen %d" % number) for number in range(100)]
+    known = []
+    for number in range(101):
+        at, value = 4 * number, b"%d" % number
+        known += [op(PUT, at, at + 1, value), op(SWAP, at + 2, at + 3, value + b"!", value, False)]
+    assert check_register([*unseen, *known[:-2]]) is None
+    assert check_register([*unseen, *known])
 
 
 def simulated(seed: int, clients: int, count: int) -> list[Operation]:
