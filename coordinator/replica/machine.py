@@ -126,13 +126,8 @@ class Machine:
         self.keyspace = keyspace or Keyspace()
         self.auth = AuthStore()
         self.audit_log = AuditLog()
-        self.requests = RequestTable(
-            {
-                tag: answer_of(kind)
-                for kind, tag in self._operations.items()
-                if issubclass(kind, BaseRequest)
-            }
-        )
+        requests = [kind for kind in kinds if issubclass(kind, BaseRequest)]
+        self.requests = RequestTable({self._operations[kind]: answer_of(kind) for kind in requests})
         self.timers = TimerTable()
         self.members: dict[int, Member] = {}
         self.members_version = 0

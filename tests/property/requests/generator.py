@@ -46,19 +46,19 @@ class RequestGenerator:
 
     def learn(self, request: Struct, result: object) -> None:
         """Remember a request that has succeeded."""
-        answered = {name: value for name, value in _fields(result) if value}
+        answered = dict(_fields(result))
         asked = {name: value for name, value in _fields(request) if value}
         if type(request).is_change:  # type: ignore[attr-defined]
             self._exchanges[family_of(type(request))].append(answered | asked)
         for name, value in answered.items():
-            if value not in self._latest[name]:
+            if value and value not in self._latest[name]:
                 self._latest[name].append(value)
 
     def valid(self, kind: type[Struct], check: Callable[[Any], None]) -> Struct | None:
         """Return a request that passes a check; None if none was found."""
         rng = self._rng
-        self._oddness = rng.choice((0.0, 0.0, 0.05, 0.15, 0.5))
-        self._optional_share = rng.choice((0.1, 0.3, 0.7))
+        self._oddness = rng.choice((0.0, 0.0, 0.0, 0.05, 0.15, 0.5))
+        self._optional_share = rng.choice((0.05, 0.3, 0.6))
         facts = self._facts_for(kind) if rng.random() < 0.85 else {}
         request = self._struct(kind, facts, 0)
         for _ in range(ATTEMPTS):
@@ -73,7 +73,10 @@ class RequestGenerator:
         """Choose a recent exchange, preferably one that has all the required fields."""
         exchanges = list(self._exchanges[family_of(kind)])
         required = {part.name for part in _info(kind).fields if part.required}
-        weights = [8 ** len(required & each.keys()) * (1 + at) for at, each in enumerate(exchanges)]
+        weights = [
+            8 ** sum(bool(each.get(name)) for name in required) * (1 + at)
+            for at, each in enumerate(exchanges)
+        ]
         return self._rng.choices(exchanges, weights)[0] if exchanges else {}
 
     def _corrected(self, request: Struct, error: InvalidRequest, facts: Facts) -> Struct:
@@ -97,7 +100,7 @@ class RequestGenerator:
         rng, fields = self._rng, {}
         for part in _info(kind).fields:
             fact = facts.get(part.name)
-            is_copied = rng.random() < (0.9 - self._oddness / 2 if part.required else 0.3)
+            is_copied = rng.random() < (0.97 - self._oddness / 2 if part.required else 0.3)
             if is_copied and _fits(fact, part.type):
                 fields[part.name] = fact
             elif part.required or rng.random() < self._optional_share:
@@ -124,7 +127,7 @@ class RequestGenerator:
         if isinstance(info, inspect.ListType | inspect.DictType):
             return self._collection(name, info, kind, facts, depth)
         latest = [each for each in self._latest.get(name, ()) if _fits(each, info)]
-        if latest and not is_odd and rng.random() < 0.8:
+        if latest and not is_odd and rng.random() < (0.2 if name in NAMES else 0.8):
             return rng.choice(latest)
         if isinstance(info, inspect.IntType):
             return self._number(name, is_odd=is_odd)
@@ -172,7 +175,7 @@ class RequestGenerator:
         if name == "namespace":
             return "default"
         if name == "pattern":
-            return self._rng.choice((">", *values.NAMES))
+            return self._rng.choice((">", ">", ">", *values.NAMES))
         words = _constants(kind.__module__)
         is_choice = words and name not in NAMES and self._rng.random() < 0.5
         return self._rng.choice(words if is_choice else values.NAMES)

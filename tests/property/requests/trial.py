@@ -19,6 +19,7 @@ from websockets.asyncio.client import connect
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.registry import Change, Live
+from coordinator.keyspace import SYSTEM
 from coordinator.node.node import Node
 from coordinator.replica.machine import Machine
 from coordinator.testing import EmbeddedMember
@@ -36,6 +37,7 @@ from tests.property.requests.values import DAY_MS, DURATIONS_MS
 ANSWER_SECONDS = 30
 """After this long without an answer, the member counts as hung."""
 DWELL_STEPS = 250
+DWELL_SHARE = 0.65
 TIME_SHARE = 0.02
 RESTART_SHARE = 0.003
 
@@ -67,6 +69,8 @@ class Trial:
         self._generator = RequestGenerator(
             self._rng, lambda: (self._node.replica.wall_ms, self._node.revision)
         )
+        self._growth: Counter[type[Struct]] = Counter()
+        """How many records each operation has created, less those that it has deleted."""
         self._closed_port = self._key = 0
         self._loaded_state: dict[str, Any] = {}
 
@@ -110,8 +114,10 @@ class Trial:
                     await self._restart()
                 elif chance < TIME_SHARE:
                     await self._pass_time(rng.choice(DURATIONS_MS))
+                elif chance < DWELL_SHARE:
+                    await self._dwell(favourites)
                 else:
-                    await self._request(rng.choice(favourites) if chance < 0.65 else turn.pop())
+                    await self._request(turn.pop())
             self._check_member()
         async with asyncio.timeout(ANSWER_SECONDS):
             await self._pass_time(400 * DAY_MS)
@@ -123,6 +129,17 @@ class Trial:
         assert not self._node.containment.failures, str(self._node.containment.failures[0])
 
     # ------------------------------------------------------------- requests
+
+    async def _dwell(self, kinds: list[type[Struct]]) -> None:
+        """Send one of these operations; mostly one that creates records, to build up state."""
+        weights = [
+            3 if self._growth[kind] > 0 else 0.5 if self._growth[kind] else 1.5 for kind in kinds
+        ]
+        (kind,) = self._rng.choices(kinds, weights)
+        records = self._node.keyspace.stores[SYSTEM]
+        before = records.count(b"", None)
+        await self._request(kind)
+        self._growth[kind] += records.count(b"", None) - before
 
     async def _request(self, kind: type[Struct]) -> None:
         check = self._dispatcher.checks.of(kind)
@@ -159,7 +176,7 @@ class Trial:
 
     async def _send(self, request: Struct) -> int:
         self._history.append(_shown(request))
-        (id,) = await self._socket.send(request)
+        (id,) = await self._socket.send(request, floor=self._socket.next_id)
         self._unanswered[id] = request
         return id
 
