@@ -8,7 +8,7 @@ entry, with the envelope as its context.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, ClassVar, Generic, TypeVar, Union
+from typing import Any, ClassVar, Final, Generic, TypeVar, Union
 
 import msgspec
 from msgspec import Struct
