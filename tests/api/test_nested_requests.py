@@ -56,7 +56,8 @@ def test_nested_requests_need_no_hook_that_only_top_level_ones_get():
     """An operation that can be nested declares all its rules in its check."""
     for _, _, inner, _ in nestings():
         operation = DISPATCHER.operations[inner]
-        if isinstance(operation, Change):
+        # A transaction's `admit` limits ranges: nested ones count, and `LockTxn` allows none.
+        if isinstance(operation, Change) and inner is not Txn:
             assert not any((operation.admit, operation.prepare, operation.prepare_secrets))
 
 

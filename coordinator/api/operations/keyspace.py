@@ -34,6 +34,7 @@ from coordinator.api.registry import (
     chosen_id,
 )
 from coordinator.keyspace import PLAIN, USER, PendingRange, StoredLease, check, only_reads
+from coordinator.keyspace.scan_limit import check_scan_limit
 from coordinator.replica.commands import is_large
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
@@ -128,6 +129,7 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
         ),
         Txn: ChangeOrRead(
             check_txn,
+            admit=_admit_txn,
             checks_fields=True,
             only_reads=_only_reads,
             read=_read_txn,
@@ -255,6 +257,10 @@ async def _fill_range(connection: Connection, id: int, pending: PendingRange | R
     connection.answer(id, result.revision, result)
 
 
+def _admit_txn(connection: Connection, id: int, op: Txn) -> None:
+    check_scan_limit(connection.node.keyspace, op)
+
+
 def _only_reads(node: Node, op: Txn) -> bool:
     """Return whether a transaction is answered from the applied state, without the log.
 
@@ -265,6 +271,7 @@ def _only_reads(node: Node, op: Txn) -> bool:
 
 
 def _read_txn(connection: Connection, id: int, op: Txn) -> None:
+    _admit_txn(connection, id, op)
     result, pending = connection.node.keyspace.read_txn(op)
     if pending:
         connection.spawn(id, _fill_txn(connection, id, result, pending))

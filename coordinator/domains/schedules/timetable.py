@@ -126,5 +126,8 @@ def _zone_of(name: str) -> tzinfo:
         return UTC
     try:
         return ZoneInfo(name)
-    except (ValueError, OSError, KeyError):  # malformed name, a folder, not found
-        raise invalid("zone", f"{name!r} is unknown; use a name such as Europe/Berlin") from None
+    except (ValueError, OSError, KeyError, ImportError, RecursionError):
+        # A malformed name, a folder or no such zone; zoneinfo imports each folder as a package.
+        raise invalid(
+            "zone", f"{name[:100]!r} is unknown; use a name such as Europe/Berlin"
+        ) from None

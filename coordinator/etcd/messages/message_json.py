@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 
     from coordinator.grpc.classes import Message
 
-DEPTH_MAX = 100
+DEPTH_MAX = 98
+"""Protobuf decodes 100 levels, and the response to a request may be two levels deeper than it."""
 _64_BIT_TYPES = (FieldDescriptor.TYPE_INT64, FieldDescriptor.TYPE_UINT64)
 _BASE64 = re.compile(
     r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?",

@@ -65,7 +65,10 @@ class Relay:
         receiver = self.receivers.get(relayed.domain)
         if receiver is None:
             return  # This member is still starting, or has no such domain.
-        self.containment.call_each((receiver.receive,), member, relayed.data)
+        try:
+            receiver.receive(member, relayed.data)
+        except Exception as error:
+            self.containment.report(f"Handling a message from member {member:016x}", error)
 
     def linked(self, member: int) -> None:
         """Notify the receivers that the link to a member is up."""

@@ -142,6 +142,13 @@ async def test_a_schedule_that_never_runs_in_its_zone_is_refused(rig, every, zon
     await rig.call(ScheduleSet(NS, "a", every, "Asia/Tokyo"))
 
 
+@pytest.mark.parametrize("zone", ["a/" * 500 + "b", "Europe", "../UTC", "a.b/c", "/", "é/é"])
+async def test_a_malformed_zone_is_refused(rig, zone):
+    """Whatever the lookup of the zone raises, the error names the field."""
+    with pytest.raises(InvalidRequest, match=r"zone: .* is unknown"):
+        await rig.call(ScheduleSet(NS, "a", "0 3 * * *", zone))
+
+
 async def test_the_duty_of_rate_limits(rig, plant):
     """The waiter of another limit is still served."""
     plant(Refills, "_needs_refill")

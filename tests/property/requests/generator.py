@@ -105,7 +105,7 @@ class RequestGenerator:
                 fields[part.name] = fact
             elif part.required or rng.random() < self._optional_share:
                 fields[part.name] = self._value(part.name, part.type, kind, facts, depth)
-        if {"every", "zone"} <= set(kind.__struct_fields__):
+        if {"every", "zone"} <= set(kind.__struct_fields__) and rng.random() >= self._oddness:
             fields["every"], fields["zone"] = values.timetable(rng)
         return kind(**fields)
 

@@ -36,6 +36,7 @@ from tests.property.requests.values import DAY_MS, DURATIONS_MS
 
 ANSWER_SECONDS = 30
 """After this long without an answer, the member counts as hung."""
+FAMILY_ROUNDS = 50
 DWELL_STEPS = 250
 DWELL_SHARE = 0.65
 TIME_SHARE = 0.02
@@ -119,10 +120,20 @@ class Trial:
                 else:
                     await self._request(turn.pop())
             self._check_member()
+        await self._send_the_rest(kinds)
         async with asyncio.timeout(ANSWER_SECONDS):
             await self._pass_time(400 * DAY_MS)
             await self._restart()
         self._check_member()
+
+    async def _send_the_rest(self, kinds: list[type[Struct]]) -> None:
+        """Send the operations that no step has sent; some need an id from an earlier answer."""
+        for kind in kinds:
+            family = [each for each in kinds if family_of(each) == family_of(kind)]
+            for each in family * FAMILY_ROUNDS:
+                if not self._coverage.sent[_tag(kind)]:
+                    async with asyncio.timeout(ANSWER_SECONDS):
+                        await self._request(each)
 
     def _check_member(self) -> None:
         assert self._node.failure is None, "the member has stopped"

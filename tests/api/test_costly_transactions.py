@@ -1,0 +1,73 @@
+"""A transaction that would hold up every member, or could not be answered, is refused first."""
+
+import base64
+
+import pytest
+
+from coordinator.keyspace.scan_limit import SCANNED_KEYS_MAX
+from coordinator_sdk.errors import InvalidRequest
+from coordinator_sdk.protocol.kv import Compare, Delete, Put, Range, Txn
+from tests.api.member import running
+from tests.domains.small_node import Small
+
+KEYS = 2000
+
+
+def nested(leaf):
+    """Return a valid transaction that has a transaction 40 times."""
+    return Txn(success=[Put(b"z"), *[leaf] * 40])
+
+
+@pytest.fixture
+def connection():
+    """Connect to a member that has some keys."""
+    small = Small()
+    for number in range(KEYS):
+        small.node.execute(Put(b"k%d" % number))
+    return small.connect()
+
+
+@pytest.mark.parametrize(
+    "leaf",
+    [
+        Txn(compare=[Compare(0, 1, b"k", range_end=b"l")] * 32),
+        Txn(success=[Range(b"k", b"l")] * 32),
+        Txn(failure=[Range(b"k", b"l", revision=2, limit=1)] * 32),
+        Txn(success=[Delete(b"k", b"l")] * 32),
+    ],
+    ids=["compares", "reads", "past reads", "deletions"],
+)
+async def test_ranges_that_cover_too_many_keys_never_reach_the_log(connection, leaf):
+    """Nesting multiplies the scans of a range; the error names the limit."""
+    index = connection.node.machine.index
+    with pytest.raises(InvalidRequest, match=f"at most {SCANNED_KEYS_MAX:,}"):
+        connection.ask(nested(leaf))
+    assert connection.node.machine.index == index
+
+
+async def test_ranges_that_scan_little_are_not_limited(connection):
+    """Counts, and reads of the first or last key, cost the same in a range of any size."""
+    cheap = [
+        Range(b"k", b"l", count_only=True),
+        Range(b"k", b"l", limit=1),
+        Range(b"k", b"l", limit=1, sort_order=2),
+    ]
+    proposed = []
+    connection.node.propose = lambda body, **context: proposed.append(body)
+    connection.table.pop(Txn, None)
+    connection.send_request(nested(Txn(success=[*cheap] * 20)))
+    assert (len(proposed), connection.failures) == (1, {})
+
+
+@pytest.mark.parametrize("depth", [48, 49, 50])
+async def test_a_deeply_nested_transaction_is_answered_or_not_applied(tmp_path, depth):
+    """Over etcd's JSON gateway it succeeds, or is refused with nothing changed."""
+    body = {"success": [{"request_put": {"key": base64.b64encode(b"a").decode()}}]}
+    for _ in range(depth):
+        body = {"success": [{"request_txn": body}]}  # type: ignore[dict-item]
+    async with running(tmp_path) as member:
+        before = member.node.revision
+        answer = await member.ask("POST", "/v3/kv/txn", body)
+        assert (answer.status, member.node.revision - before) == (
+            (200, 1) if depth < 49 else (400, 0)
+        )
