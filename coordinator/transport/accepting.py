@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.transport.connection import Ending, PeerConnection, PeerConnections
 from coordinator.transport.frames import Kind, ProtocolViolation
-from coordinator.transport.hello import answer, decode_hello, encode_hello, problem_of_caller
+from coordinator.transport.hello import answer, decode_hello, encode_hello, refusal_of_caller
 from coordinator.transport.interfaces import PeerHandler, PeerHello, Purpose
 
 if TYPE_CHECKING:
@@ -70,16 +70,13 @@ class Acceptor:
             raise ProtocolViolation("a frame before the hello")
         hello = decode_hello(body)
         own = self._handler.hello()
-        refusal = problem_of_caller(hello, own)
-        is_inquiry = hello.purpose == Purpose.INQUIRY
-        if not refusal and not is_inquiry:
-            refusal = self._handler.admit(hello)
+        refusal = refusal_of_caller(hello, self._handler)
         connection.send(Kind.HELLO, encode_hello(answer(own, hello, refusal)))
         connection.on_end = lambda: self._handshaking.pop(connection, None)
         if refusal:
             self.warn(f"refused member {hello.member:x} at {connection.other}: {refusal}")
             connection.drain(self._limits.handshake_s)
-        elif is_inquiry:
+        elif hello.purpose == Purpose.INQUIRY:
             connection.send(Kind.DESCRIPTION, self._handler.describe())
             connection.drain(self._limits.handshake_s)
         else:

@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from coordinator.transport.frames import decode
-from coordinator.transport.interfaces import PEER_FORMAT, PeerHello, Purpose
+from coordinator.transport.interfaces import PEER_FORMAT, PeerHandler, PeerHello, Purpose
 
 REFUSAL_CHARACTERS_MAX: Final = 500
 """Refusals are cut to this length, so that the hello stays within its size limit."""
@@ -60,6 +60,18 @@ def problem_of_caller(hello: PeerHello, own: PeerHello) -> str:
     if hello.member == own.member:
         return f"this is member {own.member:x} itself"
     return ""
+
+
+def refusal_of_caller(hello: PeerHello, handler: PeerHandler) -> str:
+    """Return why the transport or the handler refuses an incoming hello, or ""."""
+    own = handler.hello()
+    # A process without a cluster must learn that one exists, whatever else is wrong with the hello.
+    if hello.cluster and not own.cluster and (refusal := handler.admit(hello)):
+        return refusal
+    problem = problem_of_caller(hello, own)
+    if problem or hello.purpose == Purpose.INQUIRY:
+        return problem
+    return handler.admit(hello)
 
 
 def problem_of_answer(hello: PeerHello, target: int) -> str:

@@ -96,6 +96,9 @@ class PeerHandler(Protocol):
         Called for every peer that dials us for a link or a snapshot, and for every peer that
         answers our own hello. Not called for inquiries: a joining member knows neither its
         cluster's id nor its own.
+
+        While our own hello has no cluster, it is called for every caller that has one, whatever
+        the format, purpose and target of its hello.
         """
 
     def received(self, member: int, frame: bytes) -> None:

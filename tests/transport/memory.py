@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from coordinator.transport.errors import CannotListenForPeers, PeerRefused, PeerUnreachable
-from coordinator.transport.hello import anonymous, answer, problem_of_answer, problem_of_caller
+from coordinator.transport.hello import anonymous, answer, problem_of_answer, refusal_of_caller
 from coordinator.transport.interfaces import PeerHandler, PeerHello, Purpose
 from tests.transport.memory_link import MemoryLink
 from tests.transport.memory_stream import MemoryStream, ask
@@ -307,10 +307,7 @@ class MemoryNetwork:
 
     def check_caller(self, hello: PeerHello) -> str:
         """Return why a dialling member is rejected, if it is."""
-        problem = problem_of_caller(hello, self.handler.hello())
-        if problem or hello.purpose == Purpose.INQUIRY:
-            return problem
-        return self.handler.admit(hello)
+        return refusal_of_caller(hello, self.handler)
 
     # Dialling.
 

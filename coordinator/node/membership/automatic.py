@@ -35,12 +35,14 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("coordinator.node")
 
-QUIET_SECONDS: Final = 2 * TransportLimits().backoff_s_max
-"""How long no member must have dialled this one before it creates a cluster.
+QUIET_SECONDS: Final = TransportLimits().handshake_s + 2 * TransportLimits().backoff_s_max
+"""How long all initial members must answer that they know no cluster before they create one.
 
 Members that were added later are not in ``--initial-cluster``. If only they have data left, their
-attempts to connect are the only sign that the cluster exists.
+attempts to connect are the only sign that the cluster exists. An attempt at a pod's former address
+may have to time out before the next one starts.
 """
+_CONTACTS_MAX: Final = 256
 _EMPTY: Final = "the data directory at this address is empty"
 
 
@@ -48,32 +50,35 @@ class EmptyMember:
     """The `PeerHandler` of an initial member without data: it answers inquiries, and admits nobody.
 
     Args:
-        member_id: The id that it would have in a new cluster, under which other members dial it.
+        member_id: The id that it would have in a new cluster.
+
+    Attributes:
+        contacts: The cluster and member ids of the members that it has been in contact with. They
+            never expire, because a member that falls silent may only be restarting.
     """
 
     def __init__(self, member_id: int) -> None:
-        self._member_id = member_id
-        self._now = asyncio.get_running_loop().time
-        self._quiet_since = self._now()
-        self.was_dialled = False
+        self.member_id = member_id
+        self.contacts: set[tuple[int, int]] = set()
 
-    @property
-    def is_quiet(self) -> bool:
-        """Whether it has listened for `QUIET_SECONDS` without being dialled."""
-        return self._now() - self._quiet_since >= QUIET_SECONDS
+    def note_contact(self, cluster: int, member: int) -> None:
+        """Remember a member of an existing cluster."""
+        if cluster and member and len(self.contacts) < _CONTACTS_MAX:
+            self.contacts.add((cluster, member))
 
     def hello(self) -> PeerHello:
         """Return a hello without a cluster."""
-        return PeerHello(PEER_FORMAT, 0, self._member_id, 0, 0)
+        return PeerHello(PEER_FORMAT, 0, self.member_id, 0, 0)
 
     def admit(self, hello: PeerHello) -> str:
         """Refuse a member, and remember that there is one."""
-        self._quiet_since, self.was_dialled = self._now(), True
+        self.note_contact(hello.cluster, hello.member)
         return _EMPTY
 
     def describe(self) -> bytes:
-        """Answer that this member belongs to no cluster."""
-        return encode_description(PeerDescription(FORMAT, 0, 0, []))
+        """Answer without a member id, but name a known cluster, so that nobody creates another."""
+        cluster, _ = min(self.contacts, default=(0, 0))
+        return encode_description(PeerDescription(FORMAT, cluster, 0, []))
 
     def open_snapshot(self, member: int, head: bytes) -> SnapshotSink:
         """Refuse a snapshot."""
@@ -99,7 +104,8 @@ async def create_or_join(config: Config, environment: Environment, inquire: Inqu
     """Wait until a member with an empty data directory can safely create or join its cluster.
 
     It creates the cluster if it is an initial member and all other initial members answer that they
-    have no data either. It joins an existing cluster as `join_if_safe` allows.
+    have no data either, and none of them has been in contact with a member of an existing cluster.
+    It joins an existing cluster as `join_if_safe` allows.
 
     Raises:
         ConfigError: The cluster flags are inconsistent.
@@ -116,12 +122,18 @@ async def create_or_join(config: Config, environment: Environment, inquire: Inqu
             network = environment.open_network(config)
             listening.push_async_callback(network.close)
             await network.start(empty)
-        last_obstacle = ""
+        now = asyncio.get_running_loop().time
+        last_obstacle, quiet_since = "", 0.0
         while True:
             answers, failures = await inquire_all(list(urls), inquire)
+            if empty:
+                for answer in answers.values():
+                    empty.note_contact(answer.cluster, answer.member)
             silent = [each for each in others if answers.keys().isdisjoint(each)]
             if any(answer.members for answer in answers.values()):
                 outcome = join_if_safe(own, answers)
+                if empty and not isinstance(outcome, str):
+                    outcome = _sign_of_older_cluster(empty, outcome) or outcome
                 if not isinstance(outcome, str):
                     return outcome
                 obstacle = outcome
@@ -133,14 +145,20 @@ async def create_or_join(config: Config, environment: Environment, inquire: Inqu
                     for url in each
                 )
                 obstacle = f"not all initial members answer: {reasons}"
+            elif empty and empty.contacts:
+                obstacle = (
+                    "no initial member has data, but a member of an existing cluster dials this "
+                    "one or did so earlier: restore a backup, or stop that cluster's members and "
+                    "restart this one to create an empty cluster"
+                )
             elif empty is None or any(answer.cluster for answer in answers.values()):
                 obstacle = "no initial member has the cluster's data yet"
-            elif empty.is_quiet:
-                return founder(config, cluster)
-            elif empty.was_dialled:
-                obstacle = "no initial member has data, but a member of an existing cluster dials"
             else:
                 obstacle = "no initial member has data; listening for members that were added later"
+                if obstacle != last_obstacle:
+                    quiet_since = now()
+                elif now() - quiet_since >= QUIET_SECONDS:
+                    return founder(config, cluster)
             if obstacle != last_obstacle:
                 last_obstacle = obstacle
                 _log.warning("waiting to create or join a cluster: %s", obstacle)
@@ -199,6 +217,23 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
     if silent and not record.is_learner:
         return f"all voters must confirm that this voter is new; no answer from {', '.join(silent)}"
     return joiner(own, answer)
+
+
+def _sign_of_older_cluster(empty: EmptyMember, origin: Origin) -> str:
+    """Return why an initial member must not give its vote to a cluster that was just created.
+
+    Another initial member may have created it just before a survivor of an older cluster made
+    contact. Both clusters then have the same id, but the new one does not list the survivor.
+    """
+    listed = {(origin.cluster_id, member) for member in origin.peers}
+    unlisted = empty.contacts - listed
+    if origin.member_id != empty.member_id or not unlisted:
+        return ""
+    cluster, member = min(unlisted)
+    return (
+        f"member {member:016x} of cluster {cluster:016x} has made contact, but the other initial "
+        "members do not list it: they may have created a second cluster"
+    )
 
 
 def _listed_urls(answers: Mapping[str, PeerDescription]) -> list[str]:
