@@ -25,6 +25,7 @@ from coordinator_sdk.protocol.auth import (
     OLD_REVISION,
     PERMISSION_DENIED,
     USER_EMPTY,
+    USER_NOT_FOUND,
 )
 
 if TYPE_CHECKING:
@@ -52,6 +53,8 @@ _MEMBER_STATES: Final = (_LEARNER, "etcdserver: not capable")
 """Errors of a member that cannot serve yet: UNAVAILABLE up to 3.5, FAILED_PRECONDITION since."""
 _LOGIN_NEEDED: Final = (INVALID_TOKEN, OLD_REVISION, USER_EMPTY)
 """Errors after which a new login helps."""
+_USER_CHANGES: Final = (PERMISSION_DENIED, USER_NOT_FOUND, INVALID_TOKEN, OLD_REVISION)
+"""Errors that occur while a user or its role is recreated, even right after a login."""
 _REFUSALS: Final = (
     Code.INVALID_ARGUMENT,
     Code.PERMISSION_DENIED,
@@ -99,6 +102,10 @@ class EtcdClient:
     Args:
         settings: The endpoints and credentials.
         timeout_s: The timeout of a call.
+
+    Attributes:
+        was_authorized: Set by the caller once the user's rights have proved sufficient. From then
+            on, missing rights are a temporary failure rather than a wrong configuration.
     """
 
     def __init__(self, settings: EtcdSettings, timeout_s: float = PATIENCE_S) -> None:
@@ -116,6 +123,7 @@ class EtcdClient:
         self._warnings: set[str] = set()
         self._password = settings.password
         self._next_login_at = float("-inf")
+        self.was_authorized = False
 
     async def call(self, name: str, request: dict[str, Any], megabytes: int = 0) -> Message:
         """Make a unary call and return its response; log in again if the token has expired.
@@ -385,7 +393,8 @@ class EtcdClient:
             return LogFull(text)
         # A password that has worked before is being changed, and all replicas share it.
         is_password_changed = failure.message == AUTH_FAILED and self._has_connected
-        if is_password_changed or failure.message in _MEMBER_STATES:
+        is_user_changed = failure.message in _USER_CHANGES and self.was_authorized
+        if is_password_changed or is_user_changed or failure.message in _MEMBER_STATES:
             return LogUnreachable(text)
         if failure.code in _REFUSALS or "larger than max" in failure.message:
             return LogRefused(text)

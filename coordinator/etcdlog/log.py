@@ -160,10 +160,12 @@ class EtcdLog:
         try:
             answer = await self._client.call("KV/Txn", transaction, len(data) >> 20)
         except LogFull:
+            self._client.was_authorized = True  # A replica may run on a full etcd from its start.
             # The write that fills etcd is applied, although it is reported as refused.
             if position := await self._position_of(key, seen):
                 return Appended(position, is_new=True)
             raise
+        self._client.was_authorized = True
         if answer.succeeded:
             position = answer.responses[0].response_put.prev_kv.version + 1
             self._advance(position, key)

@@ -22,7 +22,14 @@ from coordinator.sharedlog.ports import (
     LogRefused,
     LogUnreachable,
 )
-from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
+from coordinator_sdk.protocol.auth import (
+    AUTH_FAILED,
+    INVALID_TOKEN,
+    OLD_REVISION,
+    PERMISSION_DENIED,
+    USER_EMPTY,
+    USER_NOT_FOUND,
+)
 from coordinator_sdk.testing import free_port
 from tests.api.member import Running, running
 from tests.etcdlog.scripted import scripted
@@ -270,6 +277,27 @@ async def test_a_changed_password_is_awaited(tmp_path: Path) -> None:
                 await log.end()
             file.write_text("new")
             assert await log.end() == 0
+
+
+@pytest.mark.parametrize(
+    "failures",
+    [
+        [(Status.PERMISSION_DENIED, PERMISSION_DENIED)],
+        [(Status.FAILED_PRECONDITION, USER_NOT_FOUND)],
+        [(Status.UNAUTHENTICATED, INVALID_TOKEN)] * 2,
+        [(Status.INVALID_ARGUMENT, OLD_REVISION)] * 2,
+    ],
+)
+async def test_a_recreated_user_is_awaited(failures: list[tuple[grpc.StatusCode, str]]) -> None:
+    """A running replica retries while its user changes, also if a new token is outdated at once."""
+    async with scripted() as etcd, log_on(etcd.url, user="ada", password="x") as log:
+        etcd.failures["KV/Txn"] = [(Status.RESOURCE_EXHAUSTED, NO_SPACE)] * 2
+        with pytest.raises(LogFull):
+            await log.append("a", 0, b"")
+        etcd.failures["KV/Range"] = list(failures)
+        with pytest.raises(LogUnreachable):
+            await log.end()
+        assert await log.end() == 0
 
 
 async def test_a_token_is_renewed() -> None:

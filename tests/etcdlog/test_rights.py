@@ -12,7 +12,7 @@ import pytest_asyncio
 
 from coordinator.etcdlog.log import EtcdLog
 from coordinator.etcdlog.settings import EtcdSettings
-from coordinator.sharedlog.ports import WINDOW, LogRefused, SnapshotManifest
+from coordinator.sharedlog.ports import WINDOW, LogRefused, LogUnreachable, SnapshotManifest
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_program, running_etcd
 from tests.etcd.client import Grpc, connected
 
@@ -117,7 +117,7 @@ async def test_rights_on_the_prefix_are_enough(server: EtcdServer, root: Adminis
 async def test_a_replica_resumes_when_revoked_rights_return(
     server: EtcdServer, root: Administrator
 ) -> None:
-    """Without its rights a replica is refused with what it needs, and resumes once it has them."""
+    """Missing rights stop only a replica that has never written; others resume once they return."""
     log = EtcdLog(settings_of(server))
     await log.open()
     end = await log.end()
@@ -126,6 +126,15 @@ async def test_a_replica_resumes_when_revoked_rights_return(
         await log.append("x", end, b"")
     await root.grant()
     assert (await log.append("x", end, b"")).is_new
+    await root.call("Auth/UserDelete", name="replica")
+    await root.call("Auth/UserAdd", name="replica", password="r")
+    try:
+        for call in (log.end, lambda: log.append("z", end, b"")):
+            with pytest.raises(LogUnreachable, match="readwrite on all of --etcd-prefix"):
+                await call()
+    finally:
+        await root.call("Auth/UserGrantRole", user="replica", role="replica")
+    assert (await log.append("z", end, b"")).is_new
     await log.close()
 
 
