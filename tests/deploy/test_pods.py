@@ -19,8 +19,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 
 
 def processes_of(container: dict[str, Any], folder: Path) -> list[CoordinatorProcess]:
-    """Prepare four pods with the template's cluster flags, and loopback addresses for its names."""
-    peer_urls = [f"http://127.0.0.1:{free_port()}" for _ in range(4)]
+    """Prepare five pods with the template's cluster flags, and loopback addresses for its names."""
+    peer_urls = [f"http://127.0.0.1:{free_port()}" for _ in range(5)]
     pods = []
     for number, peer_url in enumerate(peer_urls):
         name = f"coordinator-{number}"
@@ -47,7 +47,7 @@ def processes_of(container: dict[str, Any], folder: Path) -> list[CoordinatorPro
 async def pods(
     manifests: dict[tuple[str, str], Any], tmp_path: Path
 ) -> AsyncIterator[list[CoordinatorProcess]]:
-    """Run the first three pods with one key in their cluster; the fourth is only prepared."""
+    """Run the first three pods with one key in their cluster; two more are only prepared."""
     (container,) = manifests["StatefulSet", "coordinator"]["spec"]["template"]["spec"]["containers"]
     prepared = processes_of(container, tmp_path)
     try:
@@ -120,6 +120,27 @@ async def test_a_fourth_pod_joins_and_outlives_the_first_three(
     await waits(pods[3], "add this member with coordctl member add")
     async with Client(pods[0].url) as client:
         await add(client, pods[3])
+    lose_volumes(*pods[:3])
+    for pod in pods[:3]:
+        await waits(pod, "a member of an existing cluster dials")
+
+
+async def test_two_of_five_are_replaced_and_later_pods_outlive_them(
+    pods: list[CoordinatorProcess],
+) -> None:
+    """Two lost members are removed before either is added; their new ids hide no survivor."""
+    async with Client(pods[0].url) as client:
+        for pod in pods[3:]:
+            pod.spawn()
+            await add(client, pod)
+        lost = [int(pod.status(START_SECONDS)["member"], 16) for pod in pods[1:3]]
+        lose_volumes(*pods[1:3])
+        for pod in pods[1:3]:
+            await waits(pod, "has run at this address before")
+        for member in lost:
+            await client.cluster.remove_member(member)
+        for pod in pods[1:3]:
+            await add(client, pod)
     lose_volumes(*pods[:3])
     for pod in pods[:3]:
         await waits(pod, "a member of an existing cluster dials")
