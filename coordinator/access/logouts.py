@@ -1,5 +1,8 @@
 """The tokens that a user has logged out, as part of the replicated user record. Pure.
 
+All tokens that stem from one login by renewal count as one token here: they share a digest and a
+time of issue, and their expiry is the latest that a renewal can reach.
+
 A logout is kept until its token would have expired, and a user has at most `LOGOUTS_MAX`. Dropping
 a logout never makes its token valid again, whatever the clocks say: it is merged into one summary,
 which refuses every token that could be one of the dropped ones. The summary of expired logouts

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from coordinator.access.store import AuthStore
     from coordinator.config import Config
 
+LOGIN_MS_MAX: Final = 12 * 3_600_000
+"""This long after the login, a token can no longer be renewed without the password."""
 CACHED_MAX: Final = 16_384
 """The number of verified tokens in the cache."""
 LONG_CHARACTERS: Final = 512
@@ -126,8 +128,8 @@ class Credentials:
         return proof if proof.token else None
 
     def revoke_locally(self, proof: Proof) -> None:
-        """Revoke a token on this member only, until it restarts."""
-        self._revoked.add(proof.user, proof.token, proof.expires_ms, self._clock_ms())
+        """Revoke a token and the others of its login on this member only, until it restarts."""
+        self._revoked.add(proof.user, proof.token, proof.last_expiry_ms, self._clock_ms())
 
     def _verify(self, credential: str) -> Proof:
         auth = self._auth()
@@ -191,15 +193,20 @@ class Credentials:
         claims = jwt.verify(token, self._issuer(), now_ms / 1000)
         if claims.revision > self._auth().revision + REVISIONS_AHEAD_MAX:
             raise CredentialRefused("of a cluster that was restored from a backup of this one")
+        # The limit follows from the first token alone, so members agree on it whatever their `ttl`.
+        login = claims.login or jwt.LoginClaims(
+            digest, claims.began_ms, claims.expires_ms + LOGIN_MS_MAX
+        )
         return Proof(
             claims.subject,
             claims.revision,
             expires_ms=claims.expires_ms,
             began_ms=claims.began_ms,
             is_login=True,
-            token=digest,
-            issued_ms=claims.issued_ms,
+            token=login.digest,
+            issued_ms=login.began_ms,
             accepted_revision=claims.revision,
+            renewable_to_ms=login.until_ms,
         )
 
     def verify_certificate(self, names: Sequence[str]) -> Proof | None:
@@ -232,13 +239,12 @@ class Credentials:
 
     # ------------------------------------------------------------ issuing
 
-    async def issue(self, user: str, revision: int, began_ms: int = 0) -> tuple[str, int]:
-        """Issue a token.
+    async def issue(self, user: str, revision: int) -> tuple[str, int]:
+        """Issue the first token of a login.
 
         Args:
             user: The user.
             revision: The revision of users and roles at which the user was authenticated.
-            began_ms: Unix time of the original login; 0 for now.
 
         Returns:
             The token, and the Unix time in ms at which it expires; a simple one stays valid while
@@ -249,11 +255,32 @@ class Credentials:
             Unavailable: The shared secret has not reached this member yet.
         """
         await self.keys.ensure_shared_secret()
-        now_ms = self._clock_ms()
         if self.issues_simple_tokens:
-            return self._simple.issue(self.keys.secret_name(), user, revision, now_ms)
+            return self._simple.issue(self.keys.secret_name(), user, revision, self._clock_ms())
+        return self._issue_jwt(user, revision)
+
+    async def renew(self, token: str, proof: Proof) -> tuple[str, int]:
+        """Return the next token of a login and its expiry; it raises like `issue`.
+
+        The old token stays valid, and one logout revokes both. A simple token is returned as it is,
+        because verifying has extended it.
+
+        Args:
+            token: A token from a login.
+            proof: The result of verifying it.
+        """
+        if proof.is_sliding or self.issues_simple_tokens:
+            return token, proof.expires_ms
+        await self.keys.ensure_shared_secret()
+        login = jwt.LoginClaims(proof.token, proof.began_ms, proof.renewable_to_ms)
+        return self._issue_jwt(proof.user, proof.auth_revision, login)
+
+    def _issue_jwt(
+        self, user: str, revision: int, login: jwt.LoginClaims | None = None
+    ) -> tuple[str, int]:
         key, life_s = self.keys.signing_key(), self._ttl_ms / 1000
-        return jwt.issue(self._issuer(), key, user, revision, now_ms / 1000, life_s, began_ms)
+        now_s = self._clock_ms() / 1000
+        return jwt.issue(self._issuer(), key, user, revision, now_s, life_s, login)
 
     def _issuer(self) -> jwt.Issuer:
         audience = self._config.jwt_audience or f"{self._cluster():016x}"

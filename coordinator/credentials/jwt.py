@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import msgspec
 
-from coordinator.credentials.proof import CredentialRefused
+from coordinator.credentials.proof import DIGEST_BYTES, CredentialRefused
 from coordinator.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
 
 TOKEN_BYTES_MAX: Final = 24_576
@@ -30,6 +30,7 @@ SKEW_SECONDS: Final = 60
 """How far the issuer's clock may be ahead."""
 USER_BYTES_MAX: Final = 256
 _FORM: Final = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)")
+_DIGEST: Final = re.compile(f"[0-9a-f]{{{2 * DIGEST_BYTES}}}")
 _claims: Final = msgspec.json.Decoder(dict[str, Any])
 _KNOWN_TYPES: Final = ("", "jwt", "at+jwt", "jose")
 """Accepted values of ``typ``, lowercase and without ``application/``; see RFC 7515."""
@@ -50,6 +51,21 @@ _header: Final = msgspec.json.Decoder(_TokenHeader)
 
 
 @dataclass(frozen=True)
+class LoginClaims:
+    """What a renewed token inherits from its login.
+
+    Attributes:
+        digest: The digest of the login's first token, ``login``.
+        began_ms: Unix time of the login, ``began``.
+        until_ms: Unix time by which all of its tokens expire, ``until``.
+    """
+
+    digest: bytes
+    began_ms: int
+    until_ms: int
+
+
+@dataclass(frozen=True)
 class Claims:
     """The claims of a verified token.
 
@@ -59,6 +75,7 @@ class Claims:
         revision: The revision of users and roles at which it was issued; 0 if it has no such claim.
         began_ms: Unix time of the original login; never later than the time of issue.
         issued_ms: Unix time at which it was issued.
+        login: The login that it was renewed from; None if it names none.
     """
 
     subject: str
@@ -66,6 +83,7 @@ class Claims:
     revision: int = 0
     began_ms: int = 0
     issued_ms: int = 0
+    login: LoginClaims | None = None
 
 
 @dataclass(frozen=True)
@@ -168,7 +186,19 @@ def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) ->
     if type(revision) is not int or not 0 <= revision < 1 << 63:
         raise CredentialRefused("its revision is invalid")
     began = min(issued, _time(claims, "began")) if "began" in claims else issued
-    return Claims(subject, int(expires * 1000), revision, int(began * 1000), int(issued * 1000))
+    began_ms = int(began * 1000)
+    login = _login_of(claims, began_ms)
+    return Claims(subject, int(expires * 1000), revision, began_ms, int(issued * 1000), login)
+
+
+def _login_of(claims: dict[str, Any], began_ms: int) -> LoginClaims | None:
+    # Other issuers may use the same names for something else, so another form is no error.
+    digest, until = claims.get("login"), claims.get("until")
+    if not isinstance(digest, str) or not _DIGEST.fullmatch(digest):
+        return None
+    if type(until) is not int or not 0 <= until < 1 << 40:
+        return None
+    return LoginClaims(bytes.fromhex(digest), began_ms, until * 1000)
 
 
 def _time(claims: dict[str, Any], name: str) -> float:
@@ -189,7 +219,7 @@ def issue(
     revision: int,
     now_seconds: float,
     life_seconds: float,
-    began_ms: int = 0,
+    login: LoginClaims | None = None,
 ) -> tuple[str, int]:
     """Issue a token.
 
@@ -200,7 +230,7 @@ def issue(
         revision: The revision of users and roles at which the user was authenticated.
         now_seconds: Unix time.
         life_seconds: The token's lifetime.
-        began_ms: Unix time of the original login; 0 for now.
+        login: The login that the token continues; None for a new one.
 
     Returns:
         The token, and the Unix time in ms at which it expires.
@@ -213,6 +243,8 @@ def issue(
     if key.signing is None:
         raise InvalidKey("the key only verifies")
     expires = math.ceil(now_seconds + life_seconds)
+    if login is not None:
+        expires = min(expires, login.until_ms // 1000)
     claims = {
         "iss": issuer.name,
         "aud": issuer.audience,
@@ -222,7 +254,9 @@ def issue(
         "jti": secrets.token_urlsafe(9),
         "revision": revision,
     }
-    if began_ms:
-        claims["began"] = began_ms // 1000
+    if login is not None:
+        claims["login"] = login.digest.hex()
+        claims["began"] = login.began_ms // 1000
+        claims["until"] = login.until_ms // 1000
     token = jws.sign(claims, key.signing, {"kid": key.kid}, key.algorithm)
     return str(token), expires * 1000

@@ -28,11 +28,14 @@ class Proof:
         expires_ms: Unix time at which the credential expires; 0 for never.
         began_ms: Unix time of the original login; 0 if unknown.
         is_login: Whether the credential is a token from a login to this cluster.
-        token: The digest that identifies a token in a logout; empty for other credentials.
-        issued_ms: Unix time at which a token was issued.
+        token: The digest that identifies a token in a logout; empty for other credentials. A
+            renewed token has the digest of the first token of its login.
+        issued_ms: Unix time at which a token was issued; for a renewed one, that of the login.
         accepted_revision: For a token from a login, an auth revision at which it is known not to
             have been logged out.
         is_sliding: Whether each use extends the token's lifetime.
+        renewable_to_ms: Unix time by which all tokens of the same login expire; 0 for a credential
+            that is never exchanged for another.
     """
 
     user: str
@@ -45,6 +48,12 @@ class Proof:
     issued_ms: int = 0
     accepted_revision: int = 0
     is_sliding: bool = False
+    renewable_to_ms: int = 0
+
+    @property
+    def last_expiry_ms(self) -> int:
+        """Unix time until which a logout must be kept, to outlast every token that it revokes."""
+        return max(self.expires_ms, self.renewable_to_ms)
 
 
 class CredentialRefused(Exception):

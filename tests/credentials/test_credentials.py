@@ -481,3 +481,27 @@ def test_refusals_do_not_quote_the_credential() -> None:
         with pytest.raises(CredentialRefused) as refused:
             Member().credentials.verify(text)
         assert secret not in str(refused.value)
+
+
+# ---------------------------------------------------------------- renewal
+
+
+async def test_no_renewal_outlasts_the_logout_of_its_login() -> None:
+    """Whichever lifetime each member gives to tokens, all tokens of a login have one digest, and
+    expire by the time that each of them names for a logout."""
+    short = Member(auth_token="jwt,ttl=1h")
+    long = Member(short.store, auth_token="jwt,ttl=100h")
+    for first, second in ((short, long), (long, short)):
+        text = await first.token()
+        original = second.credentials.verify(text)
+        text, _ = await second.credentials.renew(text, original)
+        successor = first.credentials.verify(text)
+        assert successor.token == original.token
+        assert successor.last_expiry_ms == original.last_expiry_ms
+
+
+async def test_a_simple_token_is_never_exchanged() -> None:
+    """Even a member that issues JSON Web Tokens extends a simple token instead of replacing it."""
+    simple = Member(auth_token="simple")
+    text, credentials = await simple.token(), Member(simple.store).credentials
+    assert (await credentials.renew(text, credentials.verify(text)))[0] == text

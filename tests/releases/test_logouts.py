@@ -31,6 +31,15 @@ def logged_out(member: CoordinatorProcess) -> str:
     return token
 
 
+def renewed(member: CoordinatorProcess, token: str) -> str:
+    """Renew a cookie at a member; return the new token."""
+    headers = {"cookie": f"coordinator_session={token}", "origin": member.url}
+    headers["x-coordinator-csrf"] = "1"
+    answer = httpx.post(f"{member.url}/v1/auth/renew", headers=headers, timeout=30, trust_env=False)
+    assert answer.status_code == 200
+    return answer.headers["set-cookie"].partition("=")[2].partition(";")[0]
+
+
 def accepting(members: list[CoordinatorProcess], token: str) -> list[bool]:
     """Return for each member whether it accepts a write with a token."""
     statuses = [post(member, "kv/txn", token).status_code for member in members]
@@ -43,7 +52,8 @@ async def test_logouts_are_replicated_from_the_last_upgrade_on(
     engine: Engine | None, repository: Path, tmp_path: Path
 ) -> None:
     """In a mixed cluster a logout counts on its member only, and states stay equal. After the last
-    upgrade it counts on all members, also after they were killed."""
+    upgrade it counts on all members, also after they were killed. Both releases accept each other's
+    tokens, and a logout ends a login that began at the old release."""
     release = unpack(LOGOUTS_FORMAT - 1, tmp_path / "released")
     options = [f"--password-cost={COST}"]
     async with AsyncExitStack() as stack:
@@ -68,10 +78,20 @@ async def test_logouts_are_replicated_from_the_last_upgrade_on(
         assert new.status()["format"] == release.format
         assert post(old, "auth/init", password=PASSWORD).status_code == 200
         assert accepting([new, old], logged_out(new)) == [False, True]
+        original, other = (
+            post(old, "auth/login", user="root", password=PASSWORD).json()["token"] for _ in "ab"
+        )
+        successor = renewed(new, original)
+        other = renewed(old, renewed(new, other))
+        assert all(accepting(members, successor))
         old.stop()
         today(old)
         old.start(60)
         token = logged_out(old)
+        assert all(accepting(members, original))
+        assert post(old, "auth/logout", successor).status_code == 204
+        assert not any(accepting(members, original))
+        assert all(accepting(members, renewed(old, other)))
         assert not any(accepting(members, token))
         for member in members:
             member.kill()

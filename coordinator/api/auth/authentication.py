@@ -21,7 +21,7 @@ from coordinator.api.auth.logout_expiry import LogoutExpiry
 from coordinator.api.auth.origin_check import is_this_machine
 from coordinator.api.reading import fresh
 from coordinator.config import ConfigError
-from coordinator.credentials.credentials import Credentials
+from coordinator.credentials.credentials import LOGIN_MS_MAX, Credentials
 from coordinator.credentials.jwt import TOKEN_BYTES_MAX
 from coordinator.credentials.limiter import LoginLimiter
 from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, Proof
@@ -46,8 +46,6 @@ if TYPE_CHECKING:
 
 audit = logging.getLogger("coordinator.audit")
 
-LOGIN_MS_MAX: Final = 12 * 3_600_000
-"""This long after the login, a token can no longer be renewed without the password."""
 AUTH_REQUIRED: Final = (
     "authentication is required here and not turned on yet; `coordctl auth init` on the member's "
     "own machine creates the user root and turns it on"
@@ -214,9 +212,10 @@ class Authenticator:
         return LoginResult(token, user, expires_ms, revision, now_ms())
 
     async def log_out(self, credential: str, origin: str) -> None:
-        """Revoke a token on all members; an API key or a wrong credential changes nothing.
+        """Revoke all tokens of a login on all members, given one of them.
 
-        Below format 6, the token is revoked on this member only.
+        An API key or a wrong credential changes nothing. Below format 6, the tokens are revoked on
+        this member only.
 
         Args:
             credential: The value of ``Authorization`` or of the cookie.
@@ -258,7 +257,7 @@ class Authenticator:
             return False  # It is invalid everywhere, and must not count against the user's limit.
         if proof.token not in user.logouts:
             command = TokenRevoke(
-                proof.user, proof.token, proof.issued_ms, proof.expires_ms, not proof.is_login
+                proof.user, proof.token, proof.issued_ms, proof.last_expiry_ms, not proof.is_login
             )
             await self._node.execute(command, actor=proof.user)
         return True
@@ -268,7 +267,7 @@ class Authenticator:
         self.logouts += 1
 
     async def renew(self, credential: str, origin: str) -> LoginResult:
-        """Exchange a valid token for one of the same user that expires later.
+        """Exchange a valid token for one of the same login that expires later.
 
         Args:
             credential: The token.
@@ -293,11 +292,7 @@ class Authenticator:
         authorize(self._node, caller, AuthStatus())
         if now_ms() >= proof.began_ms + LOGIN_MS_MAX:
             raise Unauthenticated(INVALID_TOKEN, reason="expired")
-        expires_ms = proof.expires_ms
-        if not self.credentials.issues_simple_tokens:  # Verifying has extended a simple one.
-            token, expires_ms = await self.credentials.issue(
-                proof.user, proof.auth_revision, proof.began_ms
-            )
+        token, expires_ms = await self.credentials.renew(token, proof)
         return LoginResult(token, proof.user, expires_ms, proof.auth_revision, now_ms())
 
     async def _check_password(self, user: str, password: str) -> tuple[bool, int]:

@@ -120,9 +120,10 @@ async def _renew(request: Request) -> Response:
     status_code=204,
 )
 async def _logout(request: Request) -> Response:
-    """Revoke the request's token on every member, and delete the browser's cookie.
+    """End the login of the request's token on every member, and delete the browser's cookie.
 
-    Streams that were opened with the token end. An API key is not affected: revoke it instead.
+    Tokens from before and after a renewal are revoked too, and their streams end. An API key is not
+    affected: revoke it instead.
     After an error, other members may still accept the token: repeat the request.
     """
     serving = request.app.state.serving

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from pathlib import Path
 from typing import Any
@@ -13,14 +14,35 @@ import pytest
 from coordinator.api.auth import authentication
 from coordinator.api.auth.authorization import authorize
 from coordinator.credentials.keys import private_key
+from coordinator.wire.command import LogoutsExpire
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import Reauthenticate
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Put, Range, Watch
 from tests.api.member import until
 from tests.api.together import NAMES, guard, together
-from tests.api.users import COST, KEYS
+from tests.api.users import COST, KEYS, Guarded, guarded
 from tests.credentials import keys
+
+HOUR_MS = 3_600_000
+
+
+async def renewed(house: Guarded, token: str) -> str:
+    """Renew a cookie at a member; return the new token, or an empty string if it is refused."""
+    own = f"127.0.0.1:{house.member.port}"
+    page = [("host", own), ("origin", f"http://{own}"), ("x-coordinator-csrf", "1")]
+    page.append(("cookie", f"coordinator_session={token}"))
+    answer = await house.member.ask("POST", "/v1/auth/renew", b"", page)
+    assert answer.status in (200, 401)
+    return answer.headers.get("set-cookie", "").partition("=")[2].partition(";")[0]
+
+
+async def accepts(house: Guarded, token: str) -> bool:
+    """Return whether a member serves a linearizable read with a token."""
+    status = (await house.ask("GET", "/v1/kv/app/a", token=token)).status
+    assert token
+    assert status in (401, 404)
+    return status == 404
 
 
 @pytest.mark.parametrize("kind", ["jwt", "simple", "external"])
@@ -73,6 +95,7 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
         name = cluster.follower()
         alone, leader = houses[name], houses[cluster.leader()]
         token = await alone.token("root")
+        successor = await renewed(alone, token)
         cluster.cut_off(name)
         leader_watch = alone.member.node.group.leader_watch
         await until(lambda: leader_watch.is_leaderless)
@@ -87,6 +110,7 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
         cluster.switchboard.mend_all()
         await until(lambda: not leader_watch.is_leaderless)
         assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
+        assert not await accepts(alone, successor)
         assert (await leader.ask("GET", "/v1/kv/a", token=token)).status == 404
         assert (await alone.ask("POST", "/v1/auth/logout", token=token)).status == 204
         assert (await leader.ask("GET", "/v1/kv/a", token=token)).status == 401
@@ -124,3 +148,87 @@ async def test_a_simple_token_stays_revoked_after_its_logout_has_expired(
         await until(lambda: bool(alone.member.node.machine.auth.users["root"].dropped_logouts))
         assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
         assert (await leader.ask("GET", "/v1/kv/a")).status == 404
+
+
+async def test_a_logout_ends_the_whole_login_and_no_other(tmp_path: Path) -> None:
+    """Renewal leaves the old token valid. A logout with any token of a login ends its earlier,
+    later and parallel tokens and their streams on every member, but none of another login."""
+    async with together(tmp_path, password_cost=COST) as cluster:
+        houses = await guard(cluster.members.values())
+        first, second, third = houses
+        logins = []
+        for _ in range(4):
+            original = await first.token("root")
+            child = await renewed(second, original)
+            grandchild, sibling = await renewed(third, child), await renewed(first, original)
+            logins.append([original, child, grandchild, sibling])
+        for position, tokens in enumerate(logins):
+            assert len(set(tokens)) == len(tokens)
+            assert all([await accepts(third, token) for token in tokens])
+            async with second.member.web_socket(greet=False) as socket:
+                await socket.call(Reauthenticate(tokens[position - 1]))
+                await socket.greet()
+                assert not isinstance(await socket.call(Watch(b"app/b")), Failure)
+                logout = await first.ask("POST", "/v1/auth/logout", token=tokens[position])
+                assert logout.status == 204
+                for house in houses:
+                    assert not any([await accepts(house, token) for token in tokens])
+                    assert not any([await renewed(house, token) for token in tokens])
+                assert isinstance(await socket.item(), Failure)
+
+
+@pytest.mark.parametrize("is_clock_wrong", [False, True])
+async def test_a_logout_outlasts_every_token_of_its_login(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_clock_wrong: bool
+) -> None:
+    """A renewed token stays revoked after the token of the logout has expired, also if a wrong
+    clock has removed the logout early. With a correct clock, an older login goes on."""
+    ahead_ms, now_ms = 0, authentication.now_ms
+    monkeypatch.setattr(authentication, "now_ms", lambda: now_ms() + ahead_ms)
+    async with guarded(tmp_path) as house:
+        older, original = await house.token("root"), await house.token("root")
+        ahead_ms = HOUR_MS * 3 // 4
+        older, successor = await renewed(house, older), await renewed(house, original)
+        assert (await house.ask("POST", "/v1/auth/logout", token=original)).status == 204
+        node = house.member.node
+        if is_clock_wrong:
+            ahead_ms = 14 * HOUR_MS
+            await until(lambda: not node.machine.auth.users["root"].logouts)
+        ahead_ms = HOUR_MS * 3 // 2
+        await node.execute(LogoutsExpire(["root"], authentication.now_ms()))
+        assert not await accepts(house, successor)
+        assert not await renewed(house, successor)
+        assert is_clock_wrong or await accepts(house, await renewed(house, older))
+
+
+async def test_a_cut_off_member_serves_only_serializable_reads_after_a_logout(
+    tmp_path: Path,
+) -> None:
+    """A member that has not applied a logout accepts the token for serializable reads, but for no
+    other read and no write. Once it has caught up, it refuses serializable reads too."""
+    async with together(tmp_path, password_cost=COST) as cluster:
+        houses = dict(zip(NAMES, await guard(cluster.members.values()), strict=True))
+        name = cluster.follower()
+        alone, leader = houses[name], houses[cluster.leader()]
+        token, stale_read = await alone.token("root"), "/v1/kv/a?serializable=true"
+        cluster.cut_off(name)
+        assert (await leader.ask("POST", "/v1/auth/logout", token=token)).status == 204
+        leader_watch = alone.member.node.group.leader_watch
+        await until(lambda: leader_watch.is_leaderless)
+        assert (await alone.ask("GET", stale_read, token=token)).status == 404
+        answers = await asyncio.gather(
+            alone.ask("GET", "/v1/kv/a", token=token),
+            alone.ask("PUT", "/v1/kv/a", b"1", token=token),
+        )
+        assert [answer.status for answer in answers] == [503, 503]
+        cluster.switchboard.mend_all()
+        await until(lambda: bool(alone.member.node.machine.auth.users["root"].logouts))
+        assert (await alone.ask("GET", stale_read, token=token)).status == 401
+
+
+@pytest.mark.parametrize("page", ["docs/guarantees.md", "docs/howto/authentication.md"])
+def test_the_promise_of_a_logout_names_its_exception(repository: Path, page: str) -> None:
+    """Where the manual says that revoked tokens are refused, it excepts serializable reads."""
+    text = (repository / page).read_text(encoding="utf-8")
+    (promise,) = re.findall(r"^\| 40 \|.*|After the response 204(?:.+\n)+", text, re.MULTILINE)
+    assert "`serializable`" in promise
