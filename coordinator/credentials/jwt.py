@@ -242,7 +242,8 @@ def issue(
 
     if key.signing is None:
         raise InvalidKey("the key only verifies")
-    expires = math.ceil(now_seconds + life_seconds)
+    # The issue time is rounded down and the expiry up, which must not exceed the longest lifetime.
+    expires = min(math.ceil(now_seconds + life_seconds), int(now_seconds) + LIFE_SECONDS_MAX)
     if login is not None:
         expires = min(expires, login.until_ms // 1000)
     claims = {

@@ -69,6 +69,13 @@ def test_the_public_key_verifies_but_cannot_sign(algorithm: str) -> None:
         issue(issuer(public), public, "ana", 1, NOW, 60)
 
 
+def test_a_token_with_the_longest_lifetime_verifies() -> None:
+    """Rounding to whole seconds does not push the lifetime over the limit."""
+    key = keys()["HS256"]
+    text, _ = issue(issuer(key), key, "ana", 1, NOW + 0.5, 31 * 86_400)
+    assert verify(text, issuer(key), NOW + 1).subject == "ana"
+
+
 def test_the_base_token_of_the_forgeries_is_valid() -> None:
     """The tokens that the forgeries derive from are accepted when nothing is altered."""
     key = keys()["RS256"]
