@@ -30,8 +30,9 @@ class PeerDescription(Struct, array_like=True, frozen=True):
 
     Attributes:
         format: `FORMAT` of the member that answers.
-        cluster: Id of its cluster; 0 if its data directory is still empty.
-        member: Its own id.
+        cluster: Id of its cluster. While its data directory is empty, that of a cluster that it
+            has been in contact with, or 0.
+        member: Its own id; 0 while its data directory is empty.
         members: All members, itself included; empty if it has not joined yet itself.
     """
 
