@@ -51,6 +51,8 @@ _VARIABLES: Final = {
     "dbname": "PGDATABASE",
     "password": "PGPASSWORD",
     "passfile": "PGPASSFILE",
+    "options": "PGOPTIONS",
+    "target_session_attrs": "PGTARGETSESSIONATTRS",
     "connect_timeout": "PGCONNECT_TIMEOUT",
     "channel_binding": "PGCHANNELBINDING",
     "gssencmode": "PGGSSENCMODE",
@@ -97,7 +99,7 @@ def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -
     try:
         parts = urlsplit(url)
     except ValueError:
-        raise ValueError(RULE) from None
+        raise ValueError(f"{RULE}; in a user or password, [ is written %5B, ] is %5D") from None
     scheme, _, driver = parts.scheme.partition("+")
     if scheme == "jdbc":
         raise ValueError(f"{RULE}; remove the leading jdbc:")
@@ -107,16 +109,27 @@ def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -
         raise ValueError(f"{RULE}; in a user or password, # is written %23, / is %2F, ? is %3F")
     parameters = _parameters(parts.query, is_from_sqlalchemy=bool(driver))
     credentials, _, host_list = parts.netloc.rpartition("@")
-    hosts = _hosts(host_list or parameters.pop("host", ""), parameters.pop("port", ""))
+    hosts = _overridden_hosts(host_list, parameters.pop("host", None), parameters.pop("port", None))
     for name, value in parameters.items():
         _check(name, value, name)
     user, colon, password = map(unquote, credentials.partition(":"))
-    in_path = {"user": user, "password": password, "dbname": unquote(parts.path[1:])}
+    # In libpq a parameter overrides the rest of the URL; in the driver it is the other way round.
+    user = "" if "user" in parameters else user
+    colon, password = ("", "") if "password" in parameters else (colon, password)
+    path = "" if "dbname" in parameters else parts.path
+    in_path = {"user": user, "password": password, "dbname": unquote(path[1:])}
     resolved = parameters | {name: value for name, value in in_path.items() if value}
     for name, variable in _VARIABLES.items():
         if name not in resolved and environment and (value := environment.get(variable, "")):
             _check(name, value, f"the environment variable {variable}")
             resolved[name] = value
+    if "options" in resolved:
+        parameters["options"] = resolved["options"]  # The driver does not read PGOPTIONS.
+    if environment and environment.get("PGREQUIRESSL", "").startswith("1"):
+        if "sslmode" not in parameters and not environment.get("PGSSLMODE"):
+            raise ValueError(
+                "the environment variable PGREQUIRESSL: unsupported; set PGSSLMODE=require instead"
+            )
     trusts_system = resolved.get("sslrootcert") == "system"
     if trusts_system:
         parameters.pop("sslrootcert", None)
@@ -125,7 +138,7 @@ def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -
         {name: text for name, text in parameters.items() if name in _PASSED_TO_DRIVER}
     )
     return PostgresAddress(
-        f"postgresql://{netloc}@{parts.path}{'?' if query else ''}{query}",
+        f"postgresql://{netloc}@{path}{'?' if query else ''}{query}",
         hosts,
         trusts_system,
         max(0, int(resolved.get("connect_timeout") or 0)),
@@ -153,6 +166,20 @@ def _parameters(query: str, *, is_from_sqlalchemy: bool) -> dict[str, str]:
             value = f"{parameters[name]},{value}"
         parameters[name] = value
     return parameters
+
+
+def _overridden_hosts(
+    host_list: str, host: str | None, port: str | None
+) -> tuple[tuple[str, int | None], ...]:
+    """Read the hosts of a URL; the parameters ``host`` and ``port`` replace names and ports."""
+    listed = _hosts(host_list, "")
+    if host is None and port is None:
+        return listed
+    if host is None:
+        host = ",".join(quote(name, safe="") for name, _ in listed)
+    if port is None:
+        port = ",".join(str(number or "") for _, number in listed)
+    return _hosts(host, port)
 
 
 def _hosts(hosts: str, ports: str) -> tuple[tuple[str, int | None], ...]:

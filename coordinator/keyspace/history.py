@@ -68,6 +68,19 @@ class RevisionLog:
                 revision = last
         return revision + 1
 
+    def lost_until(self, start: int) -> int:
+        """Return the end of the gap if a stream from ``start`` continues lost history; else 0.
+
+        The revision before such a start never existed here, so the client saw it on a timeline that
+        a failover discarded. The end of a gap is a valid start, because reads report it.
+        """
+        return next((last for before, last in self.gaps if before + 1 < start < last), 0)
+
+    def count_after(self, revision: int) -> int:
+        """Count the revisions after ``revision`` that were not skipped."""
+        skipped = sum(max(0, last - max(before, revision)) for before, last in self.gaps)
+        return self.last - revision - skipped
+
     def count_back(self, count: int) -> int:
         """Return the revision that is followed by ``count`` revisions that were not skipped."""
         revision = self.last - count

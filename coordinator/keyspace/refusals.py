@@ -27,6 +27,13 @@ def future_revision(revision: int, current: int) -> FutureRevision:
     )
 
 
+def lost_in_failover(gap_end: int) -> Compacted:
+    """A stream resumes after a revision that was skipped in a failover."""
+    return Compacted(
+        "the revision to resume after was lost in a failover", compact_revision=gap_end
+    )
+
+
 def compacted(compact_revision: int) -> Compacted:
     """A revision is below the compact revision."""
     return Compacted(texts.COMPACTED, compact_revision=compact_revision)

@@ -265,8 +265,8 @@ class WatchHub:
     ) -> Watcher:
         """Open a watch.
 
-        If its start revision is compacted, it gets the error at once, and the returned watcher has
-        already ended.
+        If its start revision is compacted, or follows revisions that a failover lost, it gets the
+        error at once, and the returned watcher has already ended.
 
         Args:
             sink: Where it delivers to.
@@ -290,7 +290,7 @@ class WatchHub:
         watcher = Watcher(sink, stream, span, variant, credit, op.progress, start, self.latest)
         streams[stream] = watcher
         self._deriving += op.space == DERIVED
-        if start < self.compact_revision:
+        if start < self.compact_revision or self._log.lost_until(start):
             self._end_compacted(watcher)
         else:
             self._settle(watcher)
@@ -415,10 +415,11 @@ class WatchHub:
             del self._sinks[watcher.sink]
 
     def _end_compacted(self, watcher: Watcher) -> None:
-        """End a watch whose next revision is compacted, and send it the error."""
+        """End a watch whose next revision is compacted or lost, and send it the error."""
         self._forget(watcher)
-        error = refusals.compacted(self.compact_revision)
-        item = WatchCancelled(error.code, error.message, self.compact_revision)
+        first = max(self.compact_revision, self._log.lost_until(watcher.next_revision))
+        error = refusals.compacted(first)
+        item = WatchCancelled(error.code, error.message, first)
         watcher.sink.deliver([watcher.stream], self.revision, EncodedBatch(item))
 
     # -- catching up -----------------------------------------------------------------------
@@ -529,7 +530,8 @@ class WatchHub:
     def reset(self, log: RevisionLog, compact_revision: int) -> None:
         """Switch to a keyspace that replaced this one, at the same or a later revision.
 
-        Every watcher keeps its position, and catches up from there.
+        Every watcher keeps its position, and catches up from there. One that waited for a revision
+        inside a gap ends, because it may have resumed lost history before the gap was known.
 
         Args:
             log: The tail of the new keyspace.
@@ -545,8 +547,11 @@ class WatchHub:
         self.revision = self.latest = log.last
         self.compacted(compact_revision)
         for start in sorted(self._waiting):
-            if start <= log.last + 1:
-                self._wake(self._waiting.pop(start))
+            if log.lost_until(start):
+                while waiting := self._waiting.get(start):  # A delivery may end other watches.
+                    self._end_compacted(next(iter(waiting)))
+            elif start <= log.last + 1:
+                self._wake(self._waiting.pop(start, ()))
 
     # -- progress and lag ------------------------------------------------------------------
 

@@ -143,5 +143,6 @@ class Housekeeping:
         if keep.history_bytes and keyspace.history_bytes > keep.history_bytes or machine.is_full:
             # Drop about half of the history. Rounding up lets repeated halving drop all of it,
             # which is needed: the last deleted value is kept up to the revision that deleted it.
-            targets.append((keyspace.compact_revision + keyspace.revision + 1) // 2)
+            kept = keyspace.log.count_after(keyspace.compact_revision) // 2
+            targets.append(keyspace.log.count_back(kept))
         return min(max(targets), keyspace.revision)

@@ -106,6 +106,7 @@ class PostgresServer:
                 host=host or None,
                 port=port,
                 timeout=None,
+                target_session_attrs="any",  # The greeting finds the primary.
                 statement_cache_size=0 if self.is_pooled else 100,
                 **await asyncio.to_thread(self._credentials, host, port),
             )

@@ -147,6 +147,10 @@ class Machine:
         """The revision at which a restored cluster began; 0 if it was never restored."""
         self.is_just_restored = False
         """Whether the state was restored, and no command has been applied since."""
+        self.lead_ends = 0
+        """Until this time, in microseconds, a failover raises the revision beyond the clock."""
+        self.stamp_ms = 0
+        """The timestamp of the entry that `apply` got last; `clock_ms` may be ahead of it."""
         self.on_life: Callable[[], None] | None = None
         """Called when the revision has jumped, after a restore or a failover, before any write."""
         self.timeline = FIRST_TIMELINE  # The revision was last raised for this one.
@@ -220,7 +224,11 @@ class Machine:
             "alarms": [list(alarm) for alarm in self.alarms],
             "removed": list(self.removed),
             "life": [self.life, self.is_just_restored],
-            "timeline": [self.timeline, [list(gap) for gap in self.keyspace.log.gaps]],
+            "timeline": [
+                self.timeline,
+                [list(gap) for gap in self.keyspace.log.gaps],
+                self.lead_ends,
+            ],
             "auth": self.auth.meta(),
             "trail": self.audit_log.meta(),
         }
@@ -242,7 +250,8 @@ class Machine:
         self.alarms = dict.fromkeys((member, alarm) for member, alarm in meta["alarms"])
         self.removed = dict.fromkeys(meta.get("removed", ()))
         self.life, self.is_just_restored = meta.get("life", (0, False))
-        self.timeline, gaps = meta.get("timeline", (FIRST_TIMELINE, ()))
+        self.timeline, gaps, *lead = meta.get("timeline", (FIRST_TIMELINE, ()))
+        self.lead_ends = lead[0] if lead else 0
         self.keyspace.log.gaps = [(before, last) for before, last in gaps]
 
     def apply(self, entry: Entry) -> Applied | Generator[None, None, Applied]:
@@ -262,6 +271,7 @@ class Machine:
         if not entry.data:
             return self._finish(entry, None, None)
         envelope = self.codec.decode(entry.data)
+        self.stamp_ms = envelope.clock_ms
         if envelope.clock_ms != self.clock_ms:
             self.advance_clock(envelope.clock_ms)
         if self.is_just_restored:

@@ -9,6 +9,10 @@ So it cannot know the time, or how often this backup was restored before. That i
 and everything derived from them, continue at the microseconds since 1970. No cluster makes a
 million revisions a second, so each life of a cluster starts above all earlier ones, whichever
 backup it comes from. `begin_timeline` does the same after a failover that may have lost commits.
+
+A wrong clock can leave the revision ahead of the time. Failovers then take it from a line that
+rises at half the speed of the clock, until the clock has caught up at `Machine.lead_ends`. The line
+does not depend on how many commits a standby has, so a later promotion still starts higher.
 """
 
 from __future__ import annotations
@@ -18,10 +22,11 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.keyspace.leases import SESSION
 from coordinator.keyspace.records import SYSTEM
+from coordinator.replica import formats
 from coordinator.replica.domain import Meta
 from coordinator.replica.entry import EntryTxn
 from coordinator.wire import systemkey
-from coordinator.wire.command import FIRST_TIMELINE, FORMAT
+from coordinator.wire.command import FIRST_TIMELINE, FORMAT, TimelineBegin
 from coordinator.wire.raft import ConfState, Entry
 
 if TYPE_CHECKING:
@@ -136,6 +141,8 @@ def begin_life(machine: Machine, stamp_ms: int, entry: bytes) -> None:
         begin = _random_start(machine, begin, entry)
     keyspace.skip_revisions(begin - keyspace.revision)
     machine.life = begin
+    if machine.format >= formats.CORE[TimelineBegin]:
+        machine.lead_ends = _lead_end(begin, stamp_ms * 1000)
     machine.is_just_restored = False
     machine.auth.invalidate_logins(begin)
     machine.extend_chain_with_auth()
@@ -149,14 +156,27 @@ def begin_timeline(machine: Machine, timeline: int) -> None:
     Nobody can tell whether the failover lost anything, so sessions, logins and history are kept.
     """
     keyspace = machine.keyspace
-    begin = machine.clock_ms * 1000
-    if not max(keyspace.revision, LIVES_BEGIN) < begin < LIVES_END:
-        begin = keyspace.revision + REVISIONS_SKIPPED  # The clock is wrong.
+    now = machine.stamp_ms * 1000
+    on_line = (now + machine.lead_ends) // 2
+    begin = max(machine.clock_ms * 1000, on_line)
+    if begin <= keyspace.revision < on_line + 1000:
+        # The previous jump was in this millisecond, as when a restored cluster starts.
+        begin = keyspace.revision + 1
+    elif not max(keyspace.revision, LIVES_BEGIN) < begin < LIVES_END:
+        # The clock is wrong. Rounding hides how far the standby got; the time orders promotions.
+        rounded = keyspace.revision - keyspace.revision % REVISIONS_SKIPPED
+        begin = rounded + 2 * REVISIONS_SKIPPED + now % REVISIONS_SKIPPED // 2
     keyspace.raise_revision(begin)
+    machine.lead_ends = _lead_end(begin, now)
     machine.timeline = timeline
     machine.note_effect(timeline)
     if machine.on_life is not None:
         machine.on_life()
+
+
+def _lead_end(revision: int, now: int) -> int:
+    """Return when the clock catches up with a revision that rises at half its speed from now."""
+    return revision + min(revision - now, ERROR_MAX)
 
 
 def _random_start(machine: Machine, by_clock: int, entry: bytes) -> int:

@@ -126,7 +126,7 @@ def _describe_gap(gap: topics.TopicGap) -> str:
     if seen > last:
         return (
             f"topic {gap.topic!r} ends with message {last}, but {seen} was seen: it was restored "
-            "or recreated, or `after` is wrong"
+            "or recreated, a failover lost messages, or `after` is wrong"
         )
     return (
         f"messages {seen + 1} to {last} of topic {gap.topic!r} were removed by retention or a "

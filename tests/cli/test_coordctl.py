@@ -12,7 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.cli.domains.topic import gap_notice
 from coordinator_sdk import AcquireTimeout, MembershipLost
+from coordinator_sdk.protocol.topics import TopicGap
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
 from tests.cli.ctl import Ctl, environment, until
@@ -716,3 +718,9 @@ def test_bad_arguments_of_member_commands_are_rejected(
     done = ctl.run(*args)
     assert (done.returncode, done.stdout) == (status, "")
     assert text in done.stderr
+
+
+def test_a_topic_that_went_back_is_not_blamed_on_retention() -> None:
+    """A subscriber is told about retention only if the topic continues beyond its position."""
+    assert "retention removed" in gap_notice(TopicGap("t", 9, 4))
+    assert "a failover lost messages" in gap_notice(TopicGap("t", 2, 4))

@@ -4,7 +4,7 @@ import pytest
 
 from coordinator.keyspace import USER, RevisionLog
 from coordinator.keyspace.pinned import PinnedSpace
-from coordinator_sdk.protocol.kv import Watch
+from coordinator_sdk.protocol.kv import Watch, WatchCancelled
 from tests.keyspace.test_watch import World
 
 FAR = 1 << 50
@@ -19,7 +19,7 @@ def skip_to(world: World, revision: int) -> None:
 
 @pytest.mark.parametrize("tail_bytes_max", [0, 1 << 20])
 def test_watches_cross_gaps(tail_bytes_max: int) -> None:
-    """Live watches, and those from before or inside a gap, get every event, from memory or disk."""
+    """Live watches, and those from before a gap or its end, get all events, from memory or disk."""
     world = World(tail_bytes_max)
     world.hub.watch(world.sink, 1, Watch(b"k"))
     world.write(b"k", b"a")
@@ -31,7 +31,7 @@ def test_watches_cross_gaps(tail_bytes_max: int) -> None:
     world.write(b"k", b"c")
     world.forget()
     world.hub.watch(world.sink, 2, Watch(b"k", start_revision=2))
-    world.hub.watch(world.sink, 3, Watch(b"k", start_revision=FAR - 5))
+    world.hub.watch(world.sink, 3, Watch(b"k", start_revision=FAR))
     world.catch_up()
     world.write(b"k", b"d")
     values = {1: b"", 2: b"", 3: b""}
@@ -40,6 +40,25 @@ def test_watches_cross_gaps(tail_bytes_max: int) -> None:
         for stream in streams:
             values[stream] += b"".join(item)
     assert values == {1: b"abcd", 2: b"abcd", 3: b"bcd"}
+
+
+@pytest.mark.parametrize("is_gap_known", [True, False])
+def test_a_watch_that_resumes_lost_history_ends(is_gap_known: bool) -> None:
+    """Only a watch that has seen a skipped revision ends, even if it was opened before the jump."""
+    world = World()
+    kept = world.write(b"k", b"kept")
+    if is_gap_known:
+        skip_to(world, FAR)
+    world.hub.watch(world.sink, 1, Watch(b"k", start_revision=kept + 1))
+    world.hub.watch(world.sink, 2, Watch(b"k", start_revision=kept + 2))
+    if not is_gap_known:
+        skip_to(world, FAR)
+    world.write(b"k", b"new")
+    world.catch_up()
+    (ended, _, error), (streams, _, values) = world.sink.take()
+    assert isinstance(error, WatchCancelled)
+    assert (ended, error.code, error.compact_revision) == ([2], "compacted", FAR)
+    assert (streams, values) == ([1], [b"new"])
 
 
 def test_a_long_read_keeps_its_revision_across_a_gap() -> None:

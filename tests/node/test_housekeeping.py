@@ -83,3 +83,15 @@ def test_compaction_at_the_quota_reaches_the_last_revision() -> None:
             assert isinstance(body, Compact)
             machine.keyspace.compact(body.revision)
             machine.keyspace.sweep(1000)
+
+
+def test_halving_ignores_skipped_revisions() -> None:
+    """After a failover, compaction by size drops half of the revisions that exist."""
+    machine = machine_with(10, clock_step_ms=1)
+    keyspace = machine.keyspace
+    keyspace.raise_revision(1 << 50)
+    for _ in range(89):
+        txn = keyspace.begin(machine.clock_ms)
+        txn.put(0, b"key", b"v" * 1000)
+        txn.commit()
+    assert due(machine, HistoryRetention(history_bytes=50_000)) == [Compact(keyspace.revision - 50)]

@@ -13,7 +13,7 @@ from coordinator.config.postgres_rules import parse_postgres_url, problems
         ("postgresql://db.example/shop", "postgresql://@/shop", [("db.example", None)]),
         ("postgres://me@db:5433", "postgresql://me@", [("db", 5433)]),
         (
-            "postgresql://me:a%40b@a:1,[::1]:2,c/shop?port=3&sslmode=verify-full",
+            "postgresql://me:a%40b@a:1,[::1]:2,c:3/shop?sslmode=verify-full",
             "postgresql://me:a%40b@/shop?sslmode=verify-full",
             [("a", 1), ("::1", 2), ("c", 3)],
         ),
@@ -26,6 +26,13 @@ from coordinator.config.postgres_rules import parse_postgres_url, problems
             "postgresql://%2Frun%2Fpostgresql/shop",
             "postgresql://@/shop",
             [("/run/postgresql", None)],
+        ),
+        ("postgresql://a:1,[::1]:2,c?port=3", "postgresql://@", [("a", 3), ("::1", 3), ("c", 3)]),
+        ("postgresql://a:1?host=b", "postgresql://@", [("b", 1)]),
+        (
+            "postgresql://me:old@db/shop?user=you&password=new&dbname=other",
+            "postgresql://@?user=you&password=new&dbname=other",
+            [("db", None)],
         ),
         ("postgresql+psycopg://db/shop", "postgresql://@/shop", [("db", None)]),
         (
@@ -66,6 +73,17 @@ def test_the_environment_supplies_what_the_url_omits() -> None:
     assert parse_postgres_url(f"{url}&connect_timeout=3", environment).connect_seconds == 3
 
 
+def test_variables_are_honoured_or_refused() -> None:
+    """Variables that the driver would ignore or misread have their effect, or stop the start."""
+    url = "postgresql://db/shop"
+    assert parse_postgres_url(url, {"PGOPTIONS": "-c a=b"}).url.endswith("?options=-c+a%3Db")
+    (problem,) = problems(url, "coordinator", {"PGTARGETSESSIONATTRS": "standby"})
+    assert "PGTARGETSESSIONATTRS: only any" in problem
+    (problem,) = problems(url, "coordinator", {"PGREQUIRESSL": "1"})
+    assert "set PGSSLMODE=require" in problem
+    assert not problems(f"{url}?sslmode=require", "coordinator", {"PGREQUIRESSL": "1"})
+
+
 def test_sslrootcert_system_uses_the_system_authorities() -> None:
     """`sslrootcert=system` is not treated as a file name."""
     address = parse_postgres_url("postgresql://db/shop?sslmode=verify-full&sslrootcert=system")
@@ -85,6 +103,7 @@ def test_sslrootcert_system_uses_the_system_authorities() -> None:
         ("postgresql://db/shop?sslmode=no-verify", "require or verify-ca or verify-full"),
         ("postgresql://db/shop?connect_timeout=soon", "connect_timeout: a whole number"),
         ("postgresql://me:sec#ret@db/shop", "# is written %23"),
+        ("postgresql://me:sec[r]ret@db/shop", "[ is written %5B"),
         ("postgresql://db:x/shop", "written as postgresql://USER@HOST"),
         ("postgresql://db:70000/shop", "port: a number from 1 to 65535"),
         ("postgresql://a,b/shop?port=1,2,3", "port: one for all hosts, or one for each"),

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client, RetryPolicy
-from coordinator_sdk.errors import NoSpace, OutcomeUnknown
+from coordinator_sdk.errors import Compacted, NoSpace, OutcomeUnknown
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.pglog.servers import Pair, put_back, take_no_changes
 from tests.releases.answers import ask
@@ -141,5 +141,40 @@ async def test_tokens_rise_across_failovers(folder: Path, tmp_path: Path) -> Non
             replica.wipe()
             replica.start()
             assert await token_of(replica.url) > highest
+    finally:
+        pair.stop()
+
+
+async def test_readers_drop_what_a_failover_lost(folder: Path, tmp_path: Path) -> None:
+    """A local copy and a resyncing watch return to the kept value, and other streams are told."""
+    pair = Pair(folder, is_synchronous=False)
+    try:
+        await pair.start()
+        options = ["--engine=postgres", f"--postgres-url={pair.url}"]
+        with CoordinatorProcess(tmp_path / "replica", options=options) as replica:
+            async with Client(replica.url, retry=RetryPolicy(deadline=30)) as client:
+                await client.kv.put("key", b"kept")
+                await asyncio.to_thread(pair.primary.stop)  # It sends all WAL first.
+                await pair.promote()
+                await client.kv.put("other", b"")
+                await pair.add_standby()
+                pair.standby.stop(signal.SIGQUIT)
+                async with (
+                    client.cache("key") as cache,
+                    client.kv.watch("key", resync=True) as watch,
+                ):
+                    lost = (await client.kv.put("key", b"lost")).revision
+                    assert (await anext(watch)).value == b"lost"
+                    await cache.reached(lost)
+                    await pair.promote_stopped_standby()
+                    assert await asyncio.to_thread(replica.wait_until_ended, 30) == 1
+                    replica.wipe()
+                    await asyncio.to_thread(replica.start)
+                    await cache.reached((await client.kv.put("other", b"")).revision, timeout=30)
+                    assert [record.value for record in cache.range(prefix="key")] == [b"kept"]
+                    assert (await anext(watch)).value == b"kept"
+                with pytest.raises(Compacted):
+                    async with client.topics.subscribe("t", start="revision", position=lost):
+                        pass
     finally:
         pair.stop()

@@ -1,9 +1,14 @@
 """Revisions are raised after the log's system has failed over."""
 
+import pytest
+
+from coordinator.domains import DOMAINS
+from coordinator.replica import restore
+from coordinator.replica.machine import Machine
 from coordinator.replica.restore import LIVES_BEGIN
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
-from tests.sharedlog.replicas import Cluster
+from tests.sharedlog.replicas import WALL_MS, Cluster
 
 PUT = Put(b"key", b"value")
 
@@ -70,3 +75,39 @@ def test_the_raise_waits_for_replicas_of_an_older_release() -> None:
     older.execute(MemberPublish(1, "", [], 1, FORMAT))
     cluster.advance(500)
     assert newer.execute(PUT).revision > LIVES_BEGIN
+
+
+def restored(backup_clock_ms: int) -> Machine:
+    """Return a machine that began a life at `WALL_MS`, from a backup with the given clock."""
+    machine = Machine(DOMAINS)
+    machine.format, machine.clock_ms = FORMAT, max(backup_clock_ms, WALL_MS)
+    restore.begin_life(machine, WALL_MS, b"first entry")
+    return machine
+
+
+def fail_over(machine: Machine, stamp_ms: int) -> int:
+    """Begin the next timeline at a time; return the raised revision."""
+    machine.stamp_ms, machine.clock_ms = stamp_ms, max(stamp_ms, machine.clock_ms)
+    restore.begin_timeline(machine, machine.timeline + 1)
+    return machine.keyspace.revision
+
+
+def test_a_restore_onto_a_later_timeline_follows_the_clock() -> None:
+    """A life and a timeline that begin in the same millisecond leave the revision at the clock."""
+    machine = restored(0)
+    assert fail_over(machine, WALL_MS) == WALL_MS * 1000 + 1
+    assert fail_over(machine, WALL_MS + 5000) == (WALL_MS + 5000) * 1000
+
+
+@pytest.mark.parametrize("knows_lead", [True, False])
+def test_later_promotions_start_higher_while_ahead_of_the_clock(knows_lead: bool) -> None:
+    """A standby that missed a promotion starts above it, also if an older release began the life.
+    In the end the revision returns to the clock."""
+    day_ms = 86_400_000
+    first, second = restored(WALL_MS + day_ms), restored(WALL_MS + day_ms)
+    if not knows_lead:
+        first.lead_ends = second.lead_ends = 0
+    earlier = fail_over(first, WALL_MS + 10_000)
+    assert earlier > first.life + 1_000_000
+    assert fail_over(second, WALL_MS + 20_000) > earlier + 1_000_000
+    assert fail_over(second, WALL_MS + 100 * day_ms) == (WALL_MS + 100 * day_ms) * 1000

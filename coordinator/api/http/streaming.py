@@ -188,7 +188,8 @@ async def answer_stream(
     serving, scope = request.app.state.serving, request.scope
     last = _last_id(request)
     if position is not None and last is not None:
-        position.resume(last, serving.node.keyspace.compact_revision)
+        keyspace = serving.node.keyspace
+        position.resume(last, max(keyspace.compact_revision, keyspace.log.lost_until(last + 1)))
     caller = await caller_of(request)
     stream = HttpStream(serving.node, caller, serving.limits, items_of(type(body)))
     stream.tls = tls_of(scope)

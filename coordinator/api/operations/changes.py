@@ -3,7 +3,8 @@
 The first item is the state at the published revision, unless the client names the last revision
 that it has seen. Each later item is one revision's changes. Credit counts items. A stream that runs
 out of credit leaves the watch hub, and rejoins at the next revision when it gets more; if that
-revision is compacted by then, the stream ends with `Compacted`.
+revision is compacted by then, the stream ends with `Compacted`. So does one that resumes after a
+revision that a failover lost.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.api.reading import NowView, at_once, in_turns, joined
 from coordinator_sdk.errors import Compacted, FutureRevision
-from coordinator_sdk.protocol.kv import WatchEvents, WatchProgress
+from coordinator_sdk.protocol.kv import WatchCancelled, WatchEvents, WatchProgress
 
 if TYPE_CHECKING:
     from msgspec import Struct
@@ -140,9 +141,9 @@ class ChangeStream:
                 self._send_changes(item.events, revision)
             elif isinstance(item, WatchProgress):
                 self._connection.send([self._id], self.source.change(revision, []))
-            else:
+            elif isinstance(item, WatchCancelled):
                 self._is_watching = False
-                self._fail_compacted(self._hub.compact_revision)
+                self._fail_compacted(item.compact_revision)
         except Exception as error:
             self._connection.break_off([self._id], error)
 

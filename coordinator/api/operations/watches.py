@@ -52,6 +52,8 @@ class WatchStream:
 
 def _watch(connection: Connection, id: int, op: Watch) -> None:
     node = connection.node
+    if gap_end := node.keyspace.log.lost_until(op.start_revision):
+        raise refusals.lost_in_failover(max(gap_end, node.keyspace.compact_revision))
     if 0 < op.start_revision < node.keyspace.compact_revision:
         raise refusals.compacted(node.keyspace.compact_revision)
     hub = node.hub

@@ -12,6 +12,7 @@ from coordinator.cli.values import integer, pairs, seconds
 if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import TopicInfo, TopicMessage
+    from coordinator_sdk.protocol.topics import TopicGap
 
 
 def add(command_set: CommandSet) -> None:
@@ -106,15 +107,22 @@ async def subscribe(context: Context) -> None:
             async for message in subscription:
                 if len(subscription.gaps) > gaps:
                     gaps = len(subscription.gaps)
-                    gap = subscription.gaps[-1]
-                    output.notify(
-                        f"{output.clean(gap.topic)}: retention removed messages before they "
-                        f"were read; continuing at sequence {gap.first_sequence}"
-                    )
+                    output.notify(gap_notice(subscription.gaps[-1]))
                 _print(context, message)
                 left -= 1
                 if left == 0:
                     return
+
+
+def gap_notice(gap: TopicGap) -> str:
+    """Explain why a subscription does not continue with the next sequence."""
+    cause = "retention removed messages before they were read"
+    if gap.after_sequence >= gap.first_sequence:
+        cause = (
+            f"the topic no longer reaches sequence {gap.after_sequence}: a failover lost messages, "
+            "or it was restored or recreated"
+        )
+    return f"{output.clean(gap.topic)}: {cause}; continuing at sequence {gap.first_sequence}"
 
 
 async def last(context: Context) -> None:

@@ -15,6 +15,7 @@ from coordinator.api.reading import NowView
 from coordinator.domains.topics import model
 from coordinator.domains.topics.fanout import Fanout, LiveSubscription
 from coordinator.keyspace import SYSTEM
+from coordinator.keyspace.refusals import lost_in_failover
 from coordinator.sessions import records
 from coordinator_sdk.errors import CoordinatorError, FutureRevision, SessionNotFound
 from coordinator_sdk.protocol.kv import Watch
@@ -159,6 +160,11 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
         raise FutureRevision(
             f"position: revision {request.position} is still to come", field="position"
         )
+    # A subscription keeps its first `position` for good, so that counts only until it has others.
+    is_at_position = request.start == REVISION and not request.after
+    seen = request.seen_revision or (request.position if is_at_position else 0)
+    if seen and (gap_end := node.keyspace.log.lost_until(seen + 1)):
+        raise lost_in_failover(gap_end)
     if request.session and node.keyspace.get(SYSTEM, records.key(request.session)) is None:
         raise _no_session(request.session)
     feed = feeds(node).get(request.namespace) or Feed(node, request.namespace)
