@@ -227,6 +227,9 @@ def _discovery_problems(config: Config) -> Iterator[str]:
     uses_discovery = config.discovery or config.discovery_token or config.discovery_srv
     if uses_discovery and config.initial_cluster_state == "existing":
         yield f"{ways_in_use[-1]}: is for a new cluster, not with --initial-cluster-state existing"
-    if config.initial_cluster_state == "auto" and not config.initial_cluster:
-        yield problem("initial-cluster-state", "auto", "needs --initial-cluster")
+    initial_names = {entry.partition("=")[0].strip() for entry in config.initial_cluster.split(",")}
+    if config.initial_cluster_state == "auto" and len(initial_names - {""}) < 2:
+        # A sole first member has nobody to ask whether the cluster already exists.
+        rule = "needs --initial-cluster with at least two members; for one, use new or existing"
+        yield problem("initial-cluster-state", "auto", rule)
     yield from _url_problems("discovery-endpoints", config.discovery_endpoints)

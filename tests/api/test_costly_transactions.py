@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from coordinator.keyspace.scan_limit import SCANNED_KEYS_MAX
+from coordinator.keyspace.scan_limit import RETURNED_BYTES_MAX, SCANNED_KEYS_MAX, check_scan_limit
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.kv import Compare, Delete, Put, Range, Txn
 from tests.api.member import running
@@ -43,6 +43,35 @@ async def test_ranges_that_cover_too_many_keys_never_reach_the_log(connection, l
     with pytest.raises(InvalidRequest, match=f"at most {SCANNED_KEYS_MAX:,}"):
         connection.ask(nested(leaf))
     assert connection.node.machine.index == index
+
+
+async def test_ranges_over_the_transactions_own_puts_count():
+    """The keyspace is empty, but the ranges would scan the keys that were just written."""
+    puts = [Txn(success=[Put(b"k%d.%d" % (a, b)) for b in range(40)]) for a in range(30)]
+    reads = [Txn(success=[Range(b"k", b"l", min_mod_revision=99)] * 40)] * 30
+    with pytest.raises(InvalidRequest, match=f"at most {SCANNED_KEYS_MAX:,}"):
+        Small().connect().ask(Txn(success=[*puts, *reads]))
+
+
+@pytest.mark.parametrize(
+    ("first", "read"),
+    [
+        (Range(b"a"), Range(b"large")),
+        (Range(b"a"), Range(b"k", b"m", limit=1, sort_order=2)),
+        (Range(b"a"), Range(b"k", b"m", limit=1, sort_order=2, sort_target=2)),
+        (Range(b"a"), Range(b"k", b"l", keys_only=True)),
+        (Range(b"a"), Range(b"old", revision=KEYS + 2)),
+        (Put(b"new", bytes(1 << 20)), Range(b"new")),
+    ],
+    ids=["one key", "the last key", "the newest key", "many keys", "a past value", "an own put"],
+)
+async def test_reads_that_would_exhaust_memory_are_refused(connection, first, read):
+    """A few kilobytes could ask for the same data thousands of times; twice is no problem."""
+    for change in (Put(b"old", bytes(1 << 20)), Delete(b"old"), Put(b"large", bytes(1 << 20))):
+        connection.node.execute(change)
+    with pytest.raises(InvalidRequest, match=f"at most {RETURNED_BYTES_MAX:,}"):
+        connection.ask(Txn(success=[first, *[read] * 100]))
+    check_scan_limit(connection.node.keyspace, Txn(success=[first, read], failure=[read]))
 
 
 async def test_ranges_that_scan_little_are_not_limited(connection):

@@ -104,7 +104,8 @@ async def test_a_lost_database_never_creates_a_cluster(tmp_path: Path) -> None:
         await booted(replace(config(tmp_path, "d"), initial_cluster_state="auto"))
 
 
-def test_auto_needs_the_initial_members() -> None:
-    """Without members to ask, ``auto`` is refused."""
+@pytest.mark.parametrize("initial", ["", "default=http://127.0.0.1:2380"])
+def test_auto_needs_the_initial_members(initial: str) -> None:
+    """Without another member to ask, ``auto`` is refused: it could create a second cluster."""
     with pytest.raises(ConfigError, match="auto: needs --initial-cluster"):
-        resolve({"initial-cluster-state": "auto"}, {})
+        resolve({"initial-cluster-state": "auto", "initial-cluster": initial}, {})
