@@ -3,30 +3,35 @@
 Every member applies a transaction, and all later writes wait for it. The limit on operations does
 not bound that work, because each of them may read the whole keyspace, and nesting multiplies them.
 Both limits grow with the stored data, so that only ranges that overlap many times exceed them.
-The check runs before the transaction is proposed, so it need not be the same on all members.
+
+The check runs before a transaction is proposed and, from format 6 on, again when it is applied,
+because the data may have grown in between. The second check must be the same on all members, so
+changing what it counts needs a new format.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from itertools import accumulate, chain, islice
+from heapq import nlargest
+from itertools import accumulate, chain
 from typing import TYPE_CHECKING, Final
 
 from coordinator_sdk.errors import InvalidRequest
-from coordinator_sdk.protocol.kv import KeyValue, Put, Range, Txn
+from coordinator_sdk.protocol.kv import Delete, KeyValue, Put, Range, SortTarget, Txn
 
 from .execute import walk
 from .ranges import CHUNK_KEYS, wants_last
 from .records import USER, upper_bound
 from .selection import wanted
+from .space import Space
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable
 
-    from coordinator_sdk.protocol.kv import Compare, Delete
+    from coordinator_sdk.protocol.kv import Compare
 
     from .keyspace import Keyspace
-    from .space import Space
+    from .records import Version
 
 SCANNED_KEYS_MAX: Final = 1_000_000
 PASSES_MAX: Final = 3
@@ -55,8 +60,14 @@ class _OwnPuts:
         return end - first, self._sizes_before[end] - self._sizes_before[first]
 
 
-def check_scan_limit(keyspace: Keyspace, txn: Txn) -> None:
+def check_scan_limit(keyspace: Keyspace, txn: Txn, *, with_history: bool = True) -> None:
     """Refuse a transaction that, with all its branches, scans or returns too much.
+
+    Args:
+        keyspace: The state before the transaction.
+        txn: The transaction.
+        with_history: Whether reads of a named revision count. They depend on how far this member
+            has swept its history, so they are left out when the transaction is applied.
 
     Raises:
         InvalidRequest: It names the limit.
@@ -64,28 +75,39 @@ def check_scan_limit(keyspace: Keyspace, txn: Txn) -> None:
     puts: list[Put] = []
     scans: list[Compare | Range | Delete] = []
     reads: list[Range] = []
+    has_deletes = False
     for op in walk(txn):
         if isinstance(op, Put):
             puts.append(op)
             continue
+        if isinstance(op, Range):
+            if op.revision > 0 and not with_history:
+                continue
+            reads += () if op.count_only else (op,)
+        has_deletes |= isinstance(op, Delete)
         scans += [each for each in (op.compare if isinstance(op, Txn) else (op,)) if each.range_end]
-        if isinstance(op, Range) and not op.count_only:
-            reads.append(op)
     # So few scans or reads can't exceed limits that grow with the data.
-    if len(scans) > PASSES_MAX:
-        _check_keys(keyspace, scans, _OwnPuts(puts))
-    if len(reads) > BRANCHES:
-        _check_bytes(keyspace, reads, _OwnPuts(puts))
-
-
-def _check_keys(keyspace: Keyspace, scans: list[Compare | Range | Delete], own: _OwnPuts) -> None:
-    scanned = sum(_keys_scanned(keyspace, part, own) for part in scans)
-    limit = max(SCANNED_KEYS_MAX, PASSES_MAX * _stored_keys(keyspace))
-    if scanned > limit:
+    if len(scans) <= PASSES_MAX and len(reads) <= BRANCHES:
+        return
+    own = _OwnPuts(puts)
+    count = Space.count_all if with_history else Space.count
+    stored = sum(count(store, b"", None) for store in keyspace.stores)
+    scanned = sum(_keys_scanned(keyspace, part, own, has_deletes) for part in scans)
+    if scanned > (limit := max(SCANNED_KEYS_MAX, PASSES_MAX * stored)):
         raise _refusal(f"its ranges cover {scanned:,} keys in total", limit)
+    limit = max(RETURNED_BYTES_MAX, BRANCHES * (keyspace.bytes_used + RETURNED_KEY_BYTES * stored))
+    returned = 0
+    for read in reads if len(reads) > BRANCHES else ():
+        returned += own.within(read)[1] + _bytes_read(
+            keyspace.stores[read.space], read, has_deletes
+        )
+        if returned > limit:
+            raise _refusal(f"its reads return over {returned:,} bytes in total", limit)
 
 
-def _keys_scanned(keyspace: Keyspace, part: Compare | Range | Delete, own: _OwnPuts) -> int:
+def _keys_scanned(
+    keyspace: Keyspace, part: Compare | Range | Delete, own: _OwnPuts, has_deletes: bool
+) -> int:
     written, _ = own.within(part)
     if not isinstance(part, Range):
         return written + keyspace.stores[USER].count(*_bounds(part))
@@ -95,52 +117,44 @@ def _keys_scanned(keyspace: Keyspace, part: Compare | Range | Delete, own: _OwnP
     if part.count_only:
         return 0
     count = written + store.count(*_bounds(part))
-    return min(count, part.limit if wants_last(part) else wanted(part) or count)
+    return min(count, part.limit + 1) if _takes_an_end(part, has_deletes) else count
 
 
-def _check_bytes(keyspace: Keyspace, reads: list[Range], own: _OwnPuts) -> None:
-    stored = keyspace.bytes_used + RETURNED_KEY_BYTES * _stored_keys(keyspace)
-    limit = max(RETURNED_BYTES_MAX, BRANCHES * stored)
-    returned = 0
-    for read in reads:
-        sizes = _returned_sizes(keyspace.stores[read.space], read)
-        returned += own.within(read)[1] + sum(islice(sizes, read.limit if read.limit > 0 else None))
-        if returned > limit:
-            raise _refusal(f"its reads return over {returned:,} bytes in total", limit)
+def _takes_an_end(read: Range, has_deletes: bool) -> bool:
+    """Return whether a read returns the first or last keys that are stored now, and no others."""
+    return not has_deletes and not read.revision and (wanted(read) > 0 or wants_last(read))
 
 
-def _returned_sizes(store: Space, read: Range) -> Iterator[int]:
-    """Yield what each key of a range counts; if it has a limit, those that it may return first."""
+def _bytes_read(store: Space, read: Range, has_deletes: bool) -> int:
+    """Return what the stored keys that a read may return count, at most."""
     lower, upper = _bounds(read)
-    if wants_last(read) and not read.revision:
-        keys: Iterator[bytes] = (each.key for each in store.last(lower, upper, read.limit))
+    versions: Iterable[KeyValue | Version | None]
+    if _takes_an_end(read, has_deletes):
+        versions = (store.last if wants_last(read) else store.first)(lower, upper, read.limit)
+    elif read.revision > 0:
+        keys = chain.from_iterable(store.all_chunks(lower, upper, CHUNK_KEYS))
+        versions = (store.find_at(key, read.revision) for key in keys)
     else:
-        chunks = store.all_chunks if read.revision else store.live_chunks
-        keys = chain.from_iterable(
-            chunks(lower, upper, min(wanted(read) or CHUNK_KEYS, CHUNK_KEYS))
+        versions = map(
+            store.live.get, chain.from_iterable(store.live_chunks(lower, upper, CHUNK_KEYS))
         )
-    versions = (
-        store.find_at(key, read.revision) if read.revision > 0 else store.live.get(key)
-        for key in keys
-    )
+    # Sorting by value reads all values, whichever it returns.
+    reads_values = read.sort_target == SortTarget.VALUE
+    has_values = reads_values or not read.keys_only
     sizes = (
-        RETURNED_KEY_BYTES
-        + len(each.key)
-        + (0 if read.keys_only else len(each.value) if isinstance(each, KeyValue) else each.size)
+        RETURNED_KEY_BYTES + len(each.key) + (_value_bytes(each) if has_values else 0)
         for each in versions
         if each is not None
     )
-    # After sorting or filtering, any of the keys may be among those returned.
-    is_selected = read.limit > 0 and not wanted(read) and not wants_last(read)
-    return iter(sorted(sizes, reverse=True)) if is_selected else sizes
+    return sum(nlargest(read.limit, sizes) if read.limit > 0 and not reads_values else sizes)
+
+
+def _value_bytes(version: KeyValue | Version) -> int:
+    return len(version.value) if isinstance(version, KeyValue) else version.size
 
 
 def _bounds(part: Compare | Range | Delete) -> tuple[bytes, bytes | None]:
     return part.key, upper_bound(part.range_end) if part.range_end else part.key + b"\0"
-
-
-def _stored_keys(keyspace: Keyspace) -> int:
-    return sum(store.count_all(b"", None) for store in keyspace.stores)
 
 
 def _refusal(amount: str, limit: int) -> InvalidRequest:

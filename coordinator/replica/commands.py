@@ -10,6 +10,7 @@ from coordinator.grpc.texts import MEMBER_NOT_FOUND, NO_SPACE
 from coordinator.keyspace import execute
 from coordinator.keyspace.check import check_id
 from coordinator.keyspace.records import SYSTEM, USER, upper_bound
+from coordinator.keyspace.scan_limit import check_scan_limit
 from coordinator.replica import membership, restore
 from coordinator.replica.entry import EntryTxn
 from coordinator.replica.fencing import check_fencing_token
@@ -51,6 +52,7 @@ from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 if TYPE_CHECKING:
     from coordinator.replica.machine import Machine
 
+_SCAN_LIMIT_FORMAT = 6
 LARGE = 1000
 """An entry that touches at least this many keys is applied in slices."""
 
@@ -76,7 +78,9 @@ def apply_txn(txn: EntryTxn, command: Txn) -> TxnResult:
 
 
 def _check_txn(txn: EntryTxn, command: Txn) -> None:
-    """Check what the keyspace does not: the guards and the quota, whichever branch runs."""
+    """Check what the keyspace does not: guards, quota and cost, whichever branch runs."""
+    if txn.format >= _SCAN_LIMIT_FORMAT:
+        check_scan_limit(txn.machine.keyspace, command, with_history=False)
     for op in execute.walk(command):
         if not isinstance(op, Range) and op.guard is not None:
             check_fencing_token(txn, op.guard)

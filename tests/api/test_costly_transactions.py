@@ -1,6 +1,7 @@
 """A transaction that would hold up every member, or could not be answered, is refused first."""
 
 import base64
+from contextlib import nullcontext
 
 import pytest
 
@@ -62,8 +63,13 @@ async def test_ranges_over_the_transactions_own_puts_count():
         (Range(b"a"), Range(b"k", b"l", keys_only=True)),
         (Range(b"a"), Range(b"old", revision=KEYS + 2)),
         (Put(b"new", bytes(1 << 20)), Range(b"new")),
+        (Delete(b"k", b"l"), Range(b"k", b"m", limit=1)),
+        (Range(b"a"), Range(b"l", b"m", keys_only=True, sort_target=4, limit=1)),
     ],
-    ids=["one key", "the last key", "the newest key", "many keys", "a past value", "an own put"],
+    ids=[
+        *("one key", "the last key", "the newest key", "many keys", "a past value", "an own put"),
+        *("the first key after an own deletion", "sorted by value"),
+    ],
 )
 async def test_reads_that_would_exhaust_memory_are_refused(connection, first, read):
     """A few kilobytes could ask for the same data thousands of times; twice is no problem."""
@@ -72,6 +78,17 @@ async def test_reads_that_would_exhaust_memory_are_refused(connection, first, re
     with pytest.raises(InvalidRequest, match=f"at most {RETURNED_BYTES_MAX:,}"):
         connection.ask(Txn(success=[first, *[read] * 100]))
     check_scan_limit(connection.node.keyspace, Txn(success=[first, read], failure=[read]))
+
+
+@pytest.mark.parametrize("format", [5, 6])
+async def test_data_that_arrives_after_the_first_check_counts(format):
+    """The limit is checked again when the transaction is applied, from format 6 on."""
+    node = Small().node
+    node.machine.format = format
+    node.execute(Put(b"large", bytes(1 << 20)))
+    txn = Txn(success=[Put(b"z"), *[Range(b"large")] * 100])
+    with pytest.raises(InvalidRequest, match="bytes in total") if format == 6 else nullcontext():
+        assert node.execute(txn).succeeded
 
 
 async def test_ranges_that_scan_little_are_not_limited(connection):
