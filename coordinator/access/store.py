@@ -105,9 +105,15 @@ class AuthStore:
         for user in self.users.values():
             self._note_logout_expiry(user)
 
-    def take_effects(self) -> bytes:
-        """Return the changes since the last call, encoded for the hash chain."""
-        effects, self._effects = self._effects, {}
+    def take_effects(self, *, is_sorted: bool = False) -> bytes:
+        """Return the changes since the last call, encoded for the hash chain.
+
+        Args:
+            is_sorted: Whether to sort them. Otherwise their order may follow that of the tables,
+                which differs between a member that has restarted and one that has not.
+        """
+        effects = sorted(self._effects) if is_sorted else list(self._effects)
+        self._effects = {}
         tables = self._tables()
         rows = [[table, name, Raw(_encoded(tables[table].get(name)))] for table, name in effects]
         return encode([self.revision, self.enabled, list(self.token_keys.items()), rows])

@@ -68,6 +68,7 @@ _CLOCK_FORMAT: Final = 2  # The clock can go back, to correct a jump.
 _FULL_CHAIN_FORMAT: Final = 2  # The hash chain covers the state outside the keyspace, too.
 _ANONYMOUS_RETRY_FORMAT: Final = 2  # A retry without a user gets "outcome unknown", not a refusal.
 _NOSPACE_FORMAT: Final = 5  # The alarm NOSPACE blocks the commands that use space.
+_SORTED_AUTH_FORMAT: Final = 6  # Changes of users, roles and API keys are hashed in sorted order.
 
 _encode = msgspec.msgpack.Encoder().encode
 _position = struct.Struct(">QQQI").pack
@@ -503,9 +504,8 @@ class Machine:
 
     def extend_chain_with_auth(self) -> None:
         """Include a change of users, roles or API keys in the hash chain."""
-        self.chain = blake2b(
-            self.chain + self.auth.take_effects(), digest_size=CHAIN_BYTES
-        ).digest()
+        effects = self.auth.take_effects(is_sorted=self.format >= _SORTED_AUTH_FORMAT)
+        self.chain = blake2b(self.chain + effects, digest_size=CHAIN_BYTES).digest()
 
     def apply_conf_change(self, entry: Entry, decision: Decision, conf_state: ConfState) -> Applied:
         """Apply a configuration change, or record that it was refused.
