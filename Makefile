@@ -78,7 +78,7 @@ docs: $(DEV_STAMP) ## Build the manual that the server shows at /manual/; SERVE=
 # tests/shape is left to `make check`. Each file runs in one process, so that its tests share
 # their servers. Some tests wait, so there is one process more than there are cores.
 # Tests of the pure packages do not need the dashboard, and do not wait for its build.
-PURE := tests/access% tests/keyspace% tests/raft% tests/replica% tests/sessions% tests/wire%
+PURE := tests/state% tests/raft% tests/replica% tests/wire%
 .PHONY: test
 test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(filter tests/%,$(ARGS))),dashboard-if-possible),dashboard-if-possible) ## Tests without the slow ones: ARGS="-k lease" JOBS=1
 	@$(BIN)/python -m pytest -m "not slow" --ignore=tests/shape -n $(if $(JOBS),$(JOBS),$$(($$(getconf _NPROCESSORS_ONLN) + 1))) --maxprocesses=4 --dist loadfile --no-loadscope-reorder $(ARGS)

@@ -20,18 +20,18 @@ from coordinator.cli.serve import build_parser, settings_of
 from coordinator.config import ConfigError, parse_url
 from coordinator.domains import apis
 from coordinator.domains.schedules import model as schedules
+from coordinator.net.peers.dialling import Dialler
+from coordinator.net.peers.errors import PeerUnreachable
+from coordinator.net.peers.network import StreamNetwork
+from coordinator.net.tls.setup import peer_credentials
 from coordinator.node.boot import Booted
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
 from coordinator.node.node import Node
 from coordinator.node.raft_group import RaftGroup
-from coordinator.replica.entry import granted_at
+from coordinator.state.machine.entry import granted_at
 from coordinator.storage.files import DiskFiles
 from coordinator.storage.identity import DataDirectory
 from coordinator.storage.wal import open_log
-from coordinator.tls.setup import peer_credentials
-from coordinator.transport.dialling import Dialler
-from coordinator.transport.errors import PeerUnreachable
-from coordinator.transport.network import StreamNetwork
 from coordinator.wire import systemkey
 from coordinator.wire.command import LeaseExpire
 
@@ -40,10 +40,10 @@ if TYPE_CHECKING:
 
     from coordinator.config import Config
     from coordinator.metrics import Histogram
+    from coordinator.net.peers.connection import PeerConnection
+    from coordinator.net.peers.interfaces import PeerHello, PeerNetwork
     from coordinator.storage.recovery import LogContents
     from coordinator.storage.wal import LogWriter, Notify
-    from coordinator.transport.connection import PeerConnection
-    from coordinator.transport.interfaces import PeerHello, PeerNetwork
 
 SEGMENT_BYTES: Final = 4 << 20
 """Size of a log segment. Small, because a test writes little and its disk may be in memory."""

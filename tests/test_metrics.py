@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coordinator.metrics import DISK_BOUNDS, Histogram, Metrics
-from coordinator.transport.traffic import LinkState, Traffic, register
+from coordinator.net.peers.traffic import LinkState, Traffic, register
 
 
 def test_histogram_buckets_are_inclusive_and_cumulative() -> None:

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Raw, Struct
 
-from coordinator.keyspace import SYSTEM
+from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.protocol.codec import MSGPACK
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from coordinator.api.registry import KeyRange
-    from coordinator.keyspace import Keyspace
+    from coordinator.state.keyspace import Keyspace
     from coordinator_sdk.protocol.kv import KeyValue
 
 ITEMS_MIN: Final = 50

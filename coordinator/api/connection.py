@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.api.limits.quotas import QuotaUse
     from coordinator.api.operations.grants import NewGrants
-    from coordinator.keyspace.watcher import EncodedBatch
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.watcher import EncodedBatch
 
 logger = logging.getLogger("coordinator.api")
 

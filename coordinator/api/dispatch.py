@@ -37,7 +37,7 @@ from coordinator.api.registry import (
     Query,
 )
 from coordinator.api.retries import retry_error, was_decided
-from coordinator.grpc.texts import TOO_LARGE
+from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.errors import (
     Compacted,
     CoordinatorError,
@@ -52,7 +52,7 @@ from coordinator_sdk.protocol.auth import USER_EMPTY
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.machine.requests import Outcome
 
 Serve = Callable[[Any, int, Any], None]
 """A handler; it takes the connection, the request's id and its body."""

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from coordinator.api.registry import Operation
     from coordinator.api.totals.tally import Tally
     from coordinator.node.node import Node
-    from coordinator.replica.domain import Domain
+    from coordinator.state.domain import Domain
 
 _NO_EVENTS = DomainEvents()
 

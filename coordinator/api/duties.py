@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
-    from coordinator.replica.domain import Records
+    from coordinator.state.domain import Records
     from coordinator_sdk.protocol.kv import KeyValue
 
 RETRY_MS: Final = 5000

@@ -13,17 +13,17 @@ from coordinator.api.auth.authorization import authorize, redact
 from coordinator.api.field_rules import invalid
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.api.reading import at_once, in_steps, in_turns, lease_times, past_view
-from coordinator.keyspace.ranges import Steps
+from coordinator.state.keyspace.ranges import Steps
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.requests import answer_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.access.rules import Requester
     from coordinator.api.connection import Connection
     from coordinator.api.registry import KeyRange, ListQuery, View
     from coordinator.node.node import Node
+    from coordinator.state.access.rules import Requester
 
 PAGE_BYTES: Final = 1 << 20
 """A page ends at this size, whatever its ``limit``."""

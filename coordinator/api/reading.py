@@ -10,11 +10,11 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from coordinator.api.registry import KeyRange, View
-from coordinator.keyspace import SYSTEM, Keyspace, LeaseTable, PendingRange, Steps, refusals
-from coordinator.keyspace.pinned import PinnedSpace
-from coordinator.keyspace.ranges import past_steps, pinned_steps, wants_last
-from coordinator.keyspace.records import upper_bound
-from coordinator.keyspace.selection import wanted
+from coordinator.state.keyspace import SYSTEM, Keyspace, LeaseTable, PendingRange, Steps, refusals
+from coordinator.state.keyspace.pinned import PinnedSpace
+from coordinator.state.keyspace.ranges import past_steps, pinned_steps, wants_last
+from coordinator.state.keyspace.records import upper_bound
+from coordinator.state.keyspace.selection import wanted
 from coordinator_sdk.protocol.kv import KeyValue, Range, RangeResult, SortOrder
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
-from coordinator.replica.domain import ListableRecords
+from coordinator.state.domain import ListableRecords
 
 if TYPE_CHECKING:
     from coordinator.api.auth.caller import Caller

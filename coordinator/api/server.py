@@ -19,16 +19,16 @@ from coordinator.api.http.protocol import HttpProtocol
 from coordinator.api.serving import Serving
 from coordinator.api.websocket.connection import WebSocketConnection
 from coordinator.config import Config, parse_url
-from coordinator.tls.listener import TlsListener
-from coordinator.tls.setup import client_credentials
-from coordinator.transport.listening import bind_address
-from coordinator.transport.log_throttle import LogThrottle
+from coordinator.net.peers.listening import bind_address
+from coordinator.net.peers.log_throttle import LogThrottle
+from coordinator.net.tls.listener import TlsListener
+from coordinator.net.tls.setup import client_credentials
 from coordinator_sdk.errors import InvalidRequest, PermissionDenied
 
 if TYPE_CHECKING:
     from uvicorn.server import ServerState
 
-    from coordinator.tls.credentials import TlsCredentials
+    from coordinator.net.tls.credentials import TlsCredentials
 
 BACKLOG = 1024
 PROGRESS_SECONDS = 5

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from coordinator.api.dispatch import Dispatcher
     from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
     from coordinator.api.websocket.connection import WebSocketConnection
-    from coordinator.tls.credentials import TlsCredentials
+    from coordinator.net.tls.credentials import TlsCredentials
 
     MakeHttp2 = Callable[[set[Any], tuple[str, int], ConnectionSlot], asyncio.Protocol]
 

@@ -214,10 +214,10 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
     _tune_allocator()
     gc.disable()  # Objects loaded at startup live forever; scanning them only costs time.
     from coordinator.api.server import CannotListen
+    from coordinator.net.peers.errors import CannotListenForPeers
     from coordinator.node.group import MemberRemoved, MembershipEnded
     from coordinator.node.membership.bootstrap import CannotJoin
     from coordinator.storage.errors import StorageError
-    from coordinator.transport.errors import CannotListenForPeers
 
     expected = (CannotJoin, CannotListen, CannotListenForPeers, ConfigError, MembershipEnded)
     # The log writer thread needs the GIL often, but only briefly.

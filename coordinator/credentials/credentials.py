@@ -13,7 +13,6 @@ import secrets
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from coordinator.access.records import KEY_SCOPE
 from coordinator.config.tokens import SIMPLE, parse_token_setting
 from coordinator.credentials import jwt
 from coordinator.credentials.key_ring import KeyRing
@@ -21,13 +20,14 @@ from coordinator.credentials.passwords import Passwords
 from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, Proof, token_digest
 from coordinator.credentials.revoked_tokens import RevokedTokens, is_logged_out
 from coordinator.credentials.simple_tokens import SimpleTokens
+from coordinator.state.access.records import KEY_SCOPE
 from coordinator_sdk.protocol.auth import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from coordinator.access.store import AuthStore
     from coordinator.config import Config
+    from coordinator.state.access.store import AuthStore
 
 LOGIN_MS_MAX: Final = 12 * 3_600_000
 """This long after the login, a token can no longer be renewed without the password."""

@@ -22,7 +22,7 @@ from coordinator.domains.topics.commands import DOMAIN as _topics
 
 if TYPE_CHECKING:
     from coordinator.api.domain_api import DomainApi
-    from coordinator.replica.domain import Domain
+    from coordinator.state.domain import Domain
 
 DOMAINS: tuple[Domain, ...] = (
     _services,

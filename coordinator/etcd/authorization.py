@@ -1,6 +1,6 @@
 """Authorize the calls of etcd's clients, and re-authorize their open streams.
 
-The rules are in `coordinator.access.core_rules`. The dispatcher authorizes calls that translate to
+The rules are in `coordinator.state.access.core_rules`. The dispatcher authorizes calls that translate to
 one of our operations; all other calls, and open streams, are authorized here.
 """
 

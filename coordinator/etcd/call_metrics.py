@@ -10,9 +10,9 @@ from coordinator.metrics import Histogram
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from coordinator.grpc.classes import Method
-    from coordinator.grpc.codes import Code
     from coordinator.metrics import Labels, Sample
+    from coordinator.net.grpc.classes import Method
+    from coordinator.net.grpc.codes import Code
 
 BOUNDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Histogram buckets for call durations, in seconds: the default of Prometheus' Go client."""

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any
 from coordinator.api.connection import Responder
 from coordinator.etcd.call_metrics import CallMetrics
 from coordinator.etcd.errors import StatusError, etcd_error, status_of
-from coordinator.grpc.classes import HeaderMessage, Message, Method
-from coordinator.grpc.texts import NO_LEADER
+from coordinator.net.grpc.classes import HeaderMessage, Message, Method
+from coordinator.wire.etcd_texts import NO_LEADER
 from coordinator_sdk.errors import CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import DeleteResult, LeaseListResult, RangeResult
 

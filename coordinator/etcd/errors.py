@@ -6,8 +6,8 @@ text; any other error gets the code of its class.
 
 from __future__ import annotations
 
-from coordinator.grpc import texts
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc.codes import Code
+from coordinator.wire import etcd_texts as texts
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth

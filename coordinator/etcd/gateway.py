@@ -14,7 +14,7 @@ from coordinator.etcd.gateway_call import GatewayCall, http_status
 from coordinator.etcd.gateway_sockets import serve_socket
 from coordinator.etcd.http2.headers import parse_timeout
 from coordinator.etcd.messages import message_json
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc.codes import Code
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from coordinator.api.serving import Serving
     from coordinator.etcd.calls import Served
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 _Header = tuple[bytes, bytes]
 _JSON: Final = (b"content-type", b"application/json")

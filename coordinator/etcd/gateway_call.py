@@ -18,8 +18,8 @@ from coordinator.etcd.caller_cache import CallerLookup
 from coordinator.etcd.calls import MAY_BE_LARGE, Call, require_leader, status_for, until_read
 from coordinator.etcd.errors import DEADLINE_EXCEEDED, StatusError, etcd_error, status_of
 from coordinator.etcd.messages import message_json
-from coordinator.grpc.codes import Code
-from coordinator.grpc.texts import NO_LEADER
+from coordinator.net.grpc.codes import Code
+from coordinator.wire.etcd_texts import NO_LEADER
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from coordinator.api.serving import Serving
     from coordinator.etcd.calls import CallHandler, Served
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 MESSAGES_PER_TURN: Final = 100
 """Messages received from a client, or sent to it, before yielding to the event loop."""

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from coordinator.api.serving import Serving
     from coordinator.metrics import Labels, Metrics, Sample
-    from coordinator.transport.traffic import LinkState
+    from coordinator.net.peers.traffic import LinkState
 
 ROUND_TRIP_BOUNDS: Final = (0.0001, 0.0002, 0.0004, 0.0008, 0.0016, 0.0032, *DISK_BOUNDS[3:12])
 """Buckets like etcd's, from a tenth of a millisecond to two seconds."""

@@ -16,9 +16,9 @@ from coordinator.api.auth.authorization import authorize
 from coordinator.api.reading import fresh, read_range
 from coordinator.api.registry import Change, Live
 from coordinator.domains.services.dns_records import Zone
-from coordinator.keyspace import SYSTEM
-from coordinator.keyspace.records import DERIVED, upper_bound
-from coordinator.keyspace.selection import finish
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.records import DERIVED, upper_bound
+from coordinator.state.keyspace.selection import finish
 from coordinator_sdk.errors import InvalidRequest, NoLeader
 from coordinator_sdk.protocol.kv import (
     FROM_KEY,
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from coordinator.api.connection import Connection
     from coordinator.api.registry import Operation
     from coordinator.config.values import DnsZone
-    from coordinator.keyspace.records import Events
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.records import Events
 
 RECORDS_PER_TURN = 250
 """Instances that are converted to records in one turn of the event loop."""

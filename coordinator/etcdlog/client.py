@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final
 from coordinator.config import parse_url
 from coordinator.etcdlog.grpc_client import LOGIN, CallFailed, GrpcConnection, OutgoingCall, dial
 from coordinator.etcdlog.releases import check_release
-from coordinator.grpc.classes import METHODS
-from coordinator.grpc.codes import Code
-from coordinator.grpc.texts import NO_SPACE
+from coordinator.net.grpc.classes import METHODS
+from coordinator.net.grpc.codes import Code
 from coordinator.sharedlog.ports import LogError, LogFull, LogRefused, LogUnreachable
+from coordinator.wire.etcd_texts import NO_SPACE
 from coordinator_sdk.files import read_secret
 from coordinator_sdk.protocol.auth import (
     AUTH_FAILED,
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from coordinator.config import Address
     from coordinator.etcdlog.settings import EtcdSettings
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 logger: Final = logging.getLogger("coordinator.etcdlog")
 

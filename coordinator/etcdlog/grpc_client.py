@@ -17,17 +17,17 @@ from urllib.parse import unquote
 import hpack
 from google.protobuf.message import DecodeError
 
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
-from coordinator.grpc.codes import Code
-from coordinator.grpc.frames import ConnectionBroken, H2Error
-from coordinator.grpc.hpack_decoder import HpackDecoder
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
+from coordinator.net.grpc.codes import Code
+from coordinator.net.grpc.frames import ConnectionBroken, H2Error
+from coordinator.net.grpc.hpack_decoder import HpackDecoder
 
 if TYPE_CHECKING:
     import ssl
 
     from coordinator.config import Address
-    from coordinator.grpc.classes import Message, Method
+    from coordinator.net.grpc.classes import Message, Method
 
 WINDOW_BYTES: Final = 8 << 20
 """Receive window of each stream."""

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from coordinator.etcdlog.settings import EtcdSettings
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 logger: Final = logging.getLogger("coordinator.etcdlog")
 

@@ -25,10 +25,10 @@ from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import force_new_cluster, write_batch
 from coordinator.raft import MemoryStorage, RaftConfig, RawNode
-from coordinator.replica import membership
 from coordinator.replica.log import ReplicaLog
 from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
+from coordinator.state.machine import membership
 from coordinator.storage.errors import (
     REMEDY,
     DirectoryForeign,
@@ -44,10 +44,10 @@ if TYPE_CHECKING:
 
     from coordinator.config import Config
     from coordinator.node.environment import Environment
-    from coordinator.replica.domain import Domain
     from coordinator.replica.effects import OnEvents
-    from coordinator.replica.machine import Machine
-    from coordinator.replica.members import Member
+    from coordinator.state.domain import Domain
+    from coordinator.state.machine.machine import Machine
+    from coordinator.state.machine.members import Member
     from coordinator.storage.identity import MemberIdentity
     from coordinator.storage.recovery import LogContents
     from coordinator.storage.state import StateStore

@@ -13,21 +13,21 @@ from typing import TYPE_CHECKING, Protocol
 
 from coordinator.config import parse_url
 from coordinator.metrics import DISK_BOUNDS, Histogram
+from coordinator.net.peers.network import StreamNetwork
+from coordinator.net.tls.setup import peer_credentials
 from coordinator.storage.identity import DataDirectory
 from coordinator.storage.snapshot import SnapshotInstaller, finish_install
 from coordinator.storage.state import StateStore
 from coordinator.storage.wal import open_log
-from coordinator.tls.setup import peer_credentials
-from coordinator.transport.network import StreamNetwork
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.config import Config
+    from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.storage.identity import MemberIdentity
     from coordinator.storage.recovery import LogContents
     from coordinator.storage.wal import LogWriter, Notify
-    from coordinator.transport.interfaces import PeerNetwork
 
 
 class Environment(Protocol):

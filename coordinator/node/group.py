@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
 from coordinator.config import Config
-from coordinator.keyspace.watch import WatchHub
 from coordinator.node.environment import Environment
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.peers.member_status import StatusExchange
@@ -22,17 +21,18 @@ from coordinator.node.peers.relay import Relay
 from coordinator.node.persistence import Persistence
 from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.upgrade import Upgrade
-from coordinator.replica.domain import Domain
-from coordinator.replica.machine import Machine
+from coordinator.state.domain import Domain
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.machine.machine import Machine
 from coordinator_sdk.errors import NotApplied
 
 if TYPE_CHECKING:
+    from coordinator.net.peers.interfaces import Links
+    from coordinator.net.peers.traffic import LinkState
     from coordinator.node.faults.leader_state import LeaderState
     from coordinator.node.opened import OpenedMember
     from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
-    from coordinator.transport.interfaces import Links
-    from coordinator.transport.traffic import LinkState
     from coordinator.wire.raft import Message
     from coordinator_sdk.errors import CoordinatorError
 

@@ -14,7 +14,7 @@ from coordinator_sdk.protocol.kv import Compact
 
 if TYPE_CHECKING:
     from coordinator.config import Config
-    from coordinator.replica.machine import Machine
+    from coordinator.state.machine.machine import Machine
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from coordinator.keyspace.watch import WatchHub
+from coordinator.net.peers.network import StreamNetwork
 from coordinator.node.boot import Booted, boot
 from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
@@ -27,12 +27,12 @@ from coordinator.node.serving.watch_catchup import WatchCatchup
 from coordinator.node.shared_log.boot import BootedReplica, boot_replica
 from coordinator.node.shared_log.group import SharedGroup
 from coordinator.node.status import status_of
-from coordinator.replica import membership
-from coordinator.replica.commands import LARGE
 from coordinator.replica.effects import VALID_MS, Proposal, refused_retry
-from coordinator.replica.requests import Outcome
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.machine import membership
+from coordinator.state.machine.commands import LARGE
+from coordinator.state.machine.requests import Outcome
 from coordinator.storage.errors import StorageClosed, StorageError
-from coordinator.transport.network import StreamNetwork
 from coordinator.wire.command import FORMAT, LeaseExpire, TimerFire
 from coordinator.wire.culprit import culprit_of
 from coordinator_sdk.errors import (
@@ -49,18 +49,18 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator, Sequence
     from pathlib import Path
 
-    from coordinator.access.audit_log import AuditRecord
     from coordinator.config import Config
-    from coordinator.keyspace.records import Events
+    from coordinator.net.peers.interfaces import PeerNetwork
+    from coordinator.net.tls.credentials import TlsCredentials
     from coordinator.node.environment import Environment
     from coordinator.node.peers.keepalive import OnLeaseTimes
-    from coordinator.replica.domain import Domain
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
     from coordinator.sharedlog.ports import SharedLog
+    from coordinator.state.access.audit_log import AuditRecord
+    from coordinator.state.domain import Domain
+    from coordinator.state.keyspace.records import Events
+    from coordinator.state.machine.machine import Machine
     from coordinator.storage.backup import BackupStatus
-    from coordinator.tls.credentials import TlsCredentials
-    from coordinator.transport.interfaces import PeerNetwork
     from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
     from coordinator_sdk.protocol.kv import Event
 

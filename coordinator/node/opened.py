@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from coordinator.node.environment import DiskDirectory
 from coordinator.replica.log import ReplicaLog
-from coordinator.replica.machine import Machine
 from coordinator.replica.replica import Replica
+from coordinator.state.machine.machine import Machine
 from coordinator.storage.identity import MemberIdentity
 from coordinator.storage.state import StateStore
 from coordinator.storage.wal import LogWriter

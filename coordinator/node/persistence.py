@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from coordinator.access.audit_log import AuditRecord, decode_record
+from coordinator.state.access.audit_log import AuditRecord, decode_record
 from coordinator.storage.backup import save_backup
 from coordinator.storage.errors import StorageClosed
 from coordinator.storage.group import LogState
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from coordinator.node.opened import OpenedMember
     from coordinator.replica.log import ReplicaLog
-    from coordinator.replica.machine import Machine
+    from coordinator.state.machine.machine import Machine
     from coordinator.storage.backup import BackupStatus
     from coordinator.storage.wal import LogWriter
     from coordinator.wire.raft import Entry

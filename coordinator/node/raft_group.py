@@ -7,6 +7,8 @@ import contextlib
 import logging
 from typing import TYPE_CHECKING
 
+from coordinator.net.peers.errors import CannotListenForPeers
+from coordinator.net.peers.network import StreamNetwork
 from coordinator.node.faults.failover import Failover
 from coordinator.node.faults.leader_watch import LeaderWatch
 from coordinator.node.faults.rebuild import Rebuild
@@ -18,21 +20,19 @@ from coordinator.node.peers.forward import Forwarding
 from coordinator.node.peers.keepalive import Keepalive
 from coordinator.node.snapshots.installation import Installation
 from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
-from coordinator.replica import formats
-from coordinator.transport.errors import CannotListenForPeers
-from coordinator.transport.network import StreamNetwork
+from coordinator.state.machine import formats
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
     import random
 
+    from coordinator.net.peers.interfaces import PeerNetwork
+    from coordinator.net.peers.traffic import LinkState
     from coordinator.node.boot import Booted
     from coordinator.node.group import GroupHost
     from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
-    from coordinator.transport.interfaces import PeerNetwork
-    from coordinator.transport.traffic import LinkState
     from coordinator.wire.raft import Message
 
 _log = logging.getLogger("coordinator.node")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator import __version__
-from coordinator.keyspace.records import USER
+from coordinator.state.keyspace.records import USER
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.cluster import ClusterStatusResult
 

@@ -17,16 +17,16 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from coordinator.replica.entry import granted_at
-from coordinator.replica.skipping import SkipList
-from coordinator.replica.timers import DeadlineClock, TimerRecord
+from coordinator.state.machine.entry import granted_at
+from coordinator.state.machine.skipping import SkipList
+from coordinator.state.machine.timers import DeadlineClock, TimerRecord
 from coordinator.wire.command import LeaseContinue, LeaseExpire, Sweep, TimerFire
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from coordinator.replica.machine import Machine
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.machine.machine import Machine
+    from coordinator.state.machine.requests import Outcome
 
 WORK_MAX: Final = 100
 """Records per batch, counted separately for leases and for timers. A single lease or timer may

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from coordinator.keyspace.records import Events
-from coordinator.replica.requests import Outcome
+from coordinator.state.keyspace.records import Events
+from coordinator.state.machine.requests import Outcome
 from coordinator.wire.command import FORMAT, Envelope
 from coordinator.wire.raft import Entry, HardState, Message, Snapshot
 from coordinator_sdk.errors import (

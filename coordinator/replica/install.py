@@ -22,9 +22,9 @@ from coordinator_sdk.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
     from coordinator.replica.effects import Proposal
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.machine.machine import Machine
+    from coordinator.state.machine.requests import Outcome
     from coordinator_sdk.errors import CoordinatorError
 
 

@@ -8,7 +8,7 @@ from coordinator.raft import MemoryStorage
 from coordinator.wire.raft import Snapshot, SnapshotMetadata
 
 if TYPE_CHECKING:
-    from coordinator.replica.machine import Machine
+    from coordinator.state.machine.machine import Machine
 
 
 class ReplicaLog(MemoryStorage):

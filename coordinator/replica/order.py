@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from coordinator.replica.effects import Append, Applied, Effects, Proposal
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.machine import Machine
     from coordinator.wire.raft import Entry
 
 

@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from coordinator.grpc.texts import TIMED_OUT
 from coordinator.raft import LOCAL_APPEND, LOCAL_APPLY, RawNode, hard_state_of
 from coordinator.raft.errors import ProposalDropped, StepPeerNotFound
-from coordinator.replica import membership
 from coordinator.replica.effects import Append, Applied, Effects, Proposal, dropped, superseded
+from coordinator.state.machine import membership
+from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator.wire.raft import Message, MessageType, decode_conf_change
 from coordinator_sdk.errors import OutcomeUnknown
 
 if TYPE_CHECKING:
     from coordinator.replica.log import ReplicaLog
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.machine import Machine
     from coordinator.wire.raft import Entry
 
 READ_RETRY_MS: Final = 150

@@ -18,7 +18,6 @@ from itertools import count
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.replica import formats
 from coordinator.replica.deadlines import LeaderClock
 from coordinator.replica.effects import (
     AnswerBatch,
@@ -34,8 +33,9 @@ from coordinator.replica.effects import (
     refused_retry,
     superseded,
 )
-from coordinator.replica.requests import Outcome
-from coordinator.replica.runs import apply_run
+from coordinator.state.machine import formats
+from coordinator.state.machine.requests import Outcome
+from coordinator.state.machine.runs import apply_run
 from coordinator.wire.command import FORMAT
 from coordinator.wire.raft import Entry, EntryType
 from coordinator_sdk.errors import CoordinatorError, Exhausted, NotApplied, Unavailable
@@ -43,9 +43,9 @@ from coordinator_sdk.errors import CoordinatorError, Exhausted, NotApplied, Unav
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.keyspace.records import Events
-    from coordinator.replica.machine import Machine
     from coordinator.replica.order import Order
+    from coordinator.state.keyspace.records import Events
+    from coordinator.state.machine.machine import Machine
 
 QUEUE_MAX: Final = 65_536
 """Limit on proposals queued for the next turn."""

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.replica.deadlines import ProposeInternal
-    from coordinator.replica.machine import Machine
+    from coordinator.state.machine.machine import Machine
 
 LOST_MS: Final = 3000
 """Silence of the log after which every lease and timer restarts in full, because renewals may have

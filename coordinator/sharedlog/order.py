@@ -21,8 +21,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from coordinator.grpc.texts import TIMED_OUT
-from coordinator.replica import membership
 from coordinator.replica.effects import Effects, Proposal, superseded
 from coordinator.sharedlog.appending import AppendBatch, BatchAppender, no_space
 from coordinator.sharedlog.batch import BatchContents, LogPlace, decode_batch
@@ -40,7 +38,9 @@ from coordinator.sharedlog.ports import RETRY_MS, WINDOW, Appended, LoggedBatch,
 from coordinator.sharedlog.progress import EndQuery, GetEnd, SharedStanding
 from coordinator.sharedlog.timelines import can_raise, is_raise_pending
 from coordinator.sharedlog.validation import BatchValidator
+from coordinator.state.machine import membership
 from coordinator.wire.command import TimerFire
+from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator.wire.raft import ConfState, Entry, EntryType
 from coordinator_sdk.errors import InvalidRequest, OutcomeUnknown
 from coordinator_sdk.protocol.cluster import MemberUpdate
@@ -49,10 +49,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.replica.effects import Append, Applied
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
     from coordinator.sharedlog.ports import LogError
     from coordinator.sharedlog.validation import BatchVerdict
+    from coordinator.state.machine.machine import Machine
     from coordinator.wire.command import LeaseExpire
 
 PING_MS: Final = 1500

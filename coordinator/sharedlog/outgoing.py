@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
-from coordinator.grpc.texts import TIMED_OUT
 from coordinator.replica.effects import Proposal, no_leader, refuse_late, too_late
 from coordinator.replica.replica import QUEUE_MAX
 from coordinator.sharedlog import timelines
@@ -28,6 +27,7 @@ from coordinator.sharedlog.batch import (
 )
 from coordinator.sharedlog.clocks import SharedClock
 from coordinator.wire.command import TimelineBegin
+from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.replica import formats
+from coordinator.state.machine import formats
 from coordinator.wire.command import MemberPublish, ReplicasChange, TimelineBegin
 
 if TYPE_CHECKING:
-    from coordinator.replica.machine import Machine
+    from coordinator.state.machine.machine import Machine
 
 NEEDED_FOR_RAISE: Final = (MemberPublish, ReplicasChange)
 """The commands by which a cluster reaches the format of the raise. They make no revision."""

@@ -16,7 +16,7 @@ from msgspec import Struct
 from coordinator_sdk.protocol.kv import Id
 
 FORMAT = 6
-"""Newest format of commands that this release knows; see `coordinator.replica.formats`."""
+"""Newest format of commands that this release knows; see `coordinator.state.machine.formats`."""
 FIRST_TIMELINE: Final = 1
 """The timeline of a log whose system has never failed over, or has no timelines."""
 

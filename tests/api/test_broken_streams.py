@@ -14,7 +14,7 @@ import pytest
 from coordinator.api.operations.grants import TicketFollower
 from coordinator.domains import apis
 from coordinator.domains.elections import model
-from coordinator.keyspace.watcher import EncodedBatch
+from coordinator.state.keyspace.watcher import EncodedBatch
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Internal
 from coordinator_sdk.protocol.kv import WatchEvents

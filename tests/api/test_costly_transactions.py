@@ -5,7 +5,11 @@ from contextlib import nullcontext
 
 import pytest
 
-from coordinator.keyspace.scan_limit import RETURNED_BYTES_MAX, SCANNED_KEYS_MAX, check_scan_limit
+from coordinator.state.keyspace.scan_limit import (
+    RETURNED_BYTES_MAX,
+    SCANNED_KEYS_MAX,
+    check_scan_limit,
+)
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.kv import Compare, Delete, Put, Range, Txn
 from tests.api.member import running

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from websockets.exceptions import ConnectionClosed
 
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoLeader, OutcomeUnknown
 from coordinator_sdk.protocol.cluster import ClientRegister, Hello

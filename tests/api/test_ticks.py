@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.api.monitoring import monitor
 from coordinator.domains import apis
-from coordinator.keyspace import SYSTEM
+from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.latches import LatchArrive

@@ -12,9 +12,9 @@ from coordinator.api import reading
 from coordinator.api.operations import audit
 from coordinator.api.operations.audit import blame
 from coordinator.api.reading import LARGE_KEYS, read_range
-from coordinator.keyspace import USER, ranges
-from coordinator.keyspace.ranges import drain
 from coordinator.node.serving.turns import READERS_MAX
+from coordinator.state.keyspace import USER, ranges
+from coordinator.state.keyspace.ranges import drain
 from coordinator_sdk.errors import Compacted, NotApplied
 from coordinator_sdk.protocol.audit import Blame
 from coordinator_sdk.protocol.auth import AuthEnable, UserAdd, UserGrantRole

@@ -20,7 +20,7 @@ from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
 from tests.api.member import Running, until
 from tests.api.users import PASSWORD, Guarded
-from tests.transport.memory import MemoryNetwork, MemorySwitchboard
+from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 
 NAMES = ("a", "b", "c")
 CLUSTER = ",".join(f"{name}=http://{name}:2380" for name in NAMES)

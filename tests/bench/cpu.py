@@ -30,9 +30,9 @@ from coordinator.api.http.protocol import HTTP2_PREFACE
 from coordinator.api.operations.grants import NewGrants
 from coordinator.api.websocket.connection import WebSocketConnection
 from coordinator.domains import DOMAINS, apis
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
-from coordinator.replica.machine import Machine
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
+from coordinator.state.machine.machine import Machine
 from coordinator.storage import wal
 from coordinator.wire.command import FORMAT, Envelope
 from coordinator.wire.raft import ConfState, Entry

@@ -15,7 +15,7 @@ import tempfile
 from datetime import UTC, datetime
 from pathlib import Path
 
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 from tests.bench.__main__ import RESULTS
 from tests.bench.measure import Idleness, machine_facts
 from tests.bench.peers.__main__ import children_seconds

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
-from coordinator.keyspace.records import USER, row_of
 from coordinator.node.node import Node
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
+from coordinator.state.keyspace.records import USER, row_of
 from coordinator.storage.identity import DataDirectory
 from coordinator.storage.schema import SCHEMA_HEAD
 from coordinator.storage.state import StateStore

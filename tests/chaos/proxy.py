@@ -13,9 +13,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from urllib.parse import urlsplit
 
+from coordinator.net.peers.frames import FrameReader, Kind
+from coordinator.net.peers.hello import decode_hello
 from coordinator.node.membership.initial_cluster import InitialCluster
-from coordinator.transport.frames import FrameReader, Kind
-from coordinator.transport.hello import decode_hello
 from coordinator_sdk.testing import ClusterProcess
 
 TOKEN = "coordinator"

@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from coordinator.transport.frames import PREAMBLE, Kind, encode
-from coordinator.transport.hello import encode_hello
-from coordinator.transport.interfaces import PEER_FORMAT, PeerHello
+from coordinator.net.peers.frames import PREAMBLE, Kind, encode
+from coordinator.net.peers.hello import encode_hello
+from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.proxy import Network
 

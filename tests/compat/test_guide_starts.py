@@ -12,7 +12,7 @@ import pytest
 
 from coordinator_sdk.testing import free_port
 from tests.etcd.starting import cluster, started, stopped
-from tests.tls.test_cfssl import CONFIG, USAGES, made
+from tests.net.tls.test_cfssl import CONFIG, USAGES, made
 
 COORDCTL = (sys.executable, "-m", "coordinator.cli.coordctl")
 ETCDCTL = shutil.which("etcdctl") or ""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 from tests.api.member import running
 
 H2LOAD = shutil.which("h2load") or ""

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from coordinator.access.store import AuthStore
 from coordinator.config import ConfigError, resolve
 from coordinator.config.tokens import SIMPLE, parse_token_setting
 from coordinator.credentials import jwt, shared_secrets
@@ -20,6 +19,7 @@ from coordinator.credentials.key_ring import RETRY_MS
 from coordinator.credentials.keys import private_key
 from coordinator.credentials.proof import CredentialRefused
 from coordinator.credentials.token_key import InvalidKey
+from coordinator.state.access.store import AuthStore
 from coordinator_sdk.errors import Conflict
 from tests.credentials.forgeries import parts_of
 from tests.credentials.keys import (

@@ -14,8 +14,8 @@ from functools import partial
 from itertools import count
 from typing import Final
 
+from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 from coordinator.storage.backup_folder import backup_name, list_backups
-from coordinator.tls.folder import CertificateFolder, CertificateRequest
 from coordinator_sdk import Client as AsyncClient
 from coordinator_sdk.errors import Compacted, CoordinatorError, NoSpace
 from coordinator_sdk.sync import Client

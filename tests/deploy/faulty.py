@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from coordinator.cli.serve import main
-from coordinator.keyspace.records import USER
 from coordinator.node.faults.comparison import Comparison
+from coordinator.state.keyspace.records import USER
 
 if TYPE_CHECKING:
     from _typeshed import FileDescriptorLike

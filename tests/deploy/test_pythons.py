@@ -17,7 +17,11 @@ from tools.hatch_build import BUILDER
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 TESTS = (
-    *("tests/wire", "tests/keyspace/test_watch.py", "tests/keyspace/test_operations.py"),
+    *(
+        "tests/wire",
+        "tests/state/keyspace/test_watch.py",
+        "tests/state/keyspace/test_operations.py",
+    ),
     *("tests/sdk/test_codec.py", "tests/sdk/grants/test_grants.py"),
 )
 """Some of each kind: what is pure, what stands on compiled packages, and a client with its loop."""

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.tls.folder import CertificateFolder
+from coordinator.net.tls.folder import CertificateFolder
 from tests.chaos.test_cluster_faults import unmount
 from tests.cli.ctl import Ctl, until
 from tests.docs.blocks import blocks, is_taken, own_ports, started

@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from coordinator.keyspace import history
+from coordinator.net.peers.limits import TransportLimits
 from coordinator.node import boot, persistence
-from coordinator.replica import requests
+from coordinator.state.keyspace import history
+from coordinator.state.machine import requests
 from coordinator.storage import engine, state, write_behind
-from coordinator.transport.limits import TransportLimits
 
 PAGE = Path(__file__).parents[2] / "docs" / "reference" / "storage.md"
 ROW = re.compile(r"^\| (.+?) \| (\d+) MiB \|$", re.MULTILINE)

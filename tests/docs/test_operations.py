@@ -11,7 +11,7 @@ import pytest
 from coordinator.api.operations import sessions
 from coordinator.api.registry import Operation
 from coordinator.domains import DOMAINS, apis
-from coordinator.replica.machine import Machine
+from coordinator.state.machine.machine import Machine
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.requests import StreamRequest
 from tests.releases.released import FORMATS as RELEASED

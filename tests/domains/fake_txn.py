@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any, TypeVar
 
-from coordinator.replica.domain import Domain, Meta
-from coordinator.sessions import records
-from coordinator.sessions.records import SessionRecord
+from coordinator.state.domain import Domain, Meta
+from coordinator.state.sessions import records
+from coordinator.state.sessions.records import SessionRecord
 from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import NotApplied

@@ -26,14 +26,14 @@ from coordinator.api.operations import watches as streams
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS, apis
-from coordinator.keyspace import SYSTEM
-from coordinator.keyspace.watch import WatchHub
 from coordinator.node.containment import Containment
 from coordinator.node.peers.relay import Relay
 from coordinator.node.serving.turns import Turns
 from coordinator.replica.effects import Applied
-from coordinator.replica.machine import Machine
-from coordinator.replica.requests import Outcome
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.requests import Outcome
 from coordinator.wire.command import FORMAT, Envelope, LeaseContinue, TimerFire
 from coordinator.wire.raft import Entry
 from coordinator_sdk.errors import CoordinatorError, error_from_wire

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.compat.etcd import EtcdServer, etcd_cluster, etcd_program
 from tests.etcd.client import Refused, connected
-from tests.transport.member import Proxy
+from tests.net.peers.member import Proxy
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 

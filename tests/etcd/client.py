@@ -12,8 +12,8 @@ from typing import Any
 import hpack
 
 from coordinator.api.http.protocol import HTTP2_PREFACE
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
 
 BIG = 1 << 30
 

@@ -22,8 +22,8 @@ from coordinator.api.operations import auth, cluster, keyspace
 from coordinator.etcd.call_metrics import ClientBytes
 from coordinator.etcd.http2.connection import Http2Connection
 from coordinator.etcd.server import http2, services
-from coordinator.grpc import frames
-from coordinator.replica.requests import Outcome
+from coordinator.net.grpc import frames
+from coordinator.state.machine.requests import Outcome
 from coordinator_sdk.protocol.kv import PutResult
 
 

@@ -13,7 +13,7 @@ import pytest
 import pytest_asyncio
 
 from coordinator.etcd import authorization
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 from tests.api.auth.test_tokens import later
 from tests.api.users import KEYS, Guarded, guarded
 from tests.etcd.client import Grpc, Refused, Talk, connected

@@ -14,7 +14,7 @@ import pytest
 from coordinator.etcd.errors import StatusError
 from coordinator.etcd.gateway import ROUTES
 from coordinator.etcd.gateway_call import _stream_error_json
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc.codes import Code
 from tests.api.member import Raw, Running, until
 from tests.etcd.client import Grpc, Refused
 

@@ -13,7 +13,7 @@ from coordinator.api.reading import LARGE_KEYS
 from coordinator.etcd.calls import ITEMS_PER_TURN
 from coordinator.etcd.messages import translate
 from coordinator.etcd.messages.translate import delete_response
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 from coordinator_sdk.protocol.kv import DeleteResult, Put, Txn
 from tests.api.member import Running
 from tests.etcd.client import Grpc, Refused

@@ -9,7 +9,7 @@ import pytest
 
 from coordinator.etcd.calls import ITEMS_PER_TURN
 from coordinator.etcd.services import leases
-from coordinator.grpc.classes import encoded
+from coordinator.net.grpc.classes import encoded
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.sessions import SessionOpen
 from tests.api.member import Running

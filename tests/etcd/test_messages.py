@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from coordinator.etcd.errors import StatusError, status_of
 from coordinator.etcd.http2.grpc_responses import percent_encoded
 from coordinator.etcd.messages import message_json
-from coordinator.grpc.classes import METHODS, SCHEMA, varint
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc.classes import METHODS, SCHEMA, varint
+from coordinator.net.grpc.codes import Code
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
 

@@ -13,7 +13,7 @@ import pytest_asyncio
 from google.protobuf.json_format import MessageToDict
 
 from coordinator.etcd.gateway import ROUTES
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 from tests.api.member import Running, running
 from tests.etcd.client import Grpc, Refused, connected
 

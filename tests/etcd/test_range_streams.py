@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from coordinator.etcd.services import range_streams
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
 from tests.api.member import Running
 from tests.etcd.client import Grpc, Refused, connected
 

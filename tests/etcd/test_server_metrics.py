@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.etcd.server_metrics import register
 from coordinator.metrics import Metrics
-from coordinator.transport.traffic import LinkState, Traffic
+from coordinator.net.peers.traffic import LinkState, Traffic
 from tests.api.member import Running, until
 from tests.api.together import together
 from tests.etcd.client import connected

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 from coordinator.storage.backup import verify_backup
 from coordinator.wire.command import AlarmSet
 from tests.api.member import Running

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from coordinator.etcd.services.watches import FRAGMENT_BYTES, fragments
-from coordinator.keyspace import drain
+from coordinator.state.keyspace import drain
 from tests.api.member import Running, few, running, until
 from tests.etcd.client import Grpc, Refused, Talk, connected
 

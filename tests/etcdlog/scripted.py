@@ -9,7 +9,7 @@ from typing import Any
 
 import grpc
 
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 
 
 class ScriptedEtcd(grpc.GenericRpcHandler):

@@ -15,13 +15,13 @@ import pytest
 from coordinator.etcdlog.client import lenient_timeout
 from coordinator.etcdlog.log import EtcdLog
 from coordinator.etcdlog.settings import EtcdSettings
-from coordinator.grpc.texts import COMPACTED, NO_SPACE
 from coordinator.sharedlog.ports import (
     LogError,
     LogFull,
     LogRefused,
     LogUnreachable,
 )
+from coordinator.wire.etcd_texts import COMPACTED, NO_SPACE
 from coordinator_sdk.protocol.auth import (
     AUTH_FAILED,
     INVALID_TOKEN,
@@ -33,8 +33,8 @@ from coordinator_sdk.protocol.auth import (
 from coordinator_sdk.testing import free_port
 from tests.api.member import Running, running
 from tests.etcdlog.scripted import scripted
+from tests.net.peers.member import Proxy
 from tests.sharedlog.batches import insist, read
-from tests.transport.member import Proxy
 
 Status = grpc.StatusCode
 

@@ -19,7 +19,7 @@ Parse = Callable[[bytes], bool]
 It catches only the parser's documented error, so every exception is a fault.
 """
 
-_HTTP2 = ("coordinator.grpc.frames", "coordinator.grpc.hpack_decoder")
+_HTTP2 = ("coordinator.net.grpc.frames", "coordinator.net.grpc.hpack_decoder")
 _CODEC = ("coordinator_sdk.protocol.codec", "coordinator_sdk.protocol.shapes")
 _WEBSOCKETS = ("websockets.frames", "websockets.protocol")
 
@@ -30,7 +30,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
         "coordinator_sdk._arguments",
     ),
     "gateway_json": ("coordinator.etcd.messages.go_json", "coordinator.etcd.messages.message_json"),
-    "hpack": ("coordinator.grpc.hpack_decoder", "hpack.hpack", "hpack.table"),
+    "hpack": ("coordinator.net.grpc.hpack_decoder", "hpack.hpack", "hpack.table"),
     "http2_client": (*_HTTP2, "coordinator.etcdlog.grpc_client"),
     "http2_server": (
         *_HTTP2,
@@ -42,7 +42,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
         *("coordinator.storage.record", "coordinator.storage.recovery"),
         *("coordinator.storage.segment", "coordinator.storage.tail"),
     ),
-    "peer_frames": ("coordinator.transport.frames", "coordinator.wire.peer"),
+    "peer_frames": ("coordinator.net.peers.frames", "coordinator.wire.peer"),
     "protobuf": ("coordinator.etcd.messages.translate", "coordinator.etcd.messages.message_json"),
     "websocket_sdk": (
         *(*_CODEC, *_WEBSOCKETS, "coordinator_sdk.errors"),

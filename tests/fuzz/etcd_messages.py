@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from coordinator.grpc.classes import METHODS, Message
+from coordinator.net.grpc.classes import METHODS, Message
 
 KINDS = list(
     dict.fromkeys(kind for call in METHODS.values() for kind in (call.request, call.response))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from coordinator.etcd.errors import StatusError
 from coordinator.etcd.messages import message_json
-from coordinator.grpc.classes import encoded
+from coordinator.net.grpc.classes import encoded
 from tests.fuzz import Parse
 from tests.fuzz.etcd_messages import KINDS, filled, kind_of
 

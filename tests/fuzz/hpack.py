@@ -7,8 +7,8 @@ from typing import Any
 
 import hpack
 
-from coordinator.grpc.frames import ConnectionBroken
-from coordinator.grpc.hpack_decoder import HpackDecoder
+from coordinator.net.grpc.frames import ConnectionBroken
+from coordinator.net.grpc.hpack_decoder import HpackDecoder
 from tests.fuzz import Parse
 
 LIST_BYTES_MAX = 16_384

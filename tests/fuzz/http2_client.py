@@ -8,9 +8,9 @@ from typing import Any
 import hpack
 
 from coordinator.etcdlog.grpc_client import CallFailed, GrpcConnection
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
-from coordinator.grpc.frames import DATA, END_HEADERS, END_STREAM, HEADERS, frame
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
+from coordinator.net.grpc.frames import DATA, END_HEADERS, END_STREAM, HEADERS, frame
 from tests.fuzz import Parse, harness
 
 CALLS = {"/etcdserverpb.KV/Range": True, "/etcdserverpb.Watch/Watch": False}

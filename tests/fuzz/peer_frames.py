@@ -9,10 +9,10 @@ from pathlib import Path
 
 import msgspec
 
-from coordinator.transport import frames
-from coordinator.transport.frames import Kind, ProtocolViolation, SnapshotHead, SnapshotReady
-from coordinator.transport.hello import encode_hello
-from coordinator.transport.interfaces import PeerHello
+from coordinator.net.peers import frames
+from coordinator.net.peers.frames import Kind, ProtocolViolation, SnapshotHead, SnapshotReady
+from coordinator.net.peers.hello import encode_hello
+from coordinator.net.peers.interfaces import PeerHello
 from coordinator.wire import peer
 from coordinator.wire.raft import Entry, Message, MessageType, Snapshot
 from tests.fuzz import Parse

@@ -10,7 +10,7 @@ from coordinator.node.peers.forward import Forwarding
 from coordinator.node.peers.keepalive import Keepalive
 from coordinator.node.peers.outbox import Outbox
 from coordinator.replica.effects import Proposal
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
 from coordinator.wire.peer import Forward, Placed, Renew, Renewed
 from coordinator_sdk.errors import CoordinatorError
 from tests.node.replicas import Replicas

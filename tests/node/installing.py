@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from coordinator.domains import DOMAINS
-from coordinator.keyspace.records import Events
-from coordinator.keyspace.watch import WatchHub
 from coordinator.node.boot import boot
 from coordinator.node.environment import DiskDirectory, Environment, SystemEnvironment
 from coordinator.node.persistence import Persistence
@@ -17,7 +15,9 @@ from coordinator.node.snapshots.installation import Installation
 from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.snapshots.transfer import SnapshotReceiver
 from coordinator.replica.effects import Append
-from coordinator.replica.machine import Machine
+from coordinator.state.keyspace.records import Events
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.machine.machine import Machine
 from coordinator.storage.errors import StorageError
 from coordinator.storage.group import BatchCallback
 from coordinator.storage.identity import MemberIdentity

@@ -13,11 +13,11 @@ from coordinator.raft import RawNode
 from coordinator.raft.errors import StepPeerNotFound
 from coordinator.replica.effects import Proposal
 from coordinator.replica.log import ReplicaLog
-from coordinator.replica.machine import Machine
-from coordinator.replica.members import Member
 from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.members import Member
+from coordinator.state.machine.requests import Outcome
 from coordinator.wire.raft import ConfState, HardState, Snapshot, SnapshotMetadata
 from coordinator_sdk.errors import error_from_wire
 from tests.replica.raw import raw_of

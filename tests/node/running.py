@@ -11,8 +11,8 @@ from typing import Any
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
-from coordinator.keyspace.records import USER
 from coordinator.node.node import Node
+from coordinator.state.keyspace.records import USER
 
 
 def config(path: Path, **changes: Any) -> Config:

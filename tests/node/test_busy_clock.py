@@ -10,9 +10,9 @@ import asyncio
 import pytest
 
 from coordinator.domains.topics import model
-from coordinator.keyspace.records import SYSTEM
 from coordinator.replica.deadlines import WORK_MAX
 from coordinator.replica.replica import Replica
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
 from tests.node.virtual import Members, play

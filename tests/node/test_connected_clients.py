@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from coordinator.node.serving.connected_clients import GOODBYE_MS, ConnectedClients
-from coordinator.replica import requests
+from coordinator.state.machine import requests
 from coordinator.wire.command import FORMAT, ClientsSeen, MemberPublish
 from coordinator_sdk.errors import NoLeader
 from tests.replica.member import MEMBER, Member

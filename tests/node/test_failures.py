@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.domains import DOMAINS
 from coordinator.node.node import Node
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
 from coordinator.storage.errors import DiskFull, StorageFailed
 from coordinator.storage.files import DiskFiles
 from coordinator_sdk.errors import Stopping

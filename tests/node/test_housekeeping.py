@@ -2,7 +2,7 @@
 
 from coordinator.domains import DOMAINS
 from coordinator.node.housekeeping import HistoryRetention, Housekeeping
-from coordinator.replica.machine import Machine
+from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.protocol.kv import Compact
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.keyspace.history import TimeIndex
 from coordinator.node import persistence
+from coordinator.state.keyspace.history import TimeIndex
 from coordinator.storage import state
 from coordinator_sdk.protocol.kv import Compact, Put
 from tests.node.installing import MemoryEnvironment, Target

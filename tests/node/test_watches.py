@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.keyspace.watch import DELIVERIES_MAX
 from coordinator.node.node import Node
+from coordinator.state.keyspace.watch import DELIVERIES_MAX
 from coordinator_sdk.protocol.kv import Event, Put, Watch
 from tests.node.running import running
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import asyncpg
 import pytest
 
+from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 from coordinator.pglog import open_log, wakeup
 from coordinator.sharedlog.ports import LogFull, LogRefused, LogRewound, LogUnreachable
-from coordinator.tls.folder import CertificateFolder, CertificateRequest
 from tests.pglog.conftest import MakeLog
 from tests.pglog.servers import administer, end_sessions, programs, reached
 from tests.pglog.test_opening import settings

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 from coordinator.sharedlog.ports import LogRefused, LogUnreachable
-from coordinator.tls.folder import CertificateFolder, CertificateRequest
 from tests.pglog.conftest import MakeLog
 from tests.pglog.servers import administer, programs, reached
 from tools.postgres import LocalPostgres

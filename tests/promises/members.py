@@ -16,7 +16,7 @@ from coordinator.api.reading import fresh
 from coordinator.config import Config
 from coordinator.domains import apis
 from coordinator.node.node import Node
-from coordinator.replica.machine import Machine
+from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.cluster import ClientRegister

@@ -11,13 +11,13 @@ from coordinator_sdk.errors import NotApplied, PermissionDenied
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import Put, Watch
-from tests.access import people
 from tests.api.auth import test_walk
 from tests.api.auth.test_permissions import body_of
 from tests.api.people import ROOT, Person, allow, propose
 from tests.api.together import guard
 from tests.api.users import COST, KEYS, PASSWORD, Guarded
 from tests.promises.members import AnyMembers, serving
+from tests.state.access import people
 
 
 def test_38_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):

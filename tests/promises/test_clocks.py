@@ -7,7 +7,7 @@ import random
 import pytest
 
 from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
-from coordinator.replica.clock import STEP_MS
+from coordinator.state.machine.clock import STEP_MS
 from coordinator_sdk.protocol.kv import Compact, Put
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.tickets import EXPIRED, QUEUED

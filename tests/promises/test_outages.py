@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.domains import DOMAINS
 from coordinator.node.snapshots.restore import restore_directory, restored_origin
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
 from coordinator.storage.backup import verify_backup
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoLeader

@@ -16,9 +16,9 @@ from coordinator.domains.latches.commands import OPENING_KEPT_MS
 from coordinator.domains.topics.message_ids import IDS_MAX
 from coordinator.node.faults.comparison import BUSY_MS
 from coordinator.node.housekeeping import STEADY_MS
-from coordinator.replica import clock, requests
-from coordinator.replica.machine import HOOKS_PER_ENTRY, Machine
-from coordinator.replica.restore import begin_life
+from coordinator.state.machine import clock, requests
+from coordinator.state.machine.machine import HOOKS_PER_ENTRY, Machine
+from coordinator.state.machine.restore import begin_life
 from coordinator.storage.upkeep import UNUSED_BYTES, UNUSED_PART
 from coordinator.wire.raft import ConfState
 from coordinator_sdk._blocking.background import SWEEP_SECONDS

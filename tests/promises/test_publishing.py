@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.domains.topics import model
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.promises.members import AnyMembers
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator.api.reading import filled, fresh
-from coordinator.keyspace.records import USER
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Compacted, CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import Compact, Delete, Put, Range

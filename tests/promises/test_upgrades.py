@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.replica import formats
+from coordinator.state.machine import formats
 from coordinator.wire.command import FORMAT, ClientsSeen
 from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.cluster import MemberAdd
@@ -18,7 +18,7 @@ from tests.releases.stored import check, contents, fill, open_backup, open_direc
 from tests.releases.upgrade import upgrade_under_load
 from tests.replica.member import MEMBER, Member
 from tests.replica.raw import raw_of
-from tests.replica.test_formats import publish
+from tests.state.machine.test_formats import publish
 
 
 def test_30_new_commands_wait_for_the_last_upgrade():

@@ -11,7 +11,7 @@ import pytest
 
 from coordinator.domains import apis
 from coordinator.domains.topics.commands import AGE_TICK_MIN_MS, AGE_TICKS
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import Client, RetryPolicy, ops
 from coordinator_sdk.errors import Compacted, ConnectionLost, TopicTruncated
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish

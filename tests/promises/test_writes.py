@@ -11,9 +11,9 @@ import pytest
 
 from coordinator.node.node import Node
 from coordinator.node.serving.connected_clients import ConnectedClients
-from coordinator.replica import requests
-from coordinator.replica.commands import LARGE
-from coordinator.replica.requests import CLIENT_BYTES_MAX, LARGE_RESULT_BYTES_MAX, Outcome
+from coordinator.state.machine import requests
+from coordinator.state.machine.commands import LARGE
+from coordinator.state.machine.requests import CLIENT_BYTES_MAX, LARGE_RESULT_BYTES_MAX, Outcome
 from coordinator_sdk.errors import LeaseNotFound, NotApplied, error_from_wire
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import Delete, Put, Range, Txn

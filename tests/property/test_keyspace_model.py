@@ -6,7 +6,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from coordinator.keyspace import (
+from coordinator.state.keyspace import (
     SYSTEM,
     USER,
     Keyspace,
@@ -29,8 +29,8 @@ from coordinator_sdk.protocol.kv import (
     Txn,
     TxnResult,
 )
-from tests.keyspace.support import Stored, contents, scan
-from tests.keyspace.walk import step, walk, walks
+from tests.state.keyspace.support import Stored, contents, scan
+from tests.state.keyspace.walk import step, walk, walks
 
 KEYS = [b"a", b"b", b"b\x00", b"ba", b"bb", b"c", b"\xff", b"\xff\xff"]
 keys = st.sampled_from(KEYS)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from coordinator.keyspace import (
+from coordinator.state.keyspace import (
     SYSTEM,
     USER,
     Fetch,
@@ -23,8 +23,8 @@ from coordinator_sdk.protocol.kv import (
     WatchEvents,
     WatchProgress,
 )
-from tests.keyspace.support import Stored
-from tests.keyspace.walk import step, walk, walks
+from tests.state.keyspace.support import Stored
+from tests.state.keyspace.walk import step, walk, walks
 
 KEYS = [b"a", b"ab", b"abc", b"b", b"\xff"]
 SPANS = [

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from coordinator.access.rules import OPEN
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change
-from coordinator.replica.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.access.rules import OPEN
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.requests import ChangeRequest

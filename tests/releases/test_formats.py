@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.domains import DOMAINS
-from coordinator.replica.machine import Machine
+from coordinator.state.machine.machine import Machine
 from coordinator_sdk.protocol.requests import OVERLOOKED
 from tests.releases.released import FORMATS, unpack
 

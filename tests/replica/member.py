@@ -13,18 +13,18 @@ import msgspec
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
-from coordinator.keyspace.records import USER, Events
 from coordinator.node import boot
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.raft import RawNode
-from coordinator.replica.domain import Domain
 from coordinator.replica.effects import Append, Proposal
-from coordinator.replica.machine import Machine
 from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
-from coordinator.replica.requests import Outcome
-from coordinator.replica.requests import _row_of as row_of
+from coordinator.state.domain import Domain
+from coordinator.state.keyspace.records import USER, Events
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.requests import Outcome
+from coordinator.state.machine.requests import _row_of as row_of
 from coordinator.storage.errors import StorageError
 from coordinator.storage.record import LogBatch
 from coordinator_sdk.errors import CoordinatorError, error_from_wire

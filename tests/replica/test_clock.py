@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
-from coordinator.replica.clock import EARLIEST_MS, JUMP_FINAL_MS, ClockJump
+from coordinator.state.machine.clock import EARLIEST_MS, JUMP_FINAL_MS, ClockJump
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import ApiKeyCreate, UserGrantRole
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.access.people import allow, guarded, who
 from tests.replica.member import MEMBER, Member, state_of
+from tests.state.access.people import allow, guarded, who
 
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS

@@ -2,14 +2,14 @@
 
 import pytest
 
-from coordinator.keyspace.records import USER
 from coordinator.node.housekeeping import HistoryRetention, Housekeeping
-from coordinator.replica.machine import SWEEP_PER_ENTRY
+from coordinator.state.keyspace.records import USER
+from coordinator.state.machine.machine import SWEEP_PER_ENTRY
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.errors import Compacted, FutureRevision
 from coordinator_sdk.protocol.kv import Compact, Delete, Put, Range
-from tests.keyspace.support import past_versions
 from tests.replica.member import Member, state_of
+from tests.state.keyspace.support import past_versions
 
 
 def churned(rounds: int) -> Member:

@@ -2,11 +2,11 @@
 
 import pytest
 
-from coordinator.keyspace.records import SYSTEM, USER
 from coordinator.replica.deadlines import CHECK_MS, DEFERRED_TICKS_MAX, RETRY_MS, WORK_MAX
-from coordinator.replica.domain import Meta
-from coordinator.replica.entry import EntryTxn, granted_at
-from coordinator.replica.machine import HOOKS_PER_ENTRY
+from coordinator.state.domain import Meta
+from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.state.machine.entry import EntryTxn, granted_at
+from coordinator.state.machine.machine import HOOKS_PER_ENTRY
 from coordinator.wire.command import LeaseContinue, LeaseExpire
 from coordinator_sdk.protocol.kv import LeaseGrant, LeaseRevoke, Put, Txn
 from coordinator_sdk.protocol.locks import LockAcquire

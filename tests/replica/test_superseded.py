@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coordinator.replica.effects import Proposal
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
 from coordinator_sdk.errors import NoLeader, OutcomeUnknown, Unavailable
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import Put

@@ -19,9 +19,7 @@ OWN = (*PRODUCT, "examples/", "tools/", "tests/", "alembic/")
 PURE = (
     "coordinator/wire/",
     "coordinator/raft/",
-    "coordinator/keyspace/",
-    "coordinator/sessions/",
-    "coordinator/access/",
+    "coordinator/state/",
     "coordinator/replica/",
     "sdk/coordinator_sdk/protocol/",
     "sdk/coordinator_sdk/errors.py",

@@ -79,12 +79,12 @@ def test_a_clean_skeleton_keeps_every_import_contract(tmp_path: Path) -> None:
     ("path", "code", "rule"),
     [
         ("coordinator/raft/core.py", "import asyncio", "core is pure"),
-        ("coordinator/keyspace/index.py", "from time import time", "core is pure"),
-        ("coordinator/sessions/clock.py", "import random", "core is pure"),
+        ("coordinator/state/keyspace/index.py", "from time import time", "core is pure"),
+        ("coordinator/state/sessions/clock.py", "import random", "core is pure"),
         ("coordinator/domains/locks/model.py", "import os", "core is pure"),
         ("sdk/coordinator_sdk/protocol/frames.py", "import websockets", "core is pure"),
         ("coordinator/raft/core.py", "import coordinator.config", "rooms are stacked"),
-        ("coordinator/keyspace/index.py", "import coordinator.raft", "rooms are stacked"),
+        ("coordinator/state/keyspace/index.py", "import coordinator.raft", "rooms are stacked"),
         ("coordinator/node/loop.py", "import coordinator.domains", "rooms are stacked"),
         ("coordinator/extra/__init__.py", "", "rooms are stacked"),
         (

@@ -2,10 +2,10 @@
 
 import re
 
-from coordinator.access.core_rules import CORE_RULES, INTERNAL_COMMANDS
 from coordinator.domains import DOMAINS, apis
-from coordinator.replica.machine import Machine
-from coordinator.replica.membership import CHANGES
+from coordinator.state.access.core_rules import CORE_RULES, INTERNAL_COMMANDS
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.membership import CHANGES
 from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.cluster import ClientRegister
 from tools.permission_table import PAGE, with_table

@@ -8,12 +8,12 @@ from coordinator.domains import DOMAINS
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import Proposal
-from coordinator.replica.machine import Machine
 from coordinator.replica.replica import Replica
 from coordinator.sharedlog.appending import AppendBatch
 from coordinator.sharedlog.batch import LogPlace, facts_of, place_of
 from coordinator.sharedlog.order import SharedOrder, begin
 from coordinator.sharedlog.ports import Appended, LogError, LogUnreachable
+from coordinator.state.machine.machine import Machine
 from coordinator_sdk.errors import CoordinatorError, error_from_wire
 from tests.replica.member import Answer, run
 from tests.sharedlog.memory import MemorySystem

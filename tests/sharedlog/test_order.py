@@ -5,10 +5,8 @@ from typing import Any
 
 import pytest
 
-from coordinator.keyspace.records import USER
 from coordinator.replica import install
 from coordinator.replica.effects import VALID_MS, Proposal
-from coordinator.replica.entry import granted_at
 from coordinator.sharedlog import liveness, order, ports
 from coordinator.sharedlog.batch import (
     COMMAND_BYTES_MAX,
@@ -20,6 +18,8 @@ from coordinator.sharedlog.batch import (
 )
 from coordinator.sharedlog.order import trim_until
 from coordinator.sharedlog.ports import LoggedBatch, LogRefused, LogRewound, LogUnreachable
+from coordinator.state.keyspace.records import USER
+from coordinator.state.machine.entry import granted_at
 from coordinator.wire.command import LeaseExpire, MemberPublish
 from coordinator_sdk.errors import (
     InvalidRequest,

@@ -3,9 +3,9 @@
 import pytest
 
 from coordinator.domains import DOMAINS
-from coordinator.replica import restore
-from coordinator.replica.machine import Machine
-from coordinator.replica.restore import LIVES_BEGIN
+from coordinator.state.machine import restore
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.restore import LIVES_BEGIN
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
 from tests.sharedlog.replicas import WALL_MS, Cluster

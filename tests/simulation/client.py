@@ -6,7 +6,7 @@ import asyncio
 import random
 from typing import Any
 
-from coordinator.replica.membership import CHANGES
+from coordinator.state.machine.membership import CHANGES
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,

@@ -19,14 +19,14 @@ from coordinator.node.group import MembershipEnded
 from coordinator.node.membership.bootstrap import CannotJoin
 from coordinator.node.node import Node
 from coordinator.raft import StateType
-from coordinator.replica.domain import Domain
+from coordinator.state.domain import Domain
 from coordinator.storage.errors import LogDamaged, StorageError
 from coordinator.wire.command import FORMAT
+from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
 from tests.replica.raw import raw_of
 from tests.simulation.clock import Life, VirtualLoop
 from tests.simulation.disk import Directory, Disk
 from tests.simulation.ports import ask
-from tests.transport.memory import MemoryNetwork, MemorySwitchboard
 
 EPOCH_MS = 1_700_000_000_000
 DRIFT_MAX = 0.001

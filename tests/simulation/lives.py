@@ -14,8 +14,8 @@ from coordinator.domains import DOMAINS
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import Applied, Proposal, envelope_of
-from coordinator.replica.machine import Machine
-from coordinator.replica.restore import reset_for_restore
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.restore import reset_for_restore
 from coordinator.wire.raft import ConfState, Entry
 from coordinator_sdk.protocol.auth import UserAdd
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease

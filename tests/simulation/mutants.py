@@ -26,7 +26,6 @@ from coordinator.domains.topics.consumers import commands as consumer_commands
 from coordinator.domains.topics.consumers import open_group
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.domains.topics.publish_runs import TopicEnd
-from coordinator.keyspace.watch import WatchHub
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.node import Node
 from coordinator.node.peers.exchange import Peers
@@ -38,19 +37,21 @@ from coordinator.node.serving.watch_catchup import WatchCatchup
 from coordinator.raft import follower, leader
 from coordinator.raft.log import RaftLog
 from coordinator.raft.tracker import ProgressTracker
-from coordinator.replica import commands, deadlocks, fencing, formats
 from coordinator.replica.deadlines import LeaderClock
-from coordinator.replica.entry import EntryTxn
-from coordinator.replica.grants import GrantQueue
-from coordinator.replica.lock_queue import LockQueue
-from coordinator.replica.machine import Machine
-from coordinator.replica.permits import PermitQueue
-from coordinator.replica.planned_handover import HandOver
 from coordinator.replica.replica import Replica
-from coordinator.replica.requests import RequestTable
 from coordinator.sharedlog.appending import BatchAppender
 from coordinator.sharedlog.order import SharedOrder
 from coordinator.sharedlog.validation import BatchValidator
+from coordinator.state.grants import deadlocks, fencing
+from coordinator.state.grants.lock_queue import LockQueue
+from coordinator.state.grants.permits import PermitQueue
+from coordinator.state.grants.planned_handover import HandOver
+from coordinator.state.grants.queue import GrantQueue
+from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.machine import commands, formats
+from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.requests import RequestTable
 from coordinator.storage.segments import SegmentedLog
 from coordinator.storage.write_behind import WriteBehind
 from tests.simulation.disk import DelayedLog

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any
 
 from coordinator.node.node import Node
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import Event, Watch
 from tests.simulation.clock import Life, VirtualLoop

@@ -20,8 +20,8 @@ from coordinator.node import node as node_module
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.membership.changes import publication
 from coordinator.node.peers.exchange import Peers
-from coordinator.replica import formats
-from coordinator.replica.machine import Machine
+from coordinator.state.machine import formats
+from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import FORMAT, CommandCodec, MemberPublish, UnknownCommand
 from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.services import ServiceDeregister

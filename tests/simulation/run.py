@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import Any
 from unittest.mock import patch
 
-from coordinator.keyspace.records import SYSTEM, USER
 from coordinator.node import persistence
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.storage.upkeep import SpaceReclaimer
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.kv import Delete, Put

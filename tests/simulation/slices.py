@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from unittest.mock import patch
 
-from coordinator.keyspace import keyspace, leases, ranges, removal, transaction, watch
 from coordinator.node import loop, node
 from coordinator.node.loop import TurnLoop
-from coordinator.replica import commands
+from coordinator.state.keyspace import keyspace, leases, ranges, removal, transaction, watch
+from coordinator.state.machine import commands
 
 SLICE_SECONDS = 0.02
 """What a slice takes, so that ticks come in between."""

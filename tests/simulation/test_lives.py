@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from coordinator.raft.tracker import ProgressTracker
-from coordinator.replica import restore
 from coordinator.replica.deadlines import CHECK_MS, LeaderClock
-from coordinator.replica.entry import EntryTxn
-from coordinator.replica.machine import Machine
+from coordinator.state.machine import restore
+from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.machine import Machine
 from tests.simulation.lives import restores
 from tests.simulation.removals import Removals
 from tests.simulation.standstills import Standstills, seeds

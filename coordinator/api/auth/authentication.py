@@ -13,8 +13,6 @@ import logging
 import time
 from typing import TYPE_CHECKING, Final
 
-from coordinator.access.logouts import LOGOUTS_FORMAT
-from coordinator.access.records import TOKEN_SCOPE
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
 from coordinator.api.auth.logout_expiry import LogoutExpiry
@@ -27,7 +25,9 @@ from coordinator.credentials.limiter import LoginLimiter
 from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, Proof
 from coordinator.credentials.token_key import InvalidKey
 from coordinator.metrics import by_label
-from coordinator.tls.names import certificate_names
+from coordinator.net.tls.names import certificate_names
+from coordinator.state.access.logouts import LOGOUTS_FORMAT
+from coordinator.state.access.records import TOKEN_SCOPE
 from coordinator.wire.command import TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import Conflict, CoordinatorError, Exhausted, Unauthenticated
 from coordinator_sdk.protocol.auth import (

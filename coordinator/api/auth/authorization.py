@@ -1,4 +1,4 @@
-"""Authorize requests before they are served, by the rules of `coordinator.access.core_rules`.
+"""Authorize requests before they are served, by the rules of `coordinator.state.access.core_rules`.
 
 Reads and streams are authorized here, against the state that they read. Commands are authorized by
 the state machine when they are applied; before the log, only anonymous ones are refused.
@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from coordinator.access import authorize as access
-from coordinator.access.rules import Requester
+from coordinator.state.access import authorize as access
+from coordinator.state.access.rules import Requester
 from coordinator_sdk.protocol.auth import AuthDisable
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResp
 from coordinator.api.auth.origin_check import is_probed
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.errors import raw_error_response
-from coordinator.grpc.frames import PREFACE
-from coordinator.grpc.texts import TOO_LARGE
+from coordinator.net.grpc.frames import PREFACE
+from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,

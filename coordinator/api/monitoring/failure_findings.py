@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
 
 if TYPE_CHECKING:

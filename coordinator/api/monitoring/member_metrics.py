@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.metrics import Metrics, by_label, register_process
-from coordinator.tls.metrics import register as register_tls
-from coordinator.transport.traffic import register as register_links
+from coordinator.net.peers.traffic import register as register_links
+from coordinator.net.tls.metrics import register as register_tls
 
 if TYPE_CHECKING:
     from coordinator.api.serving import Serving

@@ -16,17 +16,17 @@ from coordinator.api.monitoring.formatting import span
 from coordinator.api.monitoring.member_findings import MemberFindings
 from coordinator.api.monitoring.metric_samples import SAMPLE_MS, MetricSamples
 from coordinator.api.reading import NowView
-from coordinator.keyspace.records import SYSTEM
-from coordinator.sessions import records as sessions
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.monitoring import BAD, INFO, ClusterFinding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from coordinator.keyspace.records import Events
     from coordinator.metrics import Metrics
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.records import Events
     from coordinator_sdk.errors import CoordinatorError
 
 CHECK_MS: Final = 1000

@@ -7,19 +7,19 @@ from heapq import nlargest
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from coordinator.access.audit_log import AUTH_KEPT, AuditRecord
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_choice, invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
-from coordinator.keyspace.records import SYSTEM, USER
+from coordinator.state.access.audit_log import AUTH_KEPT, AuditRecord
+from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.audit import Blame, BlameLine, BlameResult
 
 if TYPE_CHECKING:
     from coordinator.api.domain_api import DomainApi
-    from coordinator.keyspace.space import Space
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.space import Space
 
 AUTH: Final = "auth"
 """The pseudo-domain of users, roles and API keys."""

@@ -10,8 +10,6 @@ from typing import Any
 
 from msgspec import Struct
 
-from coordinator.access.commands import check_action, check_lengths, check_names
-from coordinator.access.rights import check_not_logged_out, restriction_of, roles_of
 from coordinator.api.auth.authentication import Authenticator, now_ms
 from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import refuse_controls
@@ -23,6 +21,8 @@ from coordinator.api.registry import Change, Live, Operation, chosen_id
 from coordinator.credentials.credentials import api_key_text, new_api_secret
 from coordinator.credentials.passwords import check_password
 from coordinator.node.node import Node
+from coordinator.state.access.commands import check_action, check_lengths, check_names
+from coordinator.state.access.rights import check_not_logged_out, restriction_of, roles_of
 from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, NotFound
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import (

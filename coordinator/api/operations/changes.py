@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
     from coordinator.api.connection import Connection
     from coordinator.api.registry import View
-    from coordinator.keyspace import Steps
-    from coordinator.keyspace.watcher import EncodedBatch
+    from coordinator.state.keyspace import Steps
+    from coordinator.state.keyspace.watcher import EncodedBatch
     from coordinator_sdk.protocol.kv import Event, Watch
 
 

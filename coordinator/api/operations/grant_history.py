@@ -1,7 +1,7 @@
 """The history of grants: who held each one, for how long, and how it ended.
 
 Each holder has a record of the kind ``holder``, whose create revision is the fencing token; see
-`coordinator.replica.grant_records`. The history of these records is therefore the history of the
+`coordinator.state.grants.grant_records`. The history of these records is therefore the history of the
 grants. The audit log and the holder's ticket show who ended a grant, and why.
 """
 
@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from coordinator.access.audit_log import AuditRecord
 from coordinator.api.field_rules import check_choice
 from coordinator.api.http.routes import Route
 from coordinator.api.operations.audit import authors_of, newest_in_turns
 from coordinator.api.registry import Live, Operation
-from coordinator.keyspace.records import SYSTEM, Version
-from coordinator.replica.grant_records import Holder, decode_ticket
-from coordinator.replica.planned_handover import NOT_LEFT
-from coordinator.sessions import records as sessions
+from coordinator.state.access.audit_log import AuditRecord
+from coordinator.state.grants.grant_records import Holder, decode_ticket
+from coordinator.state.grants.planned_handover import NOT_LEFT
+from coordinator.state.keyspace.records import SYSTEM, Version
+from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol import audit
 from coordinator_sdk.protocol.audit import GrantHistory, GrantHistoryResult, PastGrant
@@ -28,8 +28,8 @@ from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
 
 if TYPE_CHECKING:
     from coordinator.api.connection import Connection
-    from coordinator.keyspace.space import Space
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.space import Space
     from coordinator_sdk.protocol.kv import KeyValue
 
 GRANTS_MAX: Final = 200

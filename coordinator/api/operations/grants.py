@@ -19,8 +19,8 @@ from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.operations.states import RecordFollower
 from coordinator.api.reading import NowView
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View, chosen_id
-from coordinator.keyspace import SYSTEM
-from coordinator.sessions import records
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.sessions import records
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import Watch
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from coordinator.api.connection import Connection
-    from coordinator.replica.grant_views import GrantView
-    from coordinator.replica.grants import GrantQueue
+    from coordinator.state.grants.grant_views import GrantView
+    from coordinator.state.grants.queue import GrantQueue
     from coordinator_sdk.protocol.kv import Guard
 
 SESSION_ENDED = "the session has ended"

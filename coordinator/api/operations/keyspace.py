@@ -33,9 +33,9 @@ from coordinator.api.registry import (
     View,
     chosen_id,
 )
-from coordinator.keyspace import PLAIN, USER, PendingRange, StoredLease, check, only_reads
-from coordinator.keyspace.scan_limit import check_scan_limit
-from coordinator.replica.commands import is_large
+from coordinator.state.keyspace import PLAIN, USER, PendingRange, StoredLease, check, only_reads
+from coordinator.state.keyspace.scan_limit import check_scan_limit
+from coordinator.state.machine.commands import is_large
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import (

@@ -5,7 +5,6 @@ from __future__ import annotations
 import msgspec
 from fastapi import Request, Response
 
-from coordinator.access.rights import restriction_of
 from coordinator.api.auth.authentication import Authenticator, now_ms
 from coordinator.api.auth.http_credentials import cookie_header, origin_of, request_credential
 from coordinator.api.auth.reauthorization import end_unauthorized_streams
@@ -13,6 +12,7 @@ from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.errors import JSON_TYPE, answer_error
 from coordinator.api.http.routes import Route, answer_json, documented, new_router
+from coordinator.state.access.rights import restriction_of
 from coordinator_sdk.errors import (
     Conflict,
     CoordinatorError,

@@ -19,9 +19,9 @@ from coordinator.api.field_rules import invalid
 from coordinator.api.http.routes import Route
 from coordinator.api.listing import list_field
 from coordinator.api.registry import ListQuery, Live, Operation
-from coordinator.keyspace.records import SYSTEM, USER
-from coordinator.replica.grant_records import decode_holder
-from coordinator.sessions import records as sessions
+from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.cluster import ClusterMembers
 from coordinator_sdk.protocol.requests import answer_of
@@ -29,11 +29,11 @@ from coordinator_sdk.protocol.search import FoundName, NameSearch, SearchResult
 from coordinator_sdk.protocol.sessions import SessionList
 
 if TYPE_CHECKING:
-    from coordinator.access.rules import Requester
     from coordinator.api.connection import Connection
     from coordinator.api.domain_api import DomainApi
-    from coordinator.keyspace.space import Space
     from coordinator.node.node import Node
+    from coordinator.state.access.rules import Requester
+    from coordinator.state.keyspace.space import Space
 
 TEXT_MAX: Final = 200
 """The longest search text, in characters."""

@@ -14,8 +14,8 @@ from coordinator.api.limits.session_quota import admit_lease
 from coordinator.api.listing import id_of
 from coordinator.api.reading import joined, lease_times, read_long
 from coordinator.api.registry import Change, ListQuery, Live, Operation, View, chosen_id
-from coordinator.keyspace import SYSTEM
-from coordinator.sessions import records
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.sessions import records
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, SessionNotFound
 from coordinator_sdk.protocol.kv import KeyValue

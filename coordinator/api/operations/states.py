@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.reading import NowView
-from coordinator.keyspace import SYSTEM
+from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import Watch, WatchCancelled
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from coordinator.api.connection import Connection
     from coordinator.api.registry import View
-    from coordinator.keyspace.watcher import EncodedBatch
+    from coordinator.state.keyspace.watcher import EncodedBatch
 
 
 @dataclass(eq=False)

@@ -15,7 +15,7 @@ from coordinator_sdk.protocol.cluster import StreamInfo, StreamList, StreamListR
 from coordinator_sdk.protocol.kv import Watch
 
 if TYPE_CHECKING:
-    from coordinator.keyspace.watcher import Lag
+    from coordinator.state.keyspace.watcher import Lag
 
 LIMIT_MAX: Final = 10_000
 STREAMS_PER_TURN: Final = 1000

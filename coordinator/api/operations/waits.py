@@ -9,8 +9,8 @@ from coordinator.api.checks import limit_check
 from coordinator.api.http.routes import Route
 from coordinator.api.reading import read_long
 from coordinator.api.registry import Live, Operation, View
-from coordinator.replica.deadlocks import decode_blocked
-from coordinator.replica.grant_records import decode_holder, decode_ticket, decode_waiter
+from coordinator.state.grants.deadlocks import decode_blocked
+from coordinator.state.grants.grant_records import decode_holder, decode_ticket, decode_waiter
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.tickets import (
     AWAITED_KINDS,
@@ -23,8 +23,8 @@ from coordinator_sdk.protocol.tickets import (
 
 if TYPE_CHECKING:
     from coordinator.api.connection import Connection
-    from coordinator.keyspace.ranges import Steps
-    from coordinator.replica.grant_records import Holder, Waiter
+    from coordinator.state.grants.grant_records import Holder, Waiter
+    from coordinator.state.keyspace.ranges import Steps
     from coordinator_sdk.protocol.kv import KeyValue
 
 LIMIT_MAX: Final = 200

@@ -10,12 +10,12 @@ from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
 from coordinator.api.operations.changes import ChangeStream
 from coordinator.api.registry import Live, Operation
-from coordinator.keyspace import check, refusals
+from coordinator.state.keyspace import check, refusals
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.kv import Cancel, Credit, Progress, Watch
 
 if TYPE_CHECKING:
-    from coordinator.keyspace.watch import WatchHub
+    from coordinator.state.keyspace.watch import WatchHub
 
 
 def operations() -> dict[type[Any], Operation]:

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.reading import NowView, in_turns
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
     from coordinator.api.registry import View
     from coordinator.api.totals.tally import Tally
-    from coordinator.keyspace.keyspace import Keyspace
-    from coordinator.keyspace.ranges import Steps
-    from coordinator.keyspace.records import Events
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.keyspace import Keyspace
+    from coordinator.state.keyspace.ranges import Steps
+    from coordinator.state.keyspace.records import Events
 
 _TASK: Final = "Counting records for metrics"
 WORK_PER_TURN: Final = 20_000

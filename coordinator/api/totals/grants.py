@@ -9,8 +9,8 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.api.totals.tally import Named, NamedTally
-from coordinator.keyspace.ordered import OrderedKeys
 from coordinator.metrics import Histogram
+from coordinator.state.keyspace.ordered import OrderedKeys
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ _ORDER_BYTES: Final = 9
 
 
 class GrantTally(NamedTally):
-    """Counts holders and waiters of the grants of a domain; see `coordinator.replica.grants`.
+    """Counts holders and waiters of the grants of a domain; see `coordinator.state.grants.queue`.
 
     Args:
         domain: The domain.

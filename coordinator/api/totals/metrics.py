@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.totals.grants import GrantTally, decode_head
 from coordinator.api.totals.tally import NamedTally, RunTally
-from coordinator.keyspace.records import SYSTEM
 from coordinator.metrics import Metrics
+from coordinator.state.keyspace.records import SYSTEM
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.api.totals.tally import Tally
-from coordinator.sessions import records
+from coordinator.state.sessions import records
 
 if TYPE_CHECKING:
     from coordinator.metrics import Metrics

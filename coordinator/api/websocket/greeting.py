@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from websockets.server import ServerProtocol
 
     from coordinator.api.websocket.connection import WebSocketConnection
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.machine.requests import Outcome
     from coordinator_sdk.protocol.codec import Request
 
 LEADER_POLL_SECONDS = 0.02

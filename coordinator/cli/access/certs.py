@@ -13,7 +13,7 @@ from coordinator.cli.values import integer
 
 if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
-    from coordinator.tls.folder import CertificateFolder, CertificateRequest
+    from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 
 VERBS = ("create", "client", "renew", "new-ca", "drop-ca")
 NOT_CLIENTS = ("ca", "peer-ca", "server", "peer")
@@ -61,7 +61,7 @@ def add(command_set: CommandSet) -> None:
 async def certs(context: Context) -> None:
     """Make or renew certificates."""
     # Imported here: no other command needs the cryptography library.
-    from coordinator.tls.folder import CannotMake, CertificateFolder, CertificateRequest
+    from coordinator.net.tls.folder import CannotMake, CertificateFolder, CertificateRequest
 
     flags = context.flags
     verb, *names = context.args or ["create"]

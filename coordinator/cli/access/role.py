@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.access.commands import explain_useless
 from coordinator.cli import output
 from coordinator.cli.errors import UsageError
 from coordinator.cli.help import EpilogFormatter
 from coordinator.cli.keys import kv
+from coordinator.state.access.commands import explain_useless
 from coordinator_sdk.auth import ACCESS
 from coordinator_sdk.protocol.auth import (
     ACTIONS,

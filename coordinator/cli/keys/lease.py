@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import fields, output
 from coordinator.cli.errors import BAD_CONNECTION, CommandError, UsageError
 from coordinator.cli.values import hexadecimal
-from coordinator.grpc.texts import LEASE_NOT_FOUND
+from coordinator.wire.etcd_texts import LEASE_NOT_FOUND
 from coordinator_sdk import Client, CoordinatorError, LeaseNotFound
 
 if TYPE_CHECKING:

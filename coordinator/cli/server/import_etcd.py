@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from coordinator.cli.server.etcd_source import Contents, Source, SourceError
 from coordinator.config import ConfigError, resolve
-from coordinator.replica.restore import REVISIONS_SKIPPED
+from coordinator.state.machine.restore import REVISIONS_SKIPPED
 from coordinator_sdk.credentials import secret_of
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.access.rules import allowed
 from coordinator.domains.discovery import model
 from coordinator.domains.discovery.model import MemberRecord, TokenRecord
-from coordinator.replica.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.access.rules import allowed
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, Conflict, Exhausted
 from coordinator_sdk.protocol.discovery import (

@@ -20,7 +20,7 @@ from __future__ import annotations
 import msgspec
 from msgspec import Struct
 
-from coordinator.replica.domain import Records
+from coordinator.state.domain import Records
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Gone, NotFound
 from coordinator_sdk.protocol.discovery import DiscoveryInfo, DiscoveryMember

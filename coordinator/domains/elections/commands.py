@@ -1,15 +1,15 @@
 """The commands that change an election, as the state machine applies them. Pure.
 
-They are implemented in `coordinator.replica.grants` and
-`coordinator.replica.planned_handover`.
+They are implemented in `coordinator.state.grants.queue` and
+`coordinator.state.grants.planned_handover`.
 """
 
 from __future__ import annotations
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.elections.model import ELECTIONS
-from coordinator.replica.domain import Domain, DomainCommand
-from coordinator.replica.planned_handover import HandOver
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.grants.planned_handover import HandOver
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
     ElectionCancel,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
 from coordinator.api.monitoring.formatting import who
-from coordinator.replica.grant_records import decode_holder
+from coordinator.state.grants.grant_records import decode_holder
 from coordinator_sdk.protocol.kv import EventType
 from coordinator_sdk.protocol.monitoring import INFO, WARNING
 

@@ -1,6 +1,6 @@
 """The records, keys and API views of elections. Pure.
 
-Leadership is a grant with a value: see `coordinator.replica.grants` for its records and rules. The
+Leadership is a grant with a value: see `coordinator.state.grants.queue` for its records and rules. The
 holder is the leader, the waiters are the candidates.
 """
 
@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from coordinator.replica.domain import Records
-from coordinator.replica.grant_views import GrantView
-from coordinator.replica.grants import GrantQueue
+from coordinator.state.domain import Records
+from coordinator.state.grants.grant_views import GrantView
+from coordinator.state.grants.queue import GrantQueue
 from coordinator_sdk.protocol.elections import (
     ElectionCandidate,
     ElectionChange,

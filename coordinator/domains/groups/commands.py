@@ -6,9 +6,9 @@ of locks.
 
 from __future__ import annotations
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.groups.membership import MEMBERS
-from coordinator.replica.domain import Domain, DomainCommand
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand
 from coordinator_sdk.protocol.groups import (
     GroupArrive,
     GroupFollow,

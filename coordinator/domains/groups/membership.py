@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.domains.groups import model
 from coordinator.domains.groups.model import GroupCount, GroupRecord, MemberTicket, decode_place
-from coordinator.replica.domain import DomainTxn, session_record
-from coordinator.replica.grant_records import Holder, decode_holder, encode, permit_key
-from coordinator.replica.grants import GrantQueue
-from coordinator.replica.lock_queue import LockQueue
+from coordinator.state.domain import DomainTxn, session_record
+from coordinator.state.grants.grant_records import Holder, decode_holder, encode, permit_key
+from coordinator.state.grants.lock_queue import LockQueue
+from coordinator.state.grants.queue import GrantQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
     Conflict,
@@ -35,7 +35,7 @@ from coordinator_sdk.protocol.tickets import GRANTED, RELEASED, TicketState
 if TYPE_CHECKING:
     from msgspec import Struct
 
-    from coordinator.replica.domain import Records
+    from coordinator.state.domain import Records
     from coordinator_sdk.protocol.kv import KeyValue
 
 

@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec import Struct
 
-from coordinator.replica.domain import Records
-from coordinator.replica.grant_records import TicketRecord
+from coordinator.state.domain import Records
+from coordinator.state.grants.grant_records import TicketRecord
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.groups import RESERVE, GroupState
 

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from coordinator.domains.groups import model
 from coordinator.domains.groups.membership import MEMBERS
-from coordinator.replica.grant_records import decode_holder
-from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView
+from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.groups import GroupInfo, GroupPlace
 
 if TYPE_CHECKING:
     from coordinator.domains.groups.model import GroupRecord
-    from coordinator.replica.domain import Records
+    from coordinator.state.domain import Records
     from coordinator_sdk.protocol.kv import KeyValue
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.jobs import model
 from coordinator.domains.jobs.model import RUNNERS, RunRecord
-from coordinator.replica.domain import Domain, DomainCommand, DomainTxn
-from coordinator.replica.grant_records import decode_holder
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.grants.grant_records import decode_holder
 from coordinator_sdk.errors import Conflict, NotFound
 from coordinator_sdk.protocol.jobs import (
     DONE,

@@ -5,7 +5,7 @@
 ``(ns, jobs, job, name)``       the last run that ended with an outcome or an error
 =============================  ================================================================
 
-A live run is a grant (`coordinator.replica.grants`) without a queue: it is attached to the runner's
+A live run is a grant (`coordinator.state.grants.queue`) without a queue: it is attached to the runner's
 session, and guards writes as a lock does. Clients that want the outcome watch the records. The
 ``job`` record has no session, and stays until somebody forgets the job.
 """
@@ -20,9 +20,9 @@ from operator import itemgetter
 import msgspec
 from msgspec import Struct
 
-from coordinator.replica.domain import DomainTxn, ListableRecords, Records
-from coordinator.replica.grant_records import decode_holder
-from coordinator.replica.grants import GrantQueue
+from coordinator.state.domain import DomainTxn, ListableRecords, Records
+from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.grants.queue import GrantQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.jobs import (
     DONE,

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.latches import model
 from coordinator.domains.latches.model import Arrival, LatchRecord
-from coordinator.replica.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.latches import (
     LatchArrive,

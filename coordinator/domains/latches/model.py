@@ -24,7 +24,7 @@ from coordinator_sdk.protocol.latches import LatchArrival, LatchInfo, LatchList,
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.replica.domain import ListableRecords, Records
+    from coordinator.state.domain import ListableRecords, Records
 
 DOMAIN = "latches"
 

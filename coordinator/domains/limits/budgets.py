@@ -2,7 +2,7 @@
 
 A rate limit is a semaphore whose permits are called units. The holder of a batch returns the units
 that it has not used; used ones are refilled at the limit's rate. Tickets, waiters and their order
-are those of `coordinator.replica.permits`.
+are those of `coordinator.state.grants.permits`.
 
 No entry reads a clock. Now and then the leader proposes a reading of its own clock, and units are
 refilled for the time between two such entries of one term. The first entry of a term only sets the
@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from coordinator.replica.grant_records import Limit, decode_permit_holder, encode, is_held_by
-from coordinator.replica.permits import PermitQueue
+from coordinator.state.grants.grant_records import Limit, decode_permit_holder, encode, is_held_by
+from coordinator.state.grants.permits import PermitQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import LimitDiffers
 from coordinator_sdk.protocol.limits import LimitResult, LimitSettle
@@ -31,7 +31,7 @@ from coordinator_sdk.protocol.limits import LimitResult, LimitSettle
 if TYPE_CHECKING:
     from msgspec import Struct
 
-    from coordinator.replica.domain import DomainTxn
+    from coordinator.state.domain import DomainTxn
     from coordinator_sdk.protocol.kv import KeyValue
 
 BURST_PARTS = 4

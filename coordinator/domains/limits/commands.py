@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.limits.budgets import BUDGETS
-from coordinator.replica.domain import Domain, DomainCommand
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand
 from coordinator_sdk.protocol.limits import (
     LimitCancel,
     LimitGet,

@@ -8,9 +8,9 @@ from __future__ import annotations
 import msgspec
 
 from coordinator.domains.limits.budgets import BUDGETS, decode_budget
-from coordinator.replica.domain import Records
-from coordinator.replica.grant_records import PermitHolder, PermitWaiter
-from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
+from coordinator.state.domain import Records
+from coordinator.state.grants.grant_records import PermitHolder, PermitWaiter
+from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.limits import LimitHolder, LimitInfo, LimitWaiter

@@ -11,7 +11,7 @@ from coordinator.api.duties import RangeScan, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.limits.budgets import BUDGETS, BURST_PARTS, all_due, decode_budget
 from coordinator.domains.limits.commands import LimitRefill
-from coordinator.replica.grant_records import decode_waiter
+from coordinator.state.grants.grant_records import decode_waiter
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:

@@ -1,16 +1,16 @@
 """The commands that change a lock, as the state machine applies them. Pure.
 
-They are implemented in `coordinator.replica.lock_queue` and
-`coordinator.replica.planned_handover`.
+They are implemented in `coordinator.state.grants.lock_queue` and
+`coordinator.state.grants.planned_handover`.
 """
 
 from __future__ import annotations
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.locks.model import LOCKS
 from coordinator.domains.locks.transactions import RULE, apply_txn
-from coordinator.replica.domain import Domain, DomainCommand
-from coordinator.replica.planned_handover import HandOver
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.grants.planned_handover import HandOver
 from coordinator_sdk.protocol.locks import (
     LockAcquire,
     LockCancel,

@@ -1,6 +1,6 @@
 """The records, keys and API views of locks. Pure.
 
-A lock is a grant that several owners may share: see `coordinator.replica.lock_queue` for its
+A lock is a grant that several owners may share: see `coordinator.state.grants.lock_queue` for its
 records and rules.
 """
 
@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.replica.deadlocks import blocked, fill_waits
-from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView
-from coordinator.replica.lock_queue import LockQueue
+from coordinator.state.grants.deadlocks import blocked, fill_waits
+from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView
+from coordinator.state.grants.lock_queue import LockQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.locks import LockHolder, LockInfo, LockReleaseResult, LockWaiter
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.replica.domain import ListableRecords, Records
+    from coordinator.state.domain import ListableRecords, Records
     from coordinator_sdk.protocol.kv import KeyValue
 
 LOCKS = LockQueue("locks", LockReleaseResult)

@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING, Final
 from coordinator.api.monitoring.formatting import span, who
 from coordinator.api.reading import NowView
 from coordinator.domains.locks.model import LOCKS
-from coordinator.keyspace.records import SYSTEM
-from coordinator.replica.grant_records import decode_holder, decode_waiter
+from coordinator.state.grants.grant_records import decode_holder, decode_waiter
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.keyspace.records import Version
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.records import Version
     from coordinator_sdk.protocol.kv import KeyValue
 
 LOCKS_PER_SCAN: Final = 200

@@ -11,11 +11,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.model import WORKERS, ScheduleRecord
-from coordinator.replica.domain import Domain, DomainCommand, DomainTxn
-from coordinator.replica.grant_records import decode_holder
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.grants.grant_records import decode_holder
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound
 from coordinator_sdk.protocol.kv import KeyValue

@@ -22,10 +22,10 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from coordinator.replica.domain import DomainTxn, ListableRecords, Records
-from coordinator.replica.grant_records import Holder
-from coordinator.replica.grant_views import GrantView
-from coordinator.replica.grants import GrantQueue
+from coordinator.state.domain import DomainTxn, ListableRecords, Records
+from coordinator.state.grants.grant_records import Holder
+from coordinator.state.grants.grant_views import GrantView
+from coordinator.state.grants.queue import GrantQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.kv import KeyValue

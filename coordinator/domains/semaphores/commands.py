@@ -1,14 +1,14 @@
 """The commands that change a semaphore, as the state machine applies them. Pure.
 
-The commands are implemented in `coordinator.replica.permits`. Semaphores use the permissions of
+The commands are implemented in `coordinator.state.grants.permits`. Semaphores use the permissions of
 locks.
 """
 
 from __future__ import annotations
 
-from coordinator.access.rules import allowed, listing
 from coordinator.domains.semaphores.model import SEMAPHORES
-from coordinator.replica.domain import Domain, DomainCommand
+from coordinator.state.access.rules import allowed, listing
+from coordinator.state.domain import Domain, DomainCommand
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,

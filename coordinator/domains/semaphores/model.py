@@ -1,19 +1,15 @@
 """The API's views of semaphores. Pure.
 
-See `coordinator.replica.permits` for their records and rules.
+See `coordinator.state.grants.permits` for their records and rules.
 """
 
 from __future__ import annotations
 
-from coordinator.replica.deadlocks import blocked, fill_waits
-from coordinator.replica.domain import Records
-from coordinator.replica.grant_records import (
-    decode_limit,
-    decode_permit_holder,
-    decode_waiter,
-)
-from coordinator.replica.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
-from coordinator.replica.permits import PermitQueue
+from coordinator.state.domain import Records
+from coordinator.state.grants.deadlocks import blocked, fill_waits
+from coordinator.state.grants.grant_records import decode_limit, decode_permit_holder, decode_waiter
+from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
+from coordinator.state.grants.permits import PermitQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.semaphores import (

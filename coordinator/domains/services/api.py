@@ -29,8 +29,8 @@ from coordinator.domains.services.events import EVENTS
 from coordinator.domains.services.networks import is_ip, networks_of
 from coordinator.domains.services.probing import Prober
 from coordinator.domains.services.totals import ServiceTally
-from coordinator.keyspace import SYSTEM
 from coordinator.node.node import Node
+from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk import errors
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.services import (

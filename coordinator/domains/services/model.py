@@ -19,7 +19,7 @@ from operator import eq, ge, gt, le, lt, ne
 
 import msgspec
 
-from coordinator.replica.domain import ListableRecords
+from coordinator.state.domain import ListableRecords
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.protocol.kv import Event, EventType, KeyValue

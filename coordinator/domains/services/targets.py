@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from coordinator.api.registry import View
-    from coordinator.keyspace.ranges import Steps
+    from coordinator.state.keyspace.ranges import Steps
     from coordinator_sdk.protocol.services import Instance
 
 router = new_router("Services")

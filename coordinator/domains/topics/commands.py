@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.access.rules import Requester, all_if_empty, allowed, listing
 from coordinator.domains.topics import batches, leftovers, message_ids, model
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
@@ -24,8 +23,9 @@ from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.publish_runs import plain_publishes
 from coordinator.domains.topics.signals import commands as signals
-from coordinator.replica.domain import Domain, DomainCommand, DomainTxn
-from coordinator.replica.fencing import check_fencing_token
+from coordinator.state.access.rules import Requester, all_if_empty, allowed, listing
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import SequenceDiffers
 from coordinator_sdk.protocol.topics import (

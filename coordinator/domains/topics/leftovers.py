@@ -17,7 +17,7 @@ from coordinator.wire import systemkey
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from coordinator.replica.domain import DomainTxn, Records
+    from coordinator.state.domain import DomainTxn, Records
     from coordinator_sdk.protocol.kv import KeyValue
 
     Remove = Callable[[DomainTxn, KeyValue], None]

@@ -24,7 +24,7 @@ from coordinator_sdk.errors import AlreadyExists
 from coordinator_sdk.protocol.topics import TopicPublishResult
 
 if TYPE_CHECKING:
-    from coordinator.replica.domain import DomainTxn
+    from coordinator.state.domain import DomainTxn
     from coordinator_sdk.protocol.kv import KeyValue
     from coordinator_sdk.protocol.topics import TopicPublish
 

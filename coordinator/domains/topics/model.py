@@ -33,7 +33,7 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.domains.topics.patterns import pattern_prefix
-from coordinator.replica.domain import ListableRecords
+from coordinator.state.domain import ListableRecords
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.protocol.kv import KeyValue

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from coordinator.domains.topics.model import TopicRecord
-    from coordinator.replica.domain import ListableRecords
+    from coordinator.state.domain import ListableRecords
 
 TOPICS_PER_STEP = 50
 TOPICS_KEPT_MAX = 100_000

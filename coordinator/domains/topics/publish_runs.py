@@ -17,7 +17,7 @@ from coordinator_sdk.protocol.topics import TopicPublish, TopicPublishResult
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.replica.domain import PlainView, PlainWrite, PlainWriter
+    from coordinator.state.domain import PlainView, PlainWrite, PlainWriter
     from coordinator_sdk.protocol.kv import KeyValue
 
 OLDEST_READ: Final = 64

@@ -22,7 +22,7 @@ from typing import Protocol
 
 from coordinator.domains.topics import model, selection
 from coordinator.domains.topics.model import TopicRecord
-from coordinator.replica.domain import ListableRecords
+from coordinator.state.domain import ListableRecords
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import (
     EARLIEST,

@@ -15,7 +15,7 @@ from coordinator.domains.topics import model
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from coordinator.replica.domain import ListableRecords
+    from coordinator.state.domain import ListableRecords
     from coordinator_sdk.protocol.kv import KeyValue
     from coordinator_sdk.protocol.topics import TopicLast, TopicMessage
 

@@ -14,9 +14,9 @@ from weakref import WeakKeyDictionary
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model
 from coordinator.domains.topics.fanout import Fanout, LiveSubscription
-from coordinator.keyspace import SYSTEM
-from coordinator.keyspace.refusals import lost_in_failover
-from coordinator.sessions import records
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace.refusals import lost_in_failover
+from coordinator.state.sessions import records
 from coordinator_sdk.errors import CoordinatorError, FutureRevision, SessionNotFound
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.topics import (
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from coordinator.api.connection import Connection
-    from coordinator.keyspace.watcher import Watcher
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.watcher import Watcher
 
 SLICE_SECONDS = 0.005
 """Time spent on a list of subscriptions before other work gets a turn."""

@@ -6,7 +6,7 @@ import zlib
 from typing import Final
 
 from coordinator.etcd.errors import StatusError
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc.codes import Code
 
 IDENTITY: Final = b"identity"
 GZIP: Final = b"gzip"

@@ -21,9 +21,9 @@ from coordinator.etcd.http2.outgoing import (
     Http2Sender,
     Http2Stream,
 )
-from coordinator.grpc import frames
-from coordinator.grpc.frames import ConnectionBroken, H2Error, StreamBroken
-from coordinator.grpc.hpack_decoder import TABLE_BYTES_MAX
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.frames import ConnectionBroken, H2Error, StreamBroken
+from coordinator.net.grpc.hpack_decoder import TABLE_BYTES_MAX
 
 if TYPE_CHECKING:
     from coordinator.api.limits.connection_slots import ConnectionSlot

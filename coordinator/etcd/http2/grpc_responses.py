@@ -10,9 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.etcd.http2.compression import ENCODINGS
-from coordinator.grpc import frames
-from coordinator.grpc.classes import varint
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import varint
+from coordinator.net.grpc.codes import Code
 
 if TYPE_CHECKING:
     from coordinator.etcd.errors import StatusError

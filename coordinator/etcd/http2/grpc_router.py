@@ -9,8 +9,8 @@ from coordinator.etcd.calls import NO_METHOD, require_leader
 from coordinator.etcd.errors import StatusError, etcd_error
 from coordinator.etcd.http2.compression import ENCODINGS, IDENTITY
 from coordinator.etcd.http2.grpc_stream import GrpcStream
-from coordinator.grpc.codes import Code
-from coordinator.grpc.texts import NO_LEADER
+from coordinator.net.grpc.codes import Code
+from coordinator.wire.etcd_texts import NO_LEADER
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

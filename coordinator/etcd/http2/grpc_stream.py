@@ -25,10 +25,10 @@ from coordinator.etcd.errors import (
 )
 from coordinator.etcd.http2 import grpc_responses
 from coordinator.etcd.http2.compression import decompress
-from coordinator.grpc import frames
-from coordinator.grpc.codes import Code
-from coordinator.grpc.frames import STREAM_WINDOW, H2Error
-from coordinator.grpc.texts import STOPPED, TOO_MANY_REQUESTS
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.codes import Code
+from coordinator.net.grpc.frames import STREAM_WINDOW, H2Error
+from coordinator.wire.etcd_texts import STOPPED, TOO_MANY_REQUESTS
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from coordinator.etcd.calls import Unary
     from coordinator.etcd.http2.connection import Http2Connection
     from coordinator.etcd.http2.headers import RequestHead
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 MESSAGE_OVERHEAD_BYTES: Final = 512 << 10
 """How much a message may exceed the request size limit, as with etcd."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from coordinator.grpc.frames import H2Error, StreamBroken
-from coordinator.grpc.hpack_decoder import BAD, KEPT, PSEUDO, HeaderField, HpackDecoder
+from coordinator.net.grpc.frames import H2Error, StreamBroken
+from coordinator.net.grpc.hpack_decoder import BAD, KEPT, PSEUDO, HeaderField, HpackDecoder
 
 CACHED_BLOCKS_MAX: Final = 256
 CACHED_BLOCK_BYTES_MAX: Final = 512

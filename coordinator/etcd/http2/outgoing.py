@@ -7,14 +7,14 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol
 
 from coordinator.etcd.http2 import grpc_responses
-from coordinator.grpc import frames
+from coordinator.net.grpc import frames
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.api.limits.settings import Limits
     from coordinator.etcd.call_metrics import ClientBytes
-    from coordinator.grpc.frames import H2Error
+    from coordinator.net.grpc.frames import H2Error
     from coordinator.node.node import Node
 
 FRAME_BUDGET: Final = 1000

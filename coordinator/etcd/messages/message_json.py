@@ -1,7 +1,7 @@
 """Convert protobuf messages from and to JSON, in the dialect of etcd's gateway. Pure.
 
 Bytes are base64. In responses, 64-bit numbers are strings, enums are names, and zero values are
-left out; requests may use numbers for both. Fields have the names in `coordinator.grpc.table`;
+left out; requests may use numbers for both. Fields have the names in `coordinator.net.grpc.table`;
 requests may also write them in camelCase, and unknown fields are ignored. Errors have the wording
 of Go's decoder.
 """
@@ -18,14 +18,14 @@ from google.protobuf.descriptor import FieldDescriptor
 
 from coordinator.etcd.errors import StatusError
 from coordinator.etcd.messages import go_json
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc.codes import Code
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from google.protobuf.descriptor import Descriptor, EnumDescriptor
 
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 DEPTH_MAX = 98
 """Protobuf decodes 100 levels, and the response to a request may be two levels deeper than it."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from coordinator.grpc.classes import (
+from coordinator.net.grpc.classes import (
     DeleteRangeResponse,
     EventMessage,
     KeyValueMessage,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import Message, encoded
+from coordinator.net.grpc.classes import Message, encoded
 from coordinator_sdk.protocol import auth
 
 if TYPE_CHECKING:

@@ -14,12 +14,12 @@ from coordinator.etcd.errors import LEADER_MISSING, NO_ELECTION_LEADER, NOT_ELEC
 from coordinator.etcd.messages import translate
 from coordinator.etcd.services.recipes import Recipe, created_at
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import encoded
+from coordinator.net.grpc.classes import encoded
 from coordinator_sdk.protocol.kv import Delete, KeyValue, Put, Txn, TxnResult, Watch
 
 if TYPE_CHECKING:
     from coordinator.etcd.calls import Call
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 
 class ElectionService(EtcdService):

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final
 from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import StatusError
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import encoded
-from coordinator.grpc.codes import Code
+from coordinator.net.grpc.classes import encoded
+from coordinator.net.grpc.codes import Code
 
 if TYPE_CHECKING:
     from coordinator.etcd.calls import Call
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 _SERVING, _NOT_SERVING, _SERVICE_UNKNOWN = 1, 2, 3
 WHOLE_SERVER: Final = ""

@@ -10,9 +10,9 @@ from coordinator.etcd.errors import etcd_error
 from coordinator.etcd.messages import translate
 from coordinator.etcd.services.range_streams import stream_range
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.texts import TOO_LARGE
-from coordinator.keyspace import check, only_reads
-from coordinator.replica.commands import is_large
+from coordinator.state.keyspace import check, only_reads
+from coordinator.state.machine.commands import is_large
+from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.protocol.kv import (
     Compact,
     Delete,
@@ -28,7 +28,7 @@ from coordinator_sdk.protocol.kv import (
 if TYPE_CHECKING:
     from coordinator.etcd.calls import Call
     from coordinator.etcd.services.service import Shared
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 
 class KVService(EtcdService):

@@ -10,9 +10,9 @@ from coordinator.etcd.authorization import AuthorizedCall, require_unexpired
 from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import etcd_error
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import encoded, varint
-from coordinator.grpc.texts import TOO_MANY_REQUESTS, TTL_TOO_LARGE
-from coordinator.keyspace.leases import SESSION, TTL_MS_MAX
+from coordinator.net.grpc.classes import encoded, varint
+from coordinator.state.keyspace.leases import SESSION, TTL_MS_MAX
+from coordinator.wire.etcd_texts import TOO_MANY_REQUESTS, TTL_TOO_LARGE
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import (
     LeaseGrant,
@@ -27,7 +27,7 @@ from coordinator_sdk.protocol.kv import (
 
 if TYPE_CHECKING:
     from coordinator.etcd.calls import Call
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 TTL_SECONDS_MAX = TTL_MS_MAX // 1000
 KEEPALIVES_MAX = 4096

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 from coordinator.etcd.services.recipes import Recipe
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import encoded
+from coordinator.net.grpc.classes import encoded
 from coordinator_sdk.protocol.kv import Delete
 
 if TYPE_CHECKING:
     from coordinator.etcd.calls import Call, Served
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 
 class LockService(EtcdService):

@@ -16,14 +16,14 @@ from coordinator.etcd.authorization import require_operator
 from coordinator.etcd.calls import PORTION_BYTES, Served, until_read
 from coordinator.etcd.errors import etcd_error
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import encoded
-from coordinator.grpc.texts import NO_DOWNGRADE, NO_LEADER, NOT_LEADER, WRONG_VERSION
+from coordinator.net.grpc.classes import encoded
 from coordinator.storage.large_files import close_unlinked
+from coordinator.wire.etcd_texts import NO_DOWNGRADE, NO_LEADER, NOT_LEADER, WRONG_VERSION
 from coordinator_sdk.protocol.cluster import LeaderMove
 
 if TYPE_CHECKING:
     from coordinator.etcd.calls import Call
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
     from coordinator.node.node import Node
     from coordinator_sdk.errors import CoordinatorError
 

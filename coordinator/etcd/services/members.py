@@ -8,8 +8,8 @@ from coordinator.api.operations.cluster import check_urls
 from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import etcd_error
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import encoded
-from coordinator.grpc.texts import BAD_URLS
+from coordinator.net.grpc.classes import encoded
+from coordinator.wire.etcd_texts import BAD_URLS
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest
 from coordinator_sdk.protocol.cluster import (
     MemberAdd,
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.etcd.calls import Call
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 
 class MemberService(EtcdService):

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.etcd.calls import ITEMS_PER_TURN, PORTION_BYTES, until_read
 from coordinator.etcd.errors import StatusError
 from coordinator.etcd.messages import translate
-from coordinator.grpc.classes import METHODS, encoded
-from coordinator.grpc.codes import Code
-from coordinator.keyspace import check
-from coordinator.keyspace.selection import is_filtered
+from coordinator.net.grpc.classes import METHODS, encoded
+from coordinator.net.grpc.codes import Code
+from coordinator.state.keyspace import check
+from coordinator.state.keyspace.selection import is_filtered
 from coordinator_sdk.protocol.kv import KeyValue, Range, SortOrder, SortTarget
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from coordinator.etcd.calls import Call
     from coordinator.etcd.services.service import Shared
-    from coordinator.grpc.classes import Message
+    from coordinator.net.grpc.classes import Message
 
 _METHOD: Final = METHODS["/etcdserverpb.KV/RangeStream"]
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.api.auth.authorization import authorize
 from coordinator.etcd.authorization import AuthorizedCall
 from coordinator.etcd.errors import SESSION_EXPIRED, etcd_error
-from coordinator.keyspace import check
+from coordinator.state.keyspace import check
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import (
     Compare,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 from coordinator.etcd.calls import CallHandler, Served
 from coordinator.etcd.errors import MORE_MESSAGES, etcd_error
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc.classes import METHODS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from coordinator.api.serving import Serving
     from coordinator.etcd.calls import Call, Encode, Headers, Unary
     from coordinator.etcd.service_records import ServiceRecords
-    from coordinator.grpc.classes import Message, Method
+    from coordinator.net.grpc.classes import Message, Method
 
 
 class Shared(NamedTuple):

@@ -11,19 +11,19 @@ from coordinator.etcd.calls import Served
 from coordinator.etcd.errors import DUPLICATE_WATCH_ID, StatusError, etcd_error, status_of
 from coordinator.etcd.messages import translate
 from coordinator.etcd.services.service import EtcdService
-from coordinator.grpc.classes import WatchResponse, encoded, varint
-from coordinator.grpc.codes import Code
-from coordinator.grpc.texts import COMPACTED, TOO_MANY_REQUESTS
-from coordinator.keyspace import check
-from coordinator.keyspace.watcher import EncodedBatch, WatcherState
+from coordinator.net.grpc.classes import WatchResponse, encoded, varint
+from coordinator.net.grpc.codes import Code
+from coordinator.state.keyspace import check
+from coordinator.state.keyspace.watcher import EncodedBatch, WatcherState
+from coordinator.wire.etcd_texts import COMPACTED, TOO_MANY_REQUESTS
 from coordinator_sdk.errors import CoordinatorError, Exhausted, InvalidRequest, Unauthenticated
 from coordinator_sdk.protocol.kv import Event, WatchCancelled, WatchEvents
 
 if TYPE_CHECKING:
     from coordinator.etcd.calls import Call
     from coordinator.etcd.services.service import Shared
-    from coordinator.grpc.classes import Message
-    from coordinator.keyspace.watcher import Watcher
+    from coordinator.net.grpc.classes import Message
+    from coordinator.state.keyspace.watcher import Watcher
     from coordinator_sdk.protocol.kv import Watch, WatchItem
 
 FRAGMENT_BYTES = 2 << 20

@@ -16,8 +16,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.replica import membership
 from coordinator.replica.chains import ChainTable, Difference, Verdict
+from coordinator.state.machine import membership
 from coordinator.wire.command import AlarmSet, MemberPublish
 from coordinator.wire.peer import ChainAt
 from coordinator_sdk.errors import Unavailable
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable
 
     from coordinator.node.peers.outbox import Outbox
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.machine import Machine
     from coordinator_sdk.errors import CoordinatorError
 
 _log = logging.getLogger("coordinator.node.comparison")

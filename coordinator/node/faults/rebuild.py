@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from coordinator.node.peers.outbox import Outbox
     from coordinator.node.snapshots.transfer import SnapshotSender
     from coordinator.raft import RawNode
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.machine import Machine
     from coordinator_sdk.errors import NotApplied
 
 _log = logging.getLogger("coordinator.node.rebuild")

@@ -12,6 +12,8 @@ import logging
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING, Final
 
+from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello
+from coordinator.net.peers.limits import TransportLimits
 from coordinator.node.membership.bootstrap import (
     PAUSE_SECONDS,
     founder,
@@ -21,17 +23,15 @@ from coordinator.node.membership.bootstrap import (
     own_peer_urls,
     parse_initial_cluster,
 )
-from coordinator.transport.interfaces import PEER_FORMAT, PeerHello
-from coordinator.transport.limits import TransportLimits
 from coordinator.wire.peer_description import FORMAT, PeerDescription, encode_description
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from coordinator.config import Config
+    from coordinator.net.peers.interfaces import SnapshotSink
     from coordinator.node.environment import Environment
     from coordinator.node.membership.bootstrap import Inquire, Origin
-    from coordinator.transport.interfaces import SnapshotSink
 
 _log = logging.getLogger("coordinator.node")
 

@@ -17,8 +17,8 @@ from coordinator.config import ConfigError
 from coordinator.node.membership.discovery import discover
 from coordinator.node.membership.initial_cluster import InitialCluster, peer_url
 from coordinator.node.membership.srv import advertised_peer_urls
-from coordinator.replica import membership
-from coordinator.replica.members import Member
+from coordinator.state.machine import membership
+from coordinator.state.machine.members import Member
 from coordinator.wire.peer_description import (
     FORMAT,
     DescribedMember,
@@ -30,7 +30,7 @@ from coordinator.wire.peer_description import (
 if TYPE_CHECKING:
     from coordinator.config import Config
     from coordinator.raft import RawNode
-    from coordinator.replica.machine import Machine
+    from coordinator.state.machine.machine import Machine
     from coordinator.storage.identity import MemberIdentity
 
 _log = logging.getLogger("coordinator.node")

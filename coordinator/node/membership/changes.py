@@ -13,8 +13,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from coordinator.access.authorize import authorize_command
-from coordinator.grpc.texts import (
+from coordinator.node.membership.bootstrap import own_peer_urls
+from coordinator.raft import ProgressState
+from coordinator.replica.effects import dropped, no_leader
+from coordinator.state.access.authorize import authorize_command
+from coordinator.state.machine import membership
+from coordinator.wire.command import FORMAT, MemberPublish
+from coordinator.wire.etcd_texts import (
     BAD_TRANSFEREE,
     NOT_ENOUGH_STARTED,
     NOT_READY,
@@ -22,11 +27,6 @@ from coordinator.grpc.texts import (
     TRANSFER_TOOK_TOO_LONG,
     UNHEALTHY,
 )
-from coordinator.node.membership.bootstrap import own_peer_urls
-from coordinator.raft import ProgressState
-from coordinator.replica import membership
-from coordinator.replica.effects import dropped, no_leader
-from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import (
     Conflict,
     CoordinatorError,
@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from coordinator.config import Config
     from coordinator.raft import RawNode
     from coordinator.replica.effects import Proposal
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.machine import Machine
     from coordinator.storage.identity import MemberIdentity
 
 READY_SHARE: Final = 0.9

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator import __version__
+from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello, PeerNetwork
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.faults.failover import Failover
 from coordinator.node.faults.rebuild import Rebuild
@@ -21,10 +22,9 @@ from coordinator.node.peers.relay import Relay
 from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
 from coordinator.raft import RawNode
 from coordinator.raft.errors import ProposalDropped, StepLocalMessage, StepPeerNotFound
-from coordinator.replica import membership
 from coordinator.replica.replica import Replica
+from coordinator.state.machine import membership
 from coordinator.storage.identity import MemberIdentity
-from coordinator.transport.interfaces import PEER_FORMAT, PeerHello, PeerNetwork
 from coordinator.wire.command import FORMAT
 from coordinator.wire.peer import PeerFrame, decode_frame
 from coordinator.wire.raft import Message, MessageType
@@ -32,8 +32,8 @@ from coordinator.wire.raft import Message, MessageType
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from coordinator.replica.machine import Machine
-    from coordinator.transport.interfaces import SnapshotSink
+    from coordinator.net.peers.interfaces import SnapshotSink
+    from coordinator.state.machine.machine import Machine
 
 _log = logging.getLogger("coordinator.node.peers")
 
@@ -81,7 +81,7 @@ class _Incarnations:
 class Peers:
     """Sends frames to the other members, and routes the contents of theirs to the right part.
 
-    Implements `coordinator.transport.interfaces.PeerHandler`.
+    Implements `coordinator.net.peers.interfaces.PeerHandler`.
 
     Attributes:
         incarnation: Identifies this process among all runs of the member.

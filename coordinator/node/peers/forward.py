@@ -13,10 +13,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.grpc.texts import CONNECTION_LOST
 from coordinator.replica.effects import VALID_MS, Proposal, no_leader, refuse_late
 from coordinator.replica.replica import QUEUE_MAX
 from coordinator.wire.command import UnknownCommand
+from coordinator.wire.etcd_texts import CONNECTION_LOST
 from coordinator.wire.peer import Forward, Placed
 from coordinator_sdk.errors import (
     CoordinatorError,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from coordinator.node.peers.outbox import Outbox
     from coordinator.replica.replica import Replica
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.machine.requests import Outcome
 
 SEEN_CALLS_MAX: Final = 4096
 """Forwarded commands without a request id that are remembered, to detect duplicates."""

@@ -26,7 +26,7 @@ from coordinator.wire.raft import MessageType
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.transport.interfaces import Links
+    from coordinator.net.peers.interfaces import Links
     from coordinator.wire.raft import Message
 
 FRAME_BYTES: Final = 4 << 20

@@ -10,7 +10,7 @@ from coordinator.wire.peer import PeerFrame, Relayed, encode_frame
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.transport.interfaces import Links
+    from coordinator.net.peers.interfaces import Links
 
 
 WAITING_BYTES_MAX: Final = 4 << 20

@@ -10,14 +10,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from coordinator.replica import requests
+from coordinator.state.machine import requests
 from coordinator.wire.command import ClientsSeen
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.replica.machine import Machine
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.machine.machine import Machine
+    from coordinator.state.machine.requests import Outcome
 
 BATCH: Final = 10_000
 """Most connected clients, and most departed ones, that one entry lists."""

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.keyspace.keyspace import Keyspace
-    from coordinator.keyspace.watch import WatchHub
-    from coordinator.keyspace.watcher import Fetch
     from coordinator.node.persistence import Persistence
+    from coordinator.state.keyspace.keyspace import Keyspace
+    from coordinator.state.keyspace.watch import WatchHub
+    from coordinator.state.keyspace.watcher import Fetch
 
 CATCH_UP_EVENTS = 5000
 """Events sent to lagging watches in one turn."""

@@ -19,11 +19,11 @@ from coordinator.node.shared_log import streams
 from coordinator.node.shared_log.driver import require_cluster, unusable
 from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
 from coordinator.node.snapshots.loading import load_machine
-from coordinator.replica.machine import Machine
 from coordinator.replica.replica import Replica
 from coordinator.sharedlog.batch import LogPlace, facts_of, place_of
 from coordinator.sharedlog.order import SharedOrder, begin
 from coordinator.sharedlog.ports import LogError, LogUnreachable, SharedLog
+from coordinator.state.machine.machine import Machine
 from coordinator.storage.errors import StateDamaged
 from coordinator.storage.replica_directory import ReplicaDirectory
 from coordinator.storage.state import StateStore
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 
     from coordinator.config import Config
     from coordinator.node.environment import Environment
-    from coordinator.replica.domain import Domain
     from coordinator.replica.effects import OnEvents
+    from coordinator.state.domain import Domain
     from coordinator.storage.snapshot import SnapshotInstaller
 
 _log = logging.getLogger("coordinator.node.shared_log")

@@ -7,7 +7,6 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from coordinator.config.engines import system_of
-from coordinator.grpc.texts import BAD_TRANSFEREE
 from coordinator.node.group import Group, LogUnusable
 from coordinator.node.membership.changes import publication
 from coordinator.node.shared_log.boot import fetch_snapshot, require_release
@@ -17,9 +16,11 @@ from coordinator.node.shared_log.log_watch import LogWatch
 from coordinator.node.shared_log.retry import LogRetry, ThrottledWarnings
 from coordinator.node.shared_log.snapshots import SnapshotWriter
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
-from coordinator.replica import formats, install
+from coordinator.replica import install
 from coordinator.sharedlog.batch import place_of
+from coordinator.state.machine import formats
 from coordinator.wire.command import FORMAT
+from coordinator.wire.etcd_texts import BAD_TRANSFEREE
 from coordinator.wire.peer import decode_frame
 from coordinator_sdk.errors import Conflict, Unavailable
 
@@ -30,8 +31,8 @@ if TYPE_CHECKING:
     from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.node.shared_log.boot import BootedReplica
     from coordinator.replica.effects import Append, Proposal
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.machine import Machine
     from coordinator.wire.raft import Message
     from coordinator_sdk.errors import CoordinatorError
 

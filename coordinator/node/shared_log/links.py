@@ -67,7 +67,7 @@ _decode: Final = msgspec.msgpack.Decoder(FramePart).decode
 
 
 class LogLinks:
-    """Sends frames to other replicas through the log; a `coordinator.transport.interfaces.Links`.
+    """Sends frames to other replicas through the log; a `coordinator.net.peers.interfaces.Links`.
 
     Args:
         own: Id of this replica.

@@ -21,8 +21,8 @@ from coordinator.storage.stream import read_snapshot
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.replica.domain import Domain
     from coordinator.sharedlog.ports import SharedLog, SnapshotManifest
+    from coordinator.state.domain import Domain
 
 TIMEOUT_SECONDS: Final = 30.0
 """How long the log may be unreachable before the restore fails."""

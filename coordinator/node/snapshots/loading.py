@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
-from coordinator.keyspace.load import Loader
-from coordinator.keyspace.ranges import drain
-from coordinator.keyspace.records import KeyspaceMeta
-from coordinator.replica.machine import Machine
-from coordinator.replica.members import Member
+from coordinator.state.keyspace.load import Loader
+from coordinator.state.keyspace.ranges import drain
+from coordinator.state.keyspace.records import KeyspaceMeta
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.members import Member
 from coordinator.storage.errors import REMEDY, StateDamaged
 from coordinator.storage.queries import LOAD_ROWS
 from coordinator_sdk.errors import Internal
@@ -23,8 +23,8 @@ from coordinator_sdk.errors import Internal
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
 
-    from coordinator.keyspace.keyspace import Keyspace
-    from coordinator.replica.domain import Domain
+    from coordinator.state.domain import Domain
+    from coordinator.state.keyspace.keyspace import Keyspace
     from coordinator.storage.state import StateStore
 
 SLICE_ROWS: Final = 1000

@@ -9,12 +9,12 @@ from coordinator.storage.errors import StateDamaged
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from coordinator.keyspace.watch import WatchHub
     from coordinator.node.opened import OpenedMember
     from coordinator.node.persistence import Persistence
     from coordinator.node.snapshots.transfer import ReceivedSnapshot
-    from coordinator.replica.machine import Machine
     from coordinator.replica.replica import Replica
+    from coordinator.state.keyspace.watch import WatchHub
+    from coordinator.state.machine.machine import Machine
     from coordinator.storage.state import StateStore
 
 

@@ -17,14 +17,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from coordinator.config import Config
-from coordinator.keyspace.ranges import drain
 from coordinator.node.membership.bootstrap import Origin, founder, initial_cluster
 from coordinator.node.membership.initial_cluster import cluster_id
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.rewind import rewind
-from coordinator.replica import membership
-from coordinator.replica.restore import reset_for_restore
+from coordinator.state.keyspace.ranges import drain
+from coordinator.state.machine import membership
+from coordinator.state.machine.restore import reset_for_restore
 from coordinator.storage.backup import BackupStatus, restore_backup
 from coordinator.storage.backup_history import first_cluster_id
 from coordinator.storage.errors import REMEDY, ArchiveDamaged, DirectoryForeign, StateDamaged
@@ -40,9 +40,9 @@ from coordinator.wire.raft import HardState, SnapshotMetadata, decode_conf_chang
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from coordinator.replica.domain import Domain
-    from coordinator.replica.machine import Machine
-    from coordinator.replica.members import Member
+    from coordinator.state.domain import Domain
+    from coordinator.state.machine.machine import Machine
+    from coordinator.state.machine.members import Member
     from coordinator.storage.errors import StorageError
     from coordinator.storage.recovery import LogContents
     from coordinator.wire.raft import Entry

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from coordinator.keyspace.leases import SESSION
-from coordinator.keyspace.records import (
+from coordinator.state.keyspace.leases import SESSION
+from coordinator.state.keyspace.records import (
     OVERHEAD_BYTES,
     SPACES,
     SYSTEM,

@@ -18,11 +18,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from coordinator.net.peers.errors import TransportError
 from coordinator.node.snapshots.loading import load_machine
-from coordinator.replica.machine import Machine
+from coordinator.state.machine.machine import Machine
 from coordinator.storage.errors import ArchiveDamaged, StorageError
 from coordinator.storage.snapshot import SnapshotInstaller
-from coordinator.transport.errors import TransportError
 from coordinator.wire.raft import (
     Message,
     MessageType,
@@ -35,10 +35,10 @@ from coordinator.wire.raft import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
 
+    from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.node.environment import DiskDirectory
     from coordinator.node.persistence import Persistence
-    from coordinator.replica.domain import Domain
-    from coordinator.transport.interfaces import PeerNetwork
+    from coordinator.state.domain import Domain
 
 _log = logging.getLogger("coordinator.node.snapshots")
 

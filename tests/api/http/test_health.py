@@ -12,7 +12,7 @@ from coordinator.wire.command import AlarmSet
 from tests.api.member import Running, running, until
 from tests.api.together import together
 from tests.etcd.client import connected
-from tests.tls.authority import Authority
+from tests.net.tls.authority import Authority
 
 
 async def _status(member: Running, target: str) -> int:

@@ -49,7 +49,7 @@ def test_the_ipv6_wildcard_falls_back_to_ipv4(monkeypatch: pytest.MonkeyPatch) -
         return real(family, kind)
 
     port = free_port()
-    monkeypatch.setattr("coordinator.transport.listening.socket.socket", ipv4_alone)
+    monkeypatch.setattr("coordinator.net.peers.listening.socket.socket", ipv4_alone)
     (bound,) = listen(resolve({"listen-client-urls": f"http://[::]:{port}", **OPEN}, {}))
     with bound[0]:
         assert bound[0].getsockname() == ("0.0.0.0", port)

@@ -16,8 +16,8 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers.feed import FollowedGroup
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.totals import TopicTally
-from coordinator.keyspace import SYSTEM
-from coordinator.replica import machine as machine_module
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.machine import machine as machine_module
 from coordinator.testing import EmbeddedMember
 from coordinator.wire import systemkey
 from coordinator_sdk import Client

@@ -7,7 +7,7 @@ import pytest
 
 from coordinator.node.status import client_urls
 from coordinator.replica.effects import VALID_MS
-from coordinator.replica.members import Member
+from coordinator.state.machine.members import Member
 from coordinator_sdk.errors import OutcomeUnknown
 from coordinator_sdk.protocol.cluster import (
     ClientRegister,

@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
 from tests.bench.growth.calls import AT_ONCE, Call, Sizes, do_all
 from tests.etcd.client import Grpc, Talk, connected
 

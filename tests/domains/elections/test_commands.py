@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.domains.elections import model
 from coordinator.domains.elections.commands import DOMAIN
-from coordinator.replica.fencing import check_fencing_token
+from coordinator.state.grants.fencing import check_fencing_token
 from coordinator_sdk.errors import GuardFailed, NotHeld, WouldDeadlock
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,

@@ -11,8 +11,8 @@ from coordinator.domains.groups.commands import DOMAIN
 from coordinator.domains.groups.membership import MEMBERS
 from coordinator.domains.groups.views import VIEW
 from coordinator.domains.locks.commands import DOMAIN as LOCKS
-from coordinator.replica.fencing import check_fencing_token
-from coordinator.replica.grant_records import decode_holder, holder_key
+from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.grants.grant_records import decode_holder, holder_key
 from coordinator_sdk.errors import (
     AlreadyExists,
     Conflict,

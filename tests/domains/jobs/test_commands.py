@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.domains.jobs import model
 from coordinator.domains.jobs.commands import DOMAIN
-from coordinator.replica.fencing import check_fencing_token
+from coordinator.state.grants.fencing import check_fencing_token
 from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, NotHeld, SessionNotFound
 from coordinator_sdk.protocol.jobs import (
     JobAbandon,

@@ -9,10 +9,11 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
-from coordinator.replica import grant_records, grants
-from coordinator.replica.fencing import check_fencing_token
-from coordinator.replica.grant_records import decode_waiter
-from coordinator.replica.grants import ENDED_TICKET_KEPT_MS
+from coordinator.state.grants import grant_records
+from coordinator.state.grants import queue as grants
+from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.grants.grant_records import decode_waiter
+from coordinator.state.grants.queue import ENDED_TICKET_KEPT_MS
 from coordinator_sdk.errors import (
     AlreadyExists,
     GuardFailed,

@@ -11,8 +11,8 @@ from coordinator.domains.elections.commands import DOMAIN as ELECTIONS
 from coordinator.domains.elections.model import VIEW as ELECTIONS_VIEW
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
-from coordinator.replica.fencing import check_fencing_token
-from coordinator.replica.grant_records import decode_waiter
+from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.grants.grant_records import decode_waiter
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, NotHeld
 from coordinator_sdk.protocol.elections import (

@@ -15,9 +15,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
-from coordinator.replica import lock_queue
-from coordinator.replica.fencing import check_fencing_token
-from coordinator.replica.grant_records import decode_waiter
+from coordinator.state.grants import lock_queue
+from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.grants.grant_records import decode_waiter
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
     AlreadyExists,

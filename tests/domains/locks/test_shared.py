@@ -8,8 +8,8 @@ import pytest
 
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
-from coordinator.replica import lock_queue
-from coordinator.replica.fencing import check_fencing_token
+from coordinator.state.grants import lock_queue
+from coordinator.state.grants.fencing import check_fencing_token
 from coordinator_sdk.errors import (
     AlreadyExists,
     Conflict,

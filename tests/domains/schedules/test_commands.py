@@ -8,7 +8,7 @@ import pytest
 
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import DOMAIN, ScheduleDue, ScheduleMiss
-from coordinator.replica.fencing import check_fencing_token
+from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, GuardFailed, NotFound, NotHeld
 from coordinator_sdk.protocol.kv import Guard

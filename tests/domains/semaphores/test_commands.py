@@ -9,9 +9,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from coordinator.domains.semaphores.commands import DOMAIN
 from coordinator.domains.semaphores.model import SEMAPHORES, VIEW
-from coordinator.replica import permits
-from coordinator.replica.fencing import check_fencing_token
-from coordinator.replica.grant_records import decode_waiter
+from coordinator.state.grants import permits
+from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.grants.grant_records import decode_waiter
 from coordinator_sdk.errors import (
     AlreadyExists,
     GuardFailed,

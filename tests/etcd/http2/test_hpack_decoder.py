@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.etcd.http2.headers import RequestHeadDecoder
-from coordinator.grpc.frames import ConnectionBroken, H2Error, StreamBroken
-from coordinator.grpc.hpack_decoder import BAD, KEPT, PLAIN, PSEUDO, HpackDecoder, classify
+from coordinator.net.grpc.frames import ConnectionBroken, H2Error, StreamBroken
+from coordinator.net.grpc.hpack_decoder import BAD, KEPT, PLAIN, PSEUDO, HpackDecoder, classify
 
 _NAMES = st.sampled_from([b":path", b"te", b"token", b"x-custom", b"grpc-timeout", b"user-agent"])
 _HEADERS = st.lists(st.tuples(_NAMES, st.binary(max_size=200)), max_size=12)

@@ -13,9 +13,9 @@ import pytest_asyncio
 from coordinator.api.http.protocol import HTTP2_PREFACE
 from coordinator.etcd.http2.connection import CONTINUATIONS_MAX
 from coordinator.etcd.http2.outgoing import FRAME_BUDGET, RESET_BUDGET
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
-from coordinator.grpc.frames import H2Error
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
+from coordinator.net.grpc.frames import H2Error
 from tests.api.member import Running, few, running, until
 from tests.etcd.client import Grpc, Refused, connected
 

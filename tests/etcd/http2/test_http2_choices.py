@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
 from tests.api.member import Running, running
 from tests.etcd.client import BIG, Grpc, Refused, connected
 

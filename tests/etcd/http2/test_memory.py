@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.api.http.protocol import HTTP2_PREFACE
-from coordinator.grpc import frames
-from coordinator.grpc.classes import METHODS
-from coordinator.grpc.frames import H2Error
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
+from coordinator.net.grpc.frames import H2Error
 from tests.api.member import few
 from tests.etcd.memory import Memory, in_a_loop
 

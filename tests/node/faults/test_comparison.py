@@ -7,9 +7,9 @@ import asyncio
 
 import pytest
 
-from coordinator.keyspace.records import USER
 from coordinator.node.node import Node
 from coordinator.node.raft_group import RaftGroup
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.cluster import MemberRemove
 from coordinator_sdk.protocol.kv import Put, Watch

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from coordinator.node.faults.disk_stall import DiskStall
 from coordinator.replica.effects import Append, Proposal
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
 from coordinator_sdk.protocol.kv import Put
 from tests.node.replicas import TICK_MS, Replicas
 

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from coordinator.net.peers.connection import PeerConnections
+from coordinator.net.peers.dialling import Dialler
+from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello, Purpose
+from coordinator.net.peers.limits import TransportLimits
+from coordinator.net.peers.network import StreamNetwork
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership.automatic import QUIET_SECONDS, create_or_join
 from coordinator.node.membership.bootstrap import PAUSE_SECONDS, Origin, parse_initial_cluster
-from coordinator.transport.connection import PeerConnections
-from coordinator.transport.dialling import Dialler
-from coordinator.transport.interfaces import PEER_FORMAT, PeerHello, Purpose
-from coordinator.transport.limits import TransportLimits
-from coordinator.transport.network import StreamNetwork
 from coordinator.wire.peer_description import (
     FORMAT,
     DescribedMember,

@@ -7,7 +7,14 @@ from typing import Any
 
 import pytest
 
-from coordinator.grpc.texts import (
+from coordinator.node.group import MemberRemoved, MembershipEnded
+from coordinator.node.membership.changes import Membership, publication
+from coordinator.replica.effects import Proposal
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.requests import Outcome
+from coordinator.storage.identity import MemberIdentity
+from coordinator.wire.command import FORMAT, MemberPublish
+from coordinator.wire.etcd_texts import (
     BAD_TRANSFEREE,
     MEMBER_NOT_FOUND,
     NOT_ENOUGH_STARTED,
@@ -17,13 +24,6 @@ from coordinator.grpc.texts import (
     TRANSFER_TOOK_TOO_LONG,
     UNHEALTHY,
 )
-from coordinator.node.group import MemberRemoved, MembershipEnded
-from coordinator.node.membership.changes import Membership, publication
-from coordinator.replica.effects import Proposal
-from coordinator.replica.machine import Machine
-from coordinator.replica.requests import Outcome
-from coordinator.storage.identity import MemberIdentity
-from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import (
     Conflict,
     CoordinatorError,

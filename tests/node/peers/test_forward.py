@@ -3,11 +3,11 @@ in doubt."""
 
 from __future__ import annotations
 
-from coordinator.grpc.texts import NOT_READY
 from coordinator.node.peers import forward
 from coordinator.raft.messages import NO_ONE
 from coordinator.replica.effects import VALID_MS
-from coordinator.replica.requests import Outcome
+from coordinator.state.machine.requests import Outcome
+from coordinator.wire.etcd_texts import NOT_READY
 from coordinator.wire.peer import Forward, Placed
 from coordinator_sdk.errors import (
     Conflict,

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from coordinator.node.peers import keepalive
 from coordinator.replica.effects import Proposal
-from coordinator.replica.entry import granted_at
+from coordinator.state.machine.entry import granted_at
 from coordinator.wire.command import LeaseExpire
 from coordinator.wire.peer import Renew, Renewed
 from coordinator.wire.raft import MessageType

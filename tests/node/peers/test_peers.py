@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello
 from coordinator.node.peers import outbox as outbox_module
 from coordinator.node.peers.exchange import (
     OTHER_CLUSTER,
@@ -19,9 +20,8 @@ from coordinator.node.peers.exchange import (
 )
 from coordinator.node.peers.outbox import Outbox
 from coordinator.raft import InvariantBroken, ProgressState
-from coordinator.replica.members import Member
+from coordinator.state.machine.members import Member
 from coordinator.storage.identity import MemberIdentity
-from coordinator.transport.interfaces import PEER_FORMAT, PeerHello
 from coordinator.wire.peer import (
     Forward,
     PeerFrame,

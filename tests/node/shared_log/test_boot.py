@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.keyspace.records import USER
 from coordinator.node.group import LogUnusable
 from coordinator.node.shared_log import boot, log_watch
 from coordinator.sharedlog.ports import LogError, LogFull, LogRefused, LogRewound
+from coordinator.state.keyspace.records import USER
 from coordinator.storage.errors import DirectoryForeign
 from coordinator_sdk.protocol.kv import Put
 from tests.node.running import lose_state, running, value

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from coordinator.keyspace.records import USER
 from coordinator.node.environment import SystemEnvironment
 from coordinator.replica.effects import Proposal
-from coordinator.replica.requests import Outcome
+from coordinator.state.keyspace.records import USER
+from coordinator.state.machine.requests import Outcome
 from coordinator.storage.errors import ArchiveDamaged, StateDamaged, StorageError
 from coordinator.storage.stream import read_snapshot
 from coordinator.wire.raft import ConfState, Entry, Message, MessageType

@@ -15,7 +15,6 @@ import pytest
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
-from coordinator.keyspace.records import SYSTEM
 from coordinator.node.boot import boot
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership.bootstrap import Origin, founder, initial_cluster
@@ -26,7 +25,8 @@ from coordinator.node.snapshots.restore import (
     force_new_cluster,
     restore_directory,
 )
-from coordinator.replica.restore import REVISIONS_SKIPPED
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.machine.restore import REVISIONS_SKIPPED
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import (
     ArchiveDamaged,

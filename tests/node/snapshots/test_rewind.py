@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from coordinator.domains import DOMAINS
-from coordinator.keyspace.records import SYSTEM
 from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.node import Node
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.node.snapshots.restore import restore_directory
-from coordinator.replica.machine import Machine
-from coordinator.replica.restore import reset_for_restore
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.restore import reset_for_restore
 from coordinator.storage.errors import HistoryGone
 from coordinator.storage.state import StateStore
 from coordinator.wire import systemkey

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
+from coordinator.net.peers.errors import PeerRefused, PeerUnreachable
 from coordinator.node import persistence as persistence_module
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.snapshots import transfer
 from coordinator.node.snapshots.transfer import SnapshotSender
 from coordinator.replica.effects import Proposal
 from coordinator.storage.stream import read_header
-from coordinator.transport.errors import PeerRefused, PeerUnreachable
 from coordinator.wire.raft import (
     ConfState,
     Message,

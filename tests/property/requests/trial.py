@@ -19,9 +19,9 @@ from websockets.asyncio.client import connect
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.registry import Change, Live
-from coordinator.keyspace import SYSTEM
 from coordinator.node.node import Node
-from coordinator.replica.machine import Machine
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.machine.machine import Machine
 from coordinator.testing import EmbeddedMember
 from coordinator_sdk.errors import Internal, InvalidRequest, Unauthenticated
 from coordinator_sdk.protocol.auth import ApiKeyCreate, Reauthenticate

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.keyspace.records import SYSTEM
-from coordinator.replica.deadlocks import decode_blocked
-from coordinator.replica.grant_records import decode_waiter
+from coordinator.state.grants.deadlocks import decode_blocked
+from coordinator.state.grants.grant_records import decode_waiter
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:

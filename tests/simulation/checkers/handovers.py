@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.keyspace.records import SYSTEM
-from coordinator.replica.grant_records import decode_sole_holder, decode_ticket, decode_waiter
-from coordinator.replica.planned_handover import NOT_LEFT
+from coordinator.state.grants.grant_records import decode_sole_holder, decode_ticket, decode_waiter
+from coordinator.state.grants.planned_handover import NOT_LEFT
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.locks import LockHandOver
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from coordinator.domains.jobs import model
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.jobs import JobFinish, JobStart
 

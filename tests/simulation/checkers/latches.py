@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from coordinator.domains.latches.model import LatchRecord, decode_latch
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.latches import LatchArrive
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.keyspace.records import SYSTEM
-from coordinator.sessions import records
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.sessions import records
 from tests.simulation.cluster import DRIFT_MAX
 
 if TYPE_CHECKING:

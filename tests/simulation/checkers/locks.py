@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from coordinator.keyspace.records import SYSTEM
-from coordinator.replica.grant_records import decode_sole_holder, decode_waiter
+from coordinator.state.grants.grant_records import decode_sole_holder, decode_waiter
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.locks import LockAcquire, LockShare
 from coordinator_sdk.protocol.tickets import GRANTED
 
 if TYPE_CHECKING:
-    from coordinator.replica.grant_records import SetWaiter
+    from coordinator.state.grants.grant_records import SetWaiter
     from coordinator_sdk.protocol.kv import Event
     from tests.simulation.record import Record, Revision
 

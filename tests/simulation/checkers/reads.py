@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, Any
 
-from coordinator.keyspace.keyspace import Keyspace
+from coordinator.state.keyspace.keyspace import Keyspace
 
 if TYPE_CHECKING:
     from tests.simulation.record import Record

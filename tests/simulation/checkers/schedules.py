@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from coordinator.domains.schedules.model import decode_run
-from coordinator.keyspace.records import SYSTEM
-from coordinator.replica.grant_records import decode_holder
+from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.schedules import RUNNING, WAITING
 

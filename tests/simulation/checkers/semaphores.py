@@ -8,12 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from coordinator.keyspace.records import SYSTEM
-from coordinator.replica.grant_records import (
-    decode_limit,
-    decode_permit_holder,
-    decode_waiter,
-)
+from coordinator.state.grants.grant_records import decode_limit, decode_permit_holder, decode_waiter
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.limits import LimitTake
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire

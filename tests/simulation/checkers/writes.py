@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.keyspace.records import USER
+from coordinator.state.keyspace.records import USER
 from coordinator_sdk.protocol.kv import Put, Txn
 
 if TYPE_CHECKING:

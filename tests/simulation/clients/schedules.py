@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from coordinator.domains.schedules import model
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.errors import GuardFailed
 from coordinator_sdk.protocol.kv import Guard, Put
 from coordinator_sdk.protocol.schedules import (

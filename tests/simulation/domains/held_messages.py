@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.domains.topics.consumers import holding, open_group
 from coordinator.domains.topics.consumers.records import decode_items
 from coordinator.domains.topics.model import decode_message
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageTake

@@ -9,7 +9,7 @@ from coordinator.domains.topics import batches, commands, message_ids, model
 from coordinator.domains.topics.planned import commands as planned_commands
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.planned.due_messages import DueMessages
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotApplied, SequenceDiffers
 from coordinator_sdk.protocol.publishing import (

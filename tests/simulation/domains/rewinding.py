@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from coordinator.domains.topics.consumers import commands
 from coordinator.domains.topics.consumers.records import decode_items
-from coordinator.keyspace.records import SYSTEM
+from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRewind,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.replica.deadlocks import Step
+from coordinator.state.grants.deadlocks import Step
 
 
 def let_circles_be(circle: Any) -> Any:

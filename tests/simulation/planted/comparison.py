@@ -6,7 +6,7 @@ from typing import Any
 
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.node import Node
-from coordinator.replica.machine import Machine
+from coordinator.state.machine.machine import Machine
 from coordinator.wire.peer import ChainAt
 
 

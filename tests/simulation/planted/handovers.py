@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.replica.planned_handover import HandOver
+from coordinator.state.grants.planned_handover import HandOver
 
 
 def leave_the_queue_as_it_is(put_first: Any) -> Any:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.keyspace.watch import WatchHub
 from coordinator.node.peers.forward import Forwarding
 from coordinator.node.peers.keepalive import Keepalive
+from coordinator.state.keyspace.watch import WatchHub
 from coordinator_sdk.errors import NoLeader
 
 

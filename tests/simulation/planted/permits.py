@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.replica.grant_records import Limit, PermitWaiter
-from coordinator.replica.permits import PermitQueue
+from coordinator.state.grants.grant_records import Limit, PermitWaiter
+from coordinator.state.grants.permits import PermitQueue
 
 
 def count_every_request_as_one(grant: Any) -> Any:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.keyspace.watch import WatchHub
 from coordinator.node.serving.watch_catchup import WatchCatchup
 from coordinator.replica.replica import Replica
+from coordinator.state.keyspace.watch import WatchHub
 from tests.replica.raw import order_of
 
 

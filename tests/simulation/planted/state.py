@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from coordinator.replica.deadlines import LeaderClock
-from coordinator.replica.entry import EntryTxn
-from coordinator.replica.grants import GrantQueue
-from coordinator.replica.machine import Machine
-from coordinator.replica.requests import RequestTable
+from coordinator.state.grants.queue import GrantQueue
+from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.requests import RequestTable
 from coordinator_sdk.errors import NotApplied
 
 

@@ -33,9 +33,9 @@ from tests.simulation.cluster import Environment
 from tests.storage.memory_state import MemoryDatabase, MemoryInstaller, MemoryStateStore
 
 if TYPE_CHECKING:
-    from coordinator.keyspace.keyspace import Keyspace
-    from coordinator.replica.machine import Machine
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.keyspace.keyspace import Keyspace
+    from coordinator.state.machine.machine import Machine
+    from coordinator.state.machine.requests import Outcome
     from coordinator_sdk.errors import CoordinatorError
     from tests.simulation.sharedlog.log import SimulatedLog
 

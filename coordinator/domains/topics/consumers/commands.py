@@ -15,7 +15,7 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import holding, records, rules
 from coordinator.domains.topics.consumers.open_group import OpenBatch, OpenGroup, delay_redelivery
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
-from coordinator.replica.domain import DomainCommand, DomainTxn, session_record
+from coordinator.state.domain import DomainCommand, DomainTxn, session_record
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound, NotHeld
 from coordinator_sdk.protocol.consumers import (

@@ -22,8 +22,8 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX, selected
-from coordinator.keyspace import SYSTEM
 from coordinator.node.containment import Subject
+from coordinator.state.keyspace import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, MessagesReady
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
-    from coordinator.keyspace.watcher import Watcher
     from coordinator.node.node import Node
+    from coordinator.state.keyspace.watcher import Watcher
 
 TOPICS_PER_NOTIFICATION: Final = 16
 """Most topics named in one notification."""

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
-    from coordinator.replica.domain import DomainTxn
+    from coordinator.state.domain import DomainTxn
     from coordinator_sdk.protocol.kv import KeyValue
 
 HOLDERS_MAX: Final = 100

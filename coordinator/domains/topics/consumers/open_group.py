@@ -18,7 +18,7 @@ from coordinator_sdk.protocol.topics import TopicGap
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.replica.domain import DomainTxn
+    from coordinator.state.domain import DomainTxn
 
 TOPICS_PER_TAKE: Final = 100
 """Most topics that one request scans for new messages."""

@@ -45,7 +45,7 @@ from coordinator_sdk.protocol.topics import EARLIEST, TIME
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.replica.domain import ListableRecords, Records
+    from coordinator.state.domain import ListableRecords, Records
     from coordinator_sdk.protocol.kv import KeyValue
 
 DOMAIN: Final = topics.DOMAIN

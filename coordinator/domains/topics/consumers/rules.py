@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.access.core_rules import may_write
-from coordinator.access.rules import Requester, Rule, may_use_guard
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.patterns import pattern_prefix
+from coordinator.state.access.core_rules import may_write
+from coordinator.state.access.rules import Requester, Rule, may_use_guard
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupFollow,
     ConsumerGroupGet,

@@ -21,7 +21,7 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
 from coordinator.domains.topics.patterns import Patterns
-from coordinator.keyspace.ordered import OrderedKeys
+from coordinator.state.keyspace.ordered import OrderedKeys
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:

@@ -14,11 +14,11 @@ from coordinator.domains.topics.planned.commands import (
     PlannedMessagesPublish,
     is_ahead,
 )
-from coordinator.replica.skipping import SkipList
+from coordinator.state.machine.skipping import SkipList
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
-    from coordinator.replica.requests import Outcome
+    from coordinator.state.machine.requests import Outcome
 
 ENTRIES_MAX: Final = 2
 """Most entries with due messages in flight, so that other writes are not held up."""

@@ -22,7 +22,7 @@ from coordinator_sdk.protocol.publishing import PlannedMessage, PlannedMessageLi
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.replica.domain import ListableRecords
+    from coordinator.state.domain import ListableRecords
     from coordinator_sdk.protocol.kv import KeyValue
 
 KIND: Final = "planned"

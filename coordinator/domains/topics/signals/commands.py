@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.access.rules import Rule, allowed
 from coordinator.domains.topics.patterns import pattern_prefix
+from coordinator.state.access.rules import Rule, allowed
 from coordinator_sdk.protocol.signals import (
     SignalSend,
     TopicListen,

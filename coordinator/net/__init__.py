@@ -1,0 +1,1 @@
+"""Network building blocks: links between members, TLS, and gRPC framing."""

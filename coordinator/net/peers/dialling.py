@@ -1,0 +1,151 @@
+"""Connect to the URL of another member, and exchange hellos."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from coordinator.config import parse_url
+from coordinator.net.peers.connection import Ending, PeerConnection, PeerConnections
+from coordinator.net.peers.errors import PeerUnreachable
+from coordinator.net.peers.frames import Kind, ProtocolViolation
+from coordinator.net.peers.hello import decode_hello, encode_hello
+from coordinator_sdk.reaching import addresses_of, first_of
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Callable
+
+    from coordinator.config import Address
+    from coordinator.net.peers.interfaces import PeerHello
+    from coordinator.net.peers.limits import TransportLimits
+    from coordinator.net.tls.credentials import TlsCredentials
+
+
+class ConnectionsRefused(PeerUnreachable):
+    """Every address of a URL refused the connection: the host is up, but nothing listens."""
+
+
+class HandshakeCut(PeerUnreachable):
+    """The peer accepted the connection, but closed it before answering the hello."""
+
+
+class Dialler:
+    """Makes outgoing connections.
+
+    Args:
+        limits: The transport's limits.
+        connections: The registry of all connections.
+        credentials: The certificates for https URLs; None if none are configured.
+    """
+
+    def __init__(
+        self,
+        limits: TransportLimits,
+        connections: PeerConnections,
+        credentials: TlsCredentials | None,
+    ) -> None:
+        self.limits = limits
+        self._connections = connections
+        self._credentials = credentials
+
+    async def dial(
+        self, url: str, hello: PeerHello, on_frame: Callable[[int, bytes], None] | None = None
+    ) -> tuple[PeerConnection, PeerHello]:
+        """Connect to a URL and send a hello; return the connection and the unchecked answer.
+
+        The caller must call `establish` before the handshake timeout expires. The connection may
+        already have ended; see `PeerConnection.is_open`.
+
+        Args:
+            url: The peer URL.
+            hello: Our hello.
+            on_frame: Receives the frames after the answer; by default, any frame is a violation.
+
+        Raises:
+            PeerUnreachable: There was no answer in time.
+        """
+        try:
+            async with asyncio.timeout(self.limits.handshake_s):
+                connection = await self._connect(url)
+                try:
+                    return connection, await self._greet(connection, hello, on_frame or _unexpected)
+                except BaseException:
+                    connection.abort()
+                    raise
+        except TimeoutError:
+            raise PeerUnreachable(f"{url}: no answer in time") from None
+
+    async def _connect(self, url: str) -> PeerConnection:
+        """Resolve the URL's host, and connect to the first of its addresses that answers."""
+        try:
+            address = parse_url(url)
+        except ValueError as error:
+            raise PeerUnreachable(f"{url}: {error}") from None
+        credentials = self._credentials if address.scheme == "https" else None
+        if address.scheme == "https" and credentials is None:
+            raise PeerUnreachable(f"{url}: no certificates are set up for peers")
+        try:
+            attempts = [
+                partial(self._open, address, credentials, *socket_address)
+                for socket_address in await addresses_of(address.host, address.port)
+            ]
+            connection, tls = await first_of(attempts, lambda late: late[0].abort())
+        except ConnectionRefusedError:
+            raise ConnectionsRefused(f"{url}: connection refused") from None
+        except OSError as error:
+            kind = HandshakeCut if isinstance(error, ConnectionResetError) else PeerUnreachable
+            raise kind(f"{url}: {error}") from None
+        if credentials and (problem := credentials.rejection_reason(tls)):
+            connection.abort()
+            raise PeerUnreachable(f"{url}: {problem}")
+        return connection
+
+    async def _open(
+        self,
+        address: Address,
+        credentials: TlsCredentials | None,
+        family: socket.AddressFamily,
+        socket_address: tuple[Any, ...],
+    ) -> tuple[PeerConnection, Any]:
+        """Connect to one address of a host; return the connection and its TLS object, if any."""
+        transport, connection = await asyncio.get_running_loop().create_connection(
+            partial(PeerConnection, self.limits, self._connections),
+            str(socket_address[0]),
+            socket_address[1],
+            family=family,
+            ssl=credentials.client if credentials else None,
+            server_hostname=address.host if credentials else None,
+        )
+        return connection, transport.get_extra_info("ssl_object")
+
+    async def _greet(
+        self, connection: PeerConnection, hello: PeerHello, on_frame: Callable[[int, bytes], None]
+    ) -> PeerHello:
+        greeting: asyncio.Future[PeerHello] = asyncio.get_running_loop().create_future()
+
+        def take(kind: int, body: bytes) -> None:
+            if kind != Kind.HELLO:
+                raise ProtocolViolation("a frame before the hello")
+            answer = decode_hello(body)
+            connection.on_frame = on_frame
+            connection.allow_large_frames()
+            if not greeting.done():
+                greeting.set_result(answer)
+
+        def end() -> None:
+            if not greeting.done():
+                error = f"{connection.other}: {connection.detail}"
+                is_cut = connection.ending is Ending.BY_PEER
+                greeting.set_exception((HandshakeCut if is_cut else PeerUnreachable)(error))
+
+        connection.on_frame, connection.on_end = take, end
+        if not connection.is_open:
+            raise HandshakeCut(f"{connection.other}: {connection.detail}")
+        connection.send(Kind.HELLO, encode_hello(hello))
+        return await greeting
+
+
+def _unexpected(kind: int, body: bytes) -> None:
+    raise ProtocolViolation("an unexpected frame")

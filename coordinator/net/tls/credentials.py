@@ -1,0 +1,164 @@
+"""The certificates of a port, reloaded when their files change."""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from coordinator.config import ConfigError
+from coordinator.net.tls.admission import rejection_reason
+from coordinator.net.tls.contexts import client_context, server_context
+from coordinator.net.tls.material import Material, read_material, subject_of
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable
+
+    from coordinator.net.tls.ports import TlsPort
+
+logger: Final = logging.getLogger("coordinator.tls")
+
+EXPIRY_NOTICE: Final = timedelta(days=30)
+"""Warn this long before a certificate expires, or in the last third of a shorter lifetime."""
+REPEAT_SECONDS: Final = 86_400
+"""Time between two expiry warnings."""
+
+
+class TlsCredentials:
+    """Certificates, authorities and revocations of one port.
+
+    Attributes:
+        port: Files and rules.
+        server: Context for incoming connections. Read it for each connection; a reload replaces it.
+        client: Context for outgoing connections; also replaced by a reload.
+        reloads: The number of successful reloads.
+        failures: The number of reloads that failed and kept the old files.
+    """
+
+    def __init__(self, port: TlsPort, wall_s: Callable[[], float] = time.time) -> None:
+        """Read the files.
+
+        Args:
+            port: Files and rules.
+            wall_s: Returns the Unix time.
+
+        Raises:
+            ConfigError: They can't be used; each problem names its flag.
+        """
+        self.port = port
+        self.reloads = 0
+        self.failures = 0
+        self._wall_s = wall_s
+        self._checked_stamps = self._stamps()
+        self._failed_stamps: tuple[object, ...] | None = None
+        """Stamps of files that failed to load once; they may still be being written."""
+        self._warned_s: float | None = None
+        self._material, self.server, self.client = self._load()
+        self._warn()
+
+    def refresh(self) -> None:
+        """Reload the files if they have changed; keep the old ones if the new ones are invalid.
+
+        This is cheap while nothing has changed: call it about once a second. Open connections are
+        unaffected. Invalid files are reported only at the second call: at the first, they may be
+        half written, or only one of certificate and key may have been replaced.
+        """
+        stamps = self._stamps()
+        if stamps != self._checked_stamps:
+            self._reload(stamps)
+        self._warn()
+
+    def rejection_reason(self, connection: ssl.SSLObject | ssl.SSLSocket | None) -> str:
+        """Return why a connection is rejected; empty if it is admitted.
+
+        Args:
+            connection: ``ssl_object`` of its transport.
+        """
+        presented = connection.getpeercert(binary_form=True) if connection else None
+        return rejection_reason(self.port, self._material, presented)
+
+    def expiries_s(self) -> dict[str, float]:
+        """Return the Unix time at which each kind of file expires."""
+        material = self._material
+        expiries = {"certificate": min(cert.not_valid_after_utc for cert in material.chain)}
+        if material.authorities:
+            # The file is usable as long as one authority is valid.
+            expiries["authority"] = max(cert.not_valid_after_utc for cert in material.authorities)
+        updates = [crl.next_update_utc for crl in material.revocations if crl.next_update_utc]
+        if updates:
+            expiries["revocations"] = min(updates)
+        return {kind: at.timestamp() for kind, at in expiries.items()}
+
+    def _stamps(self) -> tuple[object, ...]:
+        """Return a value that changes whenever one of the files does."""
+        return tuple(_stamp(path) for path in self.port.files)
+
+    def _load(self) -> tuple[Material, ssl.SSLContext, ssl.SSLContext]:
+        material = read_material(self.port, datetime.fromtimestamp(self._wall_s(), UTC))
+        try:
+            return material, server_context(self.port), client_context(self.port)
+        except (OSError, ValueError) as error:
+            files = ", ".join(self.port.flag(file) for file in ("cert", "key"))
+            raise ConfigError([f"{files}: can't be used: {error}"]) from error
+
+    def _reload(self, stamps: tuple[object, ...]) -> None:
+        try:
+            self._material, self.server, self.client = self._load()
+        except ConfigError as error:
+            if stamps != self._failed_stamps:
+                self._failed_stamps = stamps
+                return
+            self._checked_stamps = stamps
+            self.failures += 1
+            for problem in error.problems:
+                logger.error("%s; the member keeps its current certificates", problem)
+            return
+        self._checked_stamps = stamps
+        self.reloads += 1
+        self._warned_s = None
+        certificate = self._material.chain[0]
+        logger.info(
+            "new certificates for the %s port, of %s, until %s UTC",
+            self.port.name,
+            subject_of(certificate),
+            f"{certificate.not_valid_after_utc:%Y-%m-%d %H:%M:%S}",
+        )
+
+    def _warn(self) -> None:
+        """Warn, once a day, of expiring certificates and outdated revocation lists."""
+        now_s = self._wall_s()
+        if self._warned_s is not None and now_s < self._warned_s + REPEAT_SECONDS:
+            return
+        self._warned_s = now_s
+        now = datetime.fromtimestamp(now_s, UTC)
+        material = self._material
+        for file, certificates in (("cert", material.chain), ("ca", material.authorities)):
+            for certificate in certificates:
+                last = certificate.not_valid_after_utc
+                notice = min(EXPIRY_NOTICE, (last - certificate.not_valid_before_utc) / 3)
+                if now > last - notice:
+                    logger.warning(
+                        "%s: %s %s on %s UTC",
+                        self.port.flag(file),
+                        subject_of(certificate),
+                        "expired" if now > last else "expires",
+                        f"{last:%Y-%m-%d %H:%M:%S}",
+                    )
+        for crl in material.revocations:
+            if crl.next_update_utc and now > crl.next_update_utc:
+                logger.warning(
+                    "%s: is outdated: a new one was due on %s UTC",
+                    self.port.flag("crl"),
+                    f"{crl.next_update_utc:%Y-%m-%d %H:%M:%S}",
+                )
+
+
+def _stamp(path: str) -> tuple[int, ...] | None:
+    try:
+        status = os.stat(path)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns

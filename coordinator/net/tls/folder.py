@@ -1,0 +1,235 @@
+"""A folder of certificates: authorities, a server, members, clients, and their renewal.
+
+There are two authorities, one for the client port and one for members, so that a client's
+certificate can never pass for a member's. The file names follow cfssl's conventions.
+"""
+
+from __future__ import annotations
+
+import datetime
+import re
+import secrets
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from cryptography import x509
+
+from coordinator.net.tls.files import FOLDER_MODE, write_private
+from coordinator.net.tls.issuing import (
+    CLIENT,
+    OWN_HOSTS,
+    SERVER,
+    Pair,
+    new_authority,
+    new_certificate,
+    read_pair,
+)
+from coordinator.net.tls.material import common_names_of, hosts_of
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+AUTHORITY: Final = "ca"
+PEER_AUTHORITY: Final = "peer-ca"
+AUTHORITIES: Final = {AUTHORITY: "clients", PEER_AUTHORITY: "members"}
+_HOST: Final = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9])?|[0-9A-Fa-f:.]+")
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
+
+
+class CannotMake(Exception):
+    """A name is invalid, or a file exists already or is missing; the message says which."""
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateRequest:
+    """Which certificates to make, for which names and how long.
+
+    Attributes:
+        hosts: Host names and addresses of the members, besides localhost.
+        clients: Common names of clients.
+        days: The validity of certificates.
+        authority_days: The validity of authorities.
+    """
+
+    hosts: Sequence[str] = ()
+    clients: Sequence[str] = ("client",)
+    days: int = 365
+    authority_days: int = 3650
+
+    def check(self) -> None:
+        """Validate the names and lifetimes.
+
+        Raises:
+            CannotMake: One of them is invalid.
+        """
+        for host in self.hosts:
+            if not _HOST.fullmatch(host):
+                raise CannotMake(f"--host {host}: is neither a host name nor an address")
+        for name in self.clients:
+            if not _NAME.fullmatch(name) or name in (*AUTHORITIES, "server", "peer"):
+                raise CannotMake(f"--client {name}: is reserved, or not usable as a file name")
+            if name.endswith("-key"):
+                raise CannotMake(f"--client {name}: must not end in -key, as key files do")
+        if not 1 <= self.days <= self.authority_days <= 36_500:
+            raise CannotMake("--days: from 1 to --ca-days, which is at most 36500")
+
+
+class CertificateFolder:
+    """Certificates and keys in a folder.
+
+    Attributes:
+        path: The folder.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def create(self, request: CertificateRequest, *, force: bool = False) -> list[str]:
+        """Make both authorities and all certificates.
+
+        Args:
+            request: Names and lifetimes of the certificates.
+            force: Whether to overwrite existing files.
+
+        Returns:
+            The names of the new certificates; each has a certificate file and a key file.
+
+        Raises:
+            CannotMake: Files exist already.
+            OSError: They can't be written.
+        """
+        request.check()
+        names = [*AUTHORITIES, "server", "peer", *request.clients]
+        self._refuse_overwrite(names, force)
+        self.path.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
+        for name in AUTHORITIES:
+            self._write(name, self._new_authority(name, request.authority_days))
+        hosts = [*OWN_HOSTS, *request.hosts]
+        self._issue("server", "server", hosts, (SERVER,), request.days)
+        self._issue("peer", "peer", hosts, (SERVER, CLIENT), request.days)
+        for name in request.clients:
+            self._issue(name, name, (), (CLIENT,), request.days)
+        return names
+
+    def add_clients(self, request: CertificateRequest, *, force: bool = False) -> list[str]:
+        """Make certificates for more clients.
+
+        Returns:
+            Their names.
+
+        Raises:
+            CannotMake: There is no authority, or files exist already.
+            OSError: They can't be written.
+        """
+        request.check()
+        self._refuse_overwrite(request.clients, force)
+        for name in request.clients:
+            self._issue(name, name, (), (CLIENT,), request.days)
+        return list(request.clients)
+
+    def renew(self, days: float) -> list[str]:
+        """Reissue all certificates with new keys and the same names, from the newest authorities.
+
+        Returns:
+            Their names.
+
+        Raises:
+            CannotMake: There are none.
+            OSError: They can't be written.
+        """
+        names = self._leaf_names()
+        if not names:
+            raise CannotMake(f"{self.path}: there are no certificates to renew")
+        for name in names:
+            old = x509.load_pem_x509_certificate(self._read(f"{name}.pem"))
+            common_name = str(common_names_of(old)[0])
+            purposes = old.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+            self._issue(name, common_name, hosts_of(old), list(purposes), days)
+        return names
+
+    def new_authorities(self, days: int) -> list[str]:
+        """Create new authorities and prepend them to the old ones, which stay trusted.
+
+        Returns:
+            Their names.
+
+        Raises:
+            CannotMake: There are none yet.
+            OSError: They can't be written.
+        """
+        for name in AUTHORITIES:
+            old = self._read(f"{name}.pem")
+            authority = self._new_authority(name, days)
+            write_private(self.path / f"{name}-key.pem", authority.key_pem)
+            write_private(self.path / f"{name}.pem", authority.certificate_pem + old)
+        return list(AUTHORITIES)
+
+    def drop_old_authorities(self) -> list[str]:
+        """Trust the newest authorities alone.
+
+        Returns:
+            The names of the files from which old authorities were removed.
+
+        Raises:
+            CannotMake: There are no authorities, or an old one has issued a certificate here.
+            OSError: They can't be written.
+        """
+        newest = {name: self._authority(name) for name in AUTHORITIES}
+        issuers = {authority.certificate.subject for authority in newest.values()}
+        for name in self._leaf_names():
+            if x509.load_pem_x509_certificate(self._read(f"{name}.pem")).issuer not in issuers:
+                raise CannotMake(f"{name}.pem was issued by an old authority: renew it first")
+        dropped = []
+        for name, authority in newest.items():
+            if len(x509.load_pem_x509_certificates(self._read(f"{name}.pem"))) > 1:
+                write_private(self.path / f"{name}.pem", authority.certificate_pem)
+                dropped.append(name)
+        return dropped
+
+    def _leaf_names(self) -> list[str]:
+        """List the certificates in the folder that are not authorities."""
+        names = (path.name.removesuffix("-key.pem") for path in self.path.glob("*-key.pem"))
+        return sorted(name for name in names if name not in AUTHORITIES)
+
+    def _refuse_overwrite(self, names: Sequence[str], force: bool) -> None:
+        files = [f"{name}{ending}.pem" for name in names for ending in ("", "-key")]
+        existing = [file for file in files if (self.path / file).exists()]
+        if existing and not force:
+            raise CannotMake(
+                f"{self.path}: {', '.join(existing)} would be lost; --force overwrites them"
+            )
+
+    def _new_authority(self, name: str, days: int) -> Pair:
+        # The name is unique, so that a certificate's issuer identifies its authority.
+        today = datetime.datetime.now(datetime.UTC)
+        return new_authority(
+            f"coordinator {AUTHORITIES[name]} {today:%Y-%m-%d} {secrets.token_hex(3)}", days
+        )
+
+    def _authority(self, name: str) -> Pair:
+        try:
+            return read_pair(self._read(f"{name}.pem"), self._read(f"{name}-key.pem"))
+        except ValueError as error:
+            raise CannotMake(f"{self.path / name}.pem: {error}") from error
+
+    def _issue(
+        self,
+        file: str,
+        name: str,
+        hosts: Sequence[str],
+        purposes: Sequence[x509.ObjectIdentifier],
+        days: float,
+    ) -> None:
+        authority = self._authority(PEER_AUTHORITY if file == "peer" else AUTHORITY)
+        self._write(file, new_certificate(name, hosts, purposes, days, authority))
+
+    def _write(self, name: str, pair: Pair) -> None:
+        write_private(self.path / f"{name}-key.pem", pair.key_pem)
+        write_private(self.path / f"{name}.pem", pair.certificate_pem)
+
+    def _read(self, file: str) -> bytes:
+        try:
+            return (self.path / file).read_bytes()
+        except FileNotFoundError:
+            raise CannotMake(f"{self.path / file}: there is no such file") from None

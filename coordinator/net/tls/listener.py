@@ -1,0 +1,234 @@
+"""Accepts TLS connections, each with the newest certificates.
+
+The event loop's TLS servers keep one context forever, and send no reply to plain HTTP. So this
+listener accepts connections itself, peeks at the first byte, and hands those that start like TLS to
+the event loop with the current context. The application sees a connection only after its
+certificate has been admitted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import socket
+import ssl
+from typing import TYPE_CHECKING, Any, Final, cast
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from coordinator.net.tls.credentials import TlsCredentials
+
+HANDSHAKE: Final = b"\x16"
+"""The first byte of TLS; neither HTTP nor our own peers begin like this."""
+_ACCEPTED_AT_ONCE: Final = 64
+_PAUSE_SECONDS: Final = 0.5
+"""How long accepting pauses after the system ran out of descriptors or memory."""
+_LINGER_SECONDS: Final = 1.0
+"""How long a rejected client has to read the reason."""
+_EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+
+
+class TlsListener:
+    """Accepts connections on a socket.
+
+    Args:
+        listening: A bound, non-blocking socket.
+        credentials: The certificates and rules of the port.
+        make: The protocol factory, called for each admitted connection.
+        handshake_s: Timeout for the first byte, and again for the handshake.
+        pending_max: The most handshakes in progress; one more evicts the oldest.
+        backlog: The backlog of the socket.
+        plain: The reply to a client that does not speak TLS.
+        refuse: Builds the reply to a rejected HTTP/1.1 client from the reason.
+        warn: Called with a message for each failed or rejected connection.
+    """
+
+    def __init__(
+        self,
+        listening: socket.socket,
+        credentials: TlsCredentials,
+        make: Callable[[], asyncio.BaseProtocol],
+        *,
+        handshake_s: float,
+        pending_max: int = 1024,
+        backlog: int = 1024,
+        plain: bytes = b"",
+        refuse: Callable[[str], bytes] = lambda reason: b"",
+        warn: Callable[[str], None] = lambda text: None,
+    ) -> None:
+        self.credentials = credentials
+        self.make = make
+        self.plain = plain
+        self.refuse = refuse
+        self._warn = warn
+        self._listening = listening
+        self._handshake_s = handshake_s
+        self._pending_max = pending_max
+        self._backlog = backlog
+        self._loop = asyncio.get_running_loop()
+        self._pending: dict[_PendingConnection, None] = {}
+        self._pause: asyncio.TimerHandle | None = None
+        self._is_closed = False
+
+    def start(self) -> None:
+        """Begin to accept.
+
+        Raises:
+            OSError: Another process took the address meanwhile.
+        """
+        self._listening.listen(self._backlog)
+        self._loop.add_reader(self._listening, self._accept)
+
+    def close(self) -> None:
+        """Stop accepting, and close the connections whose handshake is pending."""
+        if self._is_closed:
+            return
+        self._is_closed = True
+        if self._pause:
+            self._pause.cancel()
+        self._loop.remove_reader(self._listening)
+        self._listening.close()
+        for pending in list(self._pending):
+            pending.end()
+
+    async def wait_closed(self) -> None:
+        """Return at once: nothing is left to wait for."""
+
+    def _accept(self) -> None:
+        for _ in range(_ACCEPTED_AT_ONCE):
+            try:
+                connection, address = self._listening.accept()
+            except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+                return
+            except OSError as error:
+                if error.errno not in _EXHAUSTED:
+                    raise
+                self._warn(f"no connection can be accepted for a moment: {error.strerror}")
+                self._loop.remove_reader(self._listening)
+                self._pause = self._loop.call_later(_PAUSE_SECONDS, self._resume)
+                return
+            connection.setblocking(False)
+            if len(self._pending) >= self._pending_max:
+                next(iter(self._pending)).end("too many pending handshakes")
+            pending = _PendingConnection(self, connection, str(address[0]))
+            self._pending[pending] = None
+            pending.begin(self._handshake_s)
+
+    def _resume(self) -> None:
+        self._pause = None
+        self._loop.add_reader(self._listening, self._accept)
+
+    def discard(self, pending: _PendingConnection) -> None:
+        """Stop tracking a connection whose handshake has ended."""
+        self._pending.pop(pending, None)
+
+    def report_rejected(self, address: str, reason: str) -> None:
+        """Warn that a connection was rejected."""
+        self._warn(f"a connection from {address} was rejected: {reason}")
+
+
+class _PendingConnection:
+    """A connection from accept to the end of its handshake."""
+
+    def __init__(self, listener: TlsListener, connection: socket.socket, address: str) -> None:
+        self._listener = listener
+        self._socket = connection
+        self._address = address
+        self._loop = asyncio.get_running_loop()
+        self._task: asyncio.Task[None] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+
+    def begin(self, seconds: float) -> None:
+        """Wait for the first byte."""
+        self._timer = self._loop.call_later(seconds, self.end, "sent nothing in time")
+        self._loop.add_reader(self._socket, self._first_byte, seconds)
+
+    def _first_byte(self, seconds: float) -> None:
+        try:
+            # Only peek: the event loop has to read this byte again.
+            first = self._socket.recv(1, socket.MSG_PEEK)
+        except (BlockingIOError, InterruptedError):
+            return
+        except OSError:
+            self.end()
+            return
+        self._loop.remove_reader(self._socket)
+        self._cancel_timer()
+        if first == HANDSHAKE:
+            self._task = self._loop.create_task(self._shake_hands(seconds))
+            return
+        if first:
+            self._answer_plainly()
+        self.end("does not speak TLS" if first else "")
+
+    def _answer_plainly(self) -> None:
+        with contextlib.suppress(OSError):
+            # Read the request first: closing with unread data could discard the reply.
+            self._socket.recv(65_536)
+            self._socket.send(self._listener.plain)
+
+    async def _shake_hands(self, seconds: float) -> None:
+        listener = self._listener
+        reason = ""
+        try:
+            await self._loop.connect_accepted_socket(
+                lambda: _Admission(listener, self._address),
+                self._socket,
+                ssl=listener.credentials.server,
+                ssl_handshake_timeout=seconds,
+            )
+        except ssl.SSLError as error:
+            reason = f"TLS handshake failed: {error.reason or error}"
+        except OSError as error:
+            reason = f"TLS handshake failed: {str(error) or 'it took too long'}"
+        finally:
+            self._task = None
+            listener.discard(self)
+        if reason:
+            self._socket.close()
+            self._listener.report_rejected(self._address, reason)
+
+    def _cancel_timer(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+            self._timer = None
+
+    def end(self, reason: str = "") -> None:
+        """Close the connection, and log ``reason`` if there is one."""
+        if self._timer:
+            self._loop.remove_reader(self._socket)
+        self._cancel_timer()
+        if self._task:
+            self._task.cancel()
+        self._listener.discard(self)
+        self._socket.close()
+        if reason:
+            self._listener.report_rejected(self._address, reason)
+
+
+class _Admission(asyncio.Protocol):
+    """Checks the remote certificate before the application sees the connection."""
+
+    def __init__(self, listener: TlsListener, address: str) -> None:
+        self._listener = listener
+        self._address = address
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Hand the connection to the application, or reject it."""
+        connected = cast("asyncio.Transport", transport)
+        listener = self._listener
+        connection = connected.get_extra_info("ssl_object")
+        problem = listener.credentials.rejection_reason(connection)
+        if not problem:
+            protocol: Any = listener.make()
+            connected.set_protocol(protocol)
+            protocol.connection_made(connected)
+            return
+        listener.report_rejected(self._address, problem)
+        if connection.selected_alpn_protocol() != "h2":
+            connected.write(listener.refuse(problem))
+        connected.close()
+        # A TLS shutdown would wait for the remote end to close as well.
+        asyncio.get_running_loop().call_later(_LINGER_SECONDS, connected.abort)

@@ -1,0 +1,51 @@
+"""Metrics of certificates: expiry times and reloads."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from coordinator.metrics import Labels, Metrics, Sample
+    from coordinator.net.tls.credentials import TlsCredentials
+
+
+def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) -> None:
+    """Register the metrics of the ports that speak TLS.
+
+    Args:
+        metrics: The registry.
+        ports: Returns the credentials of those ports.
+    """
+
+    def expiries() -> list[Sample]:
+        return [
+            ((*_labels(port), ("file", kind)), at_s)
+            for port in ports()
+            for kind, at_s in port.expiries_s().items()
+        ]
+
+    metrics.group = "Certificates"
+    metrics.gauge(
+        "coordinator_tls_expiry_timestamp_seconds",
+        "Unix time at which a certificate, the last authority or a list of revocations expires.",
+        expiries,
+        ("port", "file"),
+    )
+    metrics.counter(
+        "coordinator_tls_reloads_total",
+        "Successful reloads of changed certificate files.",
+        lambda: [(_labels(port), port.reloads) for port in ports()],
+        ("port",),
+    )
+    metrics.counter(
+        "coordinator_tls_reload_failures_total",
+        "Failed reloads of certificate files; the old ones stayed in use.",
+        lambda: [(_labels(port), port.failures) for port in ports()],
+        ("port",),
+    )
+
+
+def _labels(credentials: TlsCredentials) -> Labels:
+    return (("port", credentials.port.name),)

@@ -1,0 +1,1 @@
+"""The replicated state: everything that all members agree on. Pure."""

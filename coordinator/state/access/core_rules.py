@@ -1,0 +1,411 @@
+"""The permission rules of the core's commands and queries. Pure.
+
+Keys follow etcd. A transaction needs the rights for all its compares and for the operations of both
+branches. Asking for previous values needs the right to read them. Attaching a key to a lease, or
+revoking the lease, needs the right to write all keys attached to it.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from coordinator.state.access.records import KEY_SCOPE
+from coordinator.state.access.rights import roles_of
+from coordinator.state.access.rules import (
+    KNOWN,
+    OPEN,
+    Requester,
+    Rule,
+    allowed,
+    listing,
+    may_use_guard,
+)
+from coordinator.state.keyspace.execute import walk
+from coordinator.state.keyspace.leases import SESSION
+from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.wire import command as internal
+from coordinator_sdk.protocol import (
+    audit,
+    auth,
+    cluster,
+    kv,
+    maintenance,
+    monitoring,
+    search,
+    sessions,
+    tickets,
+)
+from coordinator_sdk.protocol.auth import ROOT
+
+# ---------------------------------------------------------------- keys
+
+
+def _may_put(requester: Requester, op: kv.Put) -> bool:
+    rights = requester.rights
+    return (
+        rights.may_write(op.key)
+        and (not op.prev_kv or rights.may_read(op.key))
+        and (not op.lease or _may_control_lease(requester, op.lease))
+        and may_use_guard(requester, op.guard)
+    )
+
+
+def _may_read(requester: Requester, op: kv.Range | kv.Watch) -> bool:
+    if op.space == SYSTEM:
+        return requester.rights.may("cluster:admin")
+    return requester.rights.may_read(op.key, op.range_end)
+
+
+def _may_delete(requester: Requester, op: kv.Delete) -> bool:
+    rights = requester.rights
+    return (
+        rights.may_write(op.key, op.range_end)
+        and (not op.prev_kv or rights.may_read(op.key, op.range_end))
+        and may_use_guard(requester, op.guard)
+    )
+
+
+def may_write(requester: Requester, op: kv.Put | kv.Delete) -> bool:
+    """Return whether a requester may run a put or delete that is part of another request."""
+    return bool(_OP_RULES[type(op)](requester, op))
+
+
+def may_run(requester: Requester, txn: kv.Txn) -> bool:
+    """Return whether a requester may run a transaction, alone or as part of another request."""
+    return all(_OP_RULES[type(op)](requester, op) for op in walk(txn))
+
+
+def _may_compare(requester: Requester, op: kv.Txn) -> bool:
+    """Check a transaction's own guard and compares, without the operations of its branches."""
+    return may_use_guard(requester, op.guard) and all(
+        requester.rights.may_read(compare.key, compare.range_end) for compare in op.compare
+    )
+
+
+_OP_RULES: dict[type[Any], Any] = {
+    kv.Put: _may_put,
+    kv.Range: _may_read,
+    kv.Delete: _may_delete,
+    kv.Txn: _may_compare,
+}
+
+
+# ---------------------------------------------------------------- leases and sessions
+
+
+def _may_use_leases(requester: Requester, op: Any) -> bool:
+    """The right to write any key implies the right to use leases."""
+    return bool(requester.rights.writable) or requester.rights.may("lease:use")
+
+
+def _may_control_lease(requester: Requester, lease: int) -> bool:
+    """Return whether a requester may revoke a lease and attach keys to it."""
+    record = requester.keyspace.leases.get(lease)
+    if record is None:
+        return True
+    if record.kind == SESSION:
+        return requester.owns(lease)
+    return requester.rights.is_root or requester.rights.writable.covers_all(record.keys[USER])
+
+
+def _may_revoke(requester: Requester, op: kv.LeaseRevoke) -> bool:
+    return _may_use_leases(requester, op) and _may_control_lease(requester, op.lease)
+
+
+def _may_keep_alive(requester: Requester, op: kv.LeaseKeepAlive) -> bool:
+    may_use_leases = _may_use_leases(requester, op)
+
+    def may_renew(lease: int) -> bool:
+        record = requester.keyspace.leases.get(lease)
+        if record is None:
+            return True
+        return requester.owns(lease) if record.kind == SESSION else may_use_leases
+
+    return (may_use_leases or requester.rights.may_some("session:open")) and all(
+        map(may_renew, op.leases)
+    )
+
+
+def _may_see_lease(requester: Requester, op: kv.LeaseTimeToLive) -> bool:
+    return _may_use_leases(requester, op) and (not op.keys or _may_read_keys(requester, op.lease))
+
+
+def _may_read_keys(requester: Requester, lease: int) -> bool:
+    record = requester.keyspace.leases.get(lease)
+    return (
+        record is None
+        or record.kind == SESSION
+        or requester.rights.is_root
+        or requester.rights.readable.covers_all(record.keys[USER])
+    )
+
+
+def _hide_leases(requester: Requester, op: kv.LeaseList, result: kv.LeaseListResult) -> None:
+    result.leases[:] = [lease for lease in result.leases if _may_read_keys(requester, lease.lease)]
+
+
+def _may_get_session(requester: Requester, op: sessions.SessionGet) -> bool:
+    record = requester.session(op.session)
+    if record is None:
+        # "Not found" reveals nothing about other sessions: ids cannot be guessed.
+        return _may_list_sessions(requester, op)
+    return _may_see_session(requester, record.actor, record.application)
+
+
+def _may_see_session(requester: Requester, actor: str, application: str) -> bool:
+    return requester.is_own(actor) or requester.rights.may("session:read", "", application)
+
+
+def _may_list_sessions(requester: Requester, op: Any) -> bool:
+    rights = requester.rights
+    return rights.may_some("session:read") or rights.may_some("session:open")
+
+
+def _hide_sessions(
+    requester: Requester, op: sessions.SessionList, result: sessions.SessionListResult
+) -> None:
+    result.sessions[:] = [
+        info
+        for info in result.sessions
+        if _may_see_session(requester, info.actor, info.application)
+    ]
+
+
+def _may_close_session(requester: Requester, op: sessions.SessionClose) -> bool:
+    record, rights = requester.session(op.session), requester.rights
+    if record is None:
+        return rights.may_some("session:open")
+    return requester.is_own(record.actor) or rights.may("session:operate", "", record.application)
+
+
+# ---------------------------------------------------------------- users and roles
+
+
+def _is_root(requester: Requester, op: Any) -> bool:
+    return requester.rights.is_root
+
+
+def _is_admin(requester: Requester) -> bool:
+    return requester.rights.may("auth:admin")
+
+
+def _may_change_user(requester: Requester, op: Any) -> bool:
+    """Only root may change a user with the role root, or grant that role."""
+    user = requester.auth.users.get(op.user)
+    is_about_root = ROOT in (op.user, getattr(op, "role", "")) or (
+        user is not None and ROOT in user.roles
+    )
+    return requester.rights.is_root if is_about_root else _is_admin(requester)
+
+
+def _may_change_role(requester: Requester, op: Any) -> bool:
+    return requester.rights.is_root if op.role == ROOT else _is_admin(requester)
+
+
+def _may_see_user(requester: Requester, op: Any) -> bool:
+    return bool(op.user == requester.actor) or _is_admin(requester)
+
+
+def _may_see_role(requester: Requester, op: auth.RoleGet) -> bool:
+    user = requester.auth.users.get(requester.actor)
+    has_role = user is not None and op.role in roles_of(requester.auth, user, requester.scope)
+    return has_role or _is_admin(requester)
+
+
+def _may_create_key(requester: Requester, op: auth.ApiKeyCreate) -> bool:
+    """A caller that is limited to a role may not create a key without that limit."""
+    is_own = op.user == requester.actor and not requester.scope
+    return is_own or _may_change_user(requester, op)
+
+
+def _may_revoke_key(requester: Requester, op: auth.ApiKeyRevoke) -> bool:
+    """Like `_may_create_key`, but a caller may always revoke the key that it is using."""
+    record = requester.auth.api_keys.get(op.key)
+    if record is None:
+        return _is_admin(requester)
+    may_use_it = requester.scope in ("", f"{KEY_SCOPE}{op.key:x}")
+    is_own = record.user == requester.actor and may_use_it
+    return is_own or _may_change_user(requester, record)
+
+
+# ---------------------------------------------------------------- the cluster
+
+
+def _may_do_anything(requester: Requester, op: Any) -> bool:
+    return bool(requester.rights)
+
+
+def _may_blame(requester: Requester, op: audit.Blame) -> bool:
+    """The audit log is for operators; asking about a key also needs the right to read it."""
+    rights = requester.rights
+    if op.domain == "auth":
+        return _is_admin(requester)
+    if op.domain:
+        return rights.may("cluster:read", op.namespace, op.name)
+    return rights.may_some("cluster:read") and rights.may_read(op.key)
+
+
+_READ_ACTIONS = {
+    "topics": "topic:subscribe",
+    **dict.fromkeys(("semaphores", "groups", "latches"), "lock:read"),
+}
+"""The action that allows reading a domain's objects, if it is not ``<kind>:read``."""
+
+_READING = ("cluster:read", "service:read", "lock:read", "election:read", "topic:subscribe")
+"""The actions that allow reading something that findings and events can be about."""
+
+
+def _may_see_item(
+    requester: Requester, item: monitoring.ClusterFinding | monitoring.ClusterEvent
+) -> bool:
+    """Return whether a requester may read the object of a finding or an event."""
+    rights, domain = requester.rights, item.domain
+    if not domain:
+        return rights.may("cluster:read")
+    action = _READ_ACTIONS.get(domain, f"{domain.removesuffix('s')}:read")
+    return rights.may(action, item.namespace, item.name)
+
+
+def _may_see_some(requester: Requester, op: Any) -> bool:
+    """Return whether a requester may read anything that findings and events can be about."""
+    return any(map(requester.rights.may_anywhere, _READING))
+
+
+def _hide_findings(requester: Requester, op: Any, result: monitoring.ClusterFindingsResult) -> None:
+    result.findings = [each for each in result.findings if _may_see_item(requester, each)]
+
+
+def _hide_events(requester: Requester, op: Any, result: monitoring.ClusterEventsResult) -> None:
+    result.events = [each for each in result.events if _may_see_item(requester, each)]
+
+
+_ABOUT_READABLE = (
+    "`cluster:read`, or to read services, locks, elections or topics; shows only those"
+)
+_SYSTEM = "; system keys: `cluster:admin`"
+_LEASE_USE = "`lease:use`, or to write any key"
+_ADMIN = allowed("auth:admin", on="")
+_ABOUT_USER = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_user)
+_ABOUT_ROLE = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_role)
+_ROOT_ONLY = Rule("the role `root`", _is_root)
+_CLUSTER_READ = allowed("cluster:read", on="")
+_CLUSTER_ADMIN = allowed("cluster:admin", on="")
+MEMBERS_ONLY = Rule("to be a member, or `cluster:admin`", _CLUSTER_ADMIN.allows)
+"""The rule of commands that members propose themselves."""
+
+CORE_RULES: dict[type[Any], Rule] = {
+    kv.Put: Rule(
+        "to write the key; with `prev_kv` to read it; with a lease to write all its keys, or "
+        "to own the session",
+        _may_put,
+    ),
+    kv.Range: Rule("to read the range" + _SYSTEM, _may_read),
+    kv.Delete: Rule("to write the range; with `prev_kv` to read it", _may_delete),
+    kv.Txn: Rule(
+        "to read what is compared, and what each operation of both branches needs", may_run
+    ),
+    kv.Compact: _CLUSTER_ADMIN,
+    kv.Watch: Rule("to read the range" + _SYSTEM, _may_read),
+    kv.Credit: OPEN,
+    kv.Cancel: OPEN,
+    kv.Progress: OPEN,
+    kv.LeaseGrant: Rule(_LEASE_USE, _may_use_leases),
+    kv.LeaseRevoke: Rule(
+        _LEASE_USE + "; and to write all its keys; for a session, to own it", _may_revoke
+    ),
+    kv.LeaseKeepAlive: Rule(
+        _LEASE_USE + "; for own sessions `session:open` is enough, others are refused",
+        _may_keep_alive,
+    ),
+    kv.LeaseTimeToLive: Rule(_LEASE_USE + "; with `keys` to read all its keys", _may_see_lease),
+    kv.LeaseList: Rule(
+        _LEASE_USE + "; shows leases all of whose keys may be read",
+        _may_use_leases,
+        _hide_leases,
+    ),
+    sessions.SessionOpen: allowed("session:open", on="application"),
+    sessions.SessionClose: Rule("own session; or `session:operate`", _may_close_session),
+    sessions.SessionGet: Rule("own session; or `session:read`", _may_get_session),
+    sessions.SessionList: Rule(
+        "`session:read` or `session:open`; shows own sessions and those that may be read",
+        _may_list_sessions,
+        _hide_sessions,
+    ),
+    cluster.Hello: OPEN,
+    cluster.Ping: OPEN,
+    cluster.ClientRegister: KNOWN,
+    cluster.ClusterStatus: _CLUSTER_READ,
+    cluster.ClusterMembers: _CLUSTER_READ,
+    cluster.ClusterWatch: _CLUSTER_READ,
+    cluster.StreamList: _CLUSTER_READ,
+    cluster.SlowList: _CLUSTER_READ,
+    cluster.MemberAdd: _CLUSTER_ADMIN,
+    cluster.MemberRemove: _CLUSTER_ADMIN,
+    cluster.MemberPromote: _CLUSTER_ADMIN,
+    cluster.MemberUpdate: _CLUSTER_ADMIN,
+    cluster.LeaderMove: _CLUSTER_ADMIN,
+    maintenance.AlarmList: _CLUSTER_READ,
+    maintenance.AlarmDisarm: _CLUSTER_ADMIN,
+    maintenance.HashKeys: _CLUSTER_READ,
+    maintenance.RevisionAt: _CLUSTER_READ,
+    maintenance.Defragment: _CLUSTER_ADMIN,
+    monitoring.ClusterFindings: Rule(_ABOUT_READABLE, _may_see_some, _hide_findings),
+    monitoring.ClusterEvents: Rule(_ABOUT_READABLE, _may_see_some, _hide_events),
+    monitoring.ClusterMetrics: _CLUSTER_READ,
+    audit.Blame: Rule(
+        "`cluster:read`; for a key, also to read it; for users and roles, `auth:admin` instead",
+        _may_blame,
+    ),
+    audit.GrantHistory: allowed("cluster:read"),
+    tickets.WaitList: listing("lock:read", "awaited"),
+    search.NameSearch: Rule("any right; finds what may be listed or read", _may_do_anything),
+    auth.AuthEnable: _ROOT_ONLY,
+    auth.AuthDisable: _ROOT_ONLY,
+    auth.AuthStatus: KNOWN,
+    auth.AuthInit: _ROOT_ONLY,
+    auth.Login: OPEN,
+    auth.Reauthenticate: OPEN,
+    auth.WhoAmI: OPEN,
+    auth.UserAdd: _ABOUT_USER,
+    auth.UserDelete: _ABOUT_USER,
+    auth.UserChangePassword: _ABOUT_USER,
+    auth.UserSetCertificates: _ABOUT_USER,
+    auth.UserGrantRole: _ABOUT_USER,
+    auth.UserRevokeRole: _ABOUT_USER,
+    auth.UserGet: Rule("to be the user; or `auth:admin`", _may_see_user),
+    auth.UserList: _ADMIN,
+    auth.RoleAdd: _ABOUT_ROLE,
+    auth.RoleDelete: _ABOUT_ROLE,
+    auth.RoleGrant: _ABOUT_ROLE,
+    auth.RoleRevoke: _ABOUT_ROLE,
+    auth.RoleGet: Rule("to have the role; or `auth:admin`", _may_see_role),
+    auth.RoleList: _ADMIN,
+    auth.ApiKeyCreate: Rule(
+        "to be the user, not limited to a role or API key; or `auth:admin` (the role `root` if it "
+        "concerns `root`)",
+        _may_create_key,
+    ),
+    auth.ApiKeyRevoke: Rule(
+        "to be its user, and either to use this key or not to be limited to a role or API key; or "
+        "`auth:admin` (the role `root` if it concerns `root`)",
+        _may_revoke_key,
+    ),
+    auth.ApiKeyList: Rule("to be the user; or `auth:admin`", _may_see_user),
+    internal.LeaseExpire: MEMBERS_ONLY,
+    internal.LeaseContinue: MEMBERS_ONLY,
+    internal.TimerFire: MEMBERS_ONLY,
+    internal.Sweep: MEMBERS_ONLY,
+    internal.MemberPublish: MEMBERS_ONLY,
+    internal.QuotaSet: MEMBERS_ONLY,
+    internal.AlarmSet: MEMBERS_ONLY,
+    internal.TokenKeyAdd: MEMBERS_ONLY,
+    internal.TokenRevoke: MEMBERS_ONLY,
+    internal.LogoutsExpire: MEMBERS_ONLY,
+    internal.ClientsSeen: MEMBERS_ONLY,
+    internal.ReplicasChange: MEMBERS_ONLY,
+    internal.TimelineBegin: MEMBERS_ONLY,
+}
+"""The rule of each command and query of the core."""
+
+INTERNAL_COMMANDS = frozenset(kind for kind, rule in CORE_RULES.items() if rule is MEMBERS_ONLY)
+"""Commands that no client sends."""

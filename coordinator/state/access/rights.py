@@ -1,0 +1,253 @@
+"""A caller's effective permissions: key intervals and name patterns, merged from its roles.
+
+Pure. As in etcd, a key range is allowed if the permissions of all roles together cover it.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from operator import itemgetter
+from typing import TYPE_CHECKING, Final
+
+from coordinator.state.access.records import KEY_SCOPE, ROLE_SCOPE, TOKEN_SCOPE
+from coordinator_sdk.errors import PermissionDenied, Unauthenticated
+from coordinator_sdk.protocol import auth as texts
+from coordinator_sdk.protocol.auth import ROOT, Access, DomainPermission, KeyPermission
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from coordinator.state.access.records import ApiKeyRecord, UserRecord
+    from coordinator.state.access.store import AuthStore
+
+RIGHTS_MAX: Final = 4096
+"""Limit on the callers whose rights are cached."""
+
+Interval = tuple[bytes, bytes | None]
+"""From the first key up to but not including the second; None for every key from there on."""
+
+_FIRST: Final = b"\0"
+"""No key is empty, so this is the least one."""
+
+
+def interval_of(key: bytes, range_end: bytes) -> Interval | None:
+    """Return the interval for the key and range end of a range request; None if it is empty."""
+    start = max(key, _FIRST)
+    if not range_end:
+        return (start, start + b"\0")
+    if range_end == b"\0":
+        return (start, None)
+    return (start, range_end) if start < range_end else None
+
+
+class KeyIntervals:
+    """A set of keys, made of intervals."""
+
+    __slots__ = ("_ends", "_starts")
+
+    def __init__(self, intervals: Iterable[Interval] = ()) -> None:
+        self._starts: list[bytes] = []
+        self._ends: list[bytes | None] = []
+        for start, end in sorted(intervals, key=itemgetter(0)):
+            if not self._starts or not _reaches(self._ends[-1], start):
+                self._starts.append(start)
+                self._ends.append(end)
+            elif end is None or not _reaches(self._ends[-1], end):
+                self._ends[-1] = end
+
+    def __bool__(self) -> bool:
+        return bool(self._starts)
+
+    def covers(self, key: bytes, range_end: bytes = b"") -> bool:
+        """Return whether every key of a range is in the set."""
+        wanted = interval_of(key, range_end)
+        if wanted is None:
+            # An empty range reveals nothing, but its start must be allowed all the same.
+            wanted = (max(key, _FIRST), max(key, _FIRST) + b"\0")
+        start, end = wanted
+        at = bisect_right(self._starts, start) - 1
+        if at < 0:
+            return False
+        last = self._ends[at]
+        return last is None or (end is not None and end <= last)
+
+    def covers_all(self, keys: Iterable[bytes]) -> bool:
+        """Return whether all these keys are in the set."""
+        names = list(keys)
+        if not names:
+            return True
+        first, last = min(names), max(names)
+        return self.covers(first, last + b"\0") or all(map(self.covers, names))
+
+
+def _reaches(end: bytes | None, key: bytes) -> bool:
+    return end is None or end >= key
+
+
+class Rights:
+    """What a caller may read, write and do.
+
+    Attributes:
+        is_root: Whether everything is allowed.
+        readable: The keys that may be read.
+        writable: The keys that may be written.
+    """
+
+    __slots__ = ("_domains", "is_root", "readable", "writable")
+
+    def __init__(
+        self,
+        keys: Iterable[KeyPermission] = (),
+        domains: Iterable[DomainPermission] = (),
+        *,
+        is_root: bool = False,
+    ) -> None:
+        self.is_root = is_root
+        spans = [
+            (permission.access, interval_of(permission.key, permission.range_end))
+            for permission in keys
+        ]
+        self.readable = KeyIntervals(
+            span for access, span in spans if span and access != Access.WRITE
+        )
+        self.writable = KeyIntervals(
+            span for access, span in spans if span and access != Access.READ
+        )
+        self._domains: dict[str, list[DomainPermission]] = {}
+        for permission in domains:
+            self._domains.setdefault(permission.action, []).append(permission)
+
+    def __bool__(self) -> bool:
+        """Return whether anything is allowed at all."""
+        return self.is_root or bool(self._domains or self.readable or self.writable)
+
+    def may_read(self, key: bytes, range_end: bytes = b"") -> bool:
+        """Return whether every key of a range may be read."""
+        return self.is_root or self.readable.covers(key, range_end)
+
+    def may_write(self, key: bytes, range_end: bytes = b"") -> bool:
+        """Return whether every key of a range may be written."""
+        return self.is_root or self.writable.covers(key, range_end)
+
+    def may(self, action: str, namespace: str = "", name: str = "") -> bool:
+        """Return whether an action is allowed on the object with this name."""
+        return self.is_root or any(
+            matches(permission.namespace, namespace) and matches(permission.name, name)
+            for permission in self._permissions_for(action)
+        )
+
+    def may_all(self, action: str, namespace: str, prefix: str) -> bool:
+        """Return whether an action is allowed on all names with a prefix."""
+        return self.is_root or any(
+            matches(permission.namespace, namespace)
+            and permission.name.endswith("*")
+            and prefix.startswith(permission.name[:-1])
+            for permission in self._permissions_for(action)
+        )
+
+    def may_some(self, action: str, namespace: str = "") -> bool:
+        """Return whether an action is allowed on at least some names in a namespace."""
+        return self.is_root or any(
+            matches(permission.namespace, namespace) for permission in self._permissions_for(action)
+        )
+
+    def may_anywhere(self, action: str) -> bool:
+        """Return whether an action is allowed on at least some names in any namespace."""
+        return self.is_root or bool(self._permissions_for(action))
+
+    def _permissions_for(self, action: str) -> list[DomainPermission]:
+        wildcard = action.partition(":")[0] + ":*"
+        return self._domains.get(action, []) + self._domains.get(wildcard, [])
+
+
+def matches(pattern: str, text: str) -> bool:
+    """Return whether a pattern matches a text; a trailing ``*`` matches any suffix."""
+    if pattern.endswith("*"):
+        return text.startswith(pattern[:-1])
+    return text == pattern
+
+
+def rights_of(
+    store: AuthStore, actor: str, auth_revision: int, scope: str, clock_ms: int
+) -> Rights:
+    """Return a caller's rights.
+
+    Args:
+        store: The users, roles and keys.
+        actor: The user that it authenticated as; empty for none.
+        auth_revision: The auth revision at which it authenticated.
+        scope: Its limit: empty, a `ROLE_SCOPE`, a `KEY_SCOPE` or a `TOKEN_SCOPE`.
+        clock_ms: Unix time, for the expiry of API keys.
+
+    Raises:
+        Unauthenticated: It has no user, or must authenticate again.
+        PermissionDenied: There is no such user any more.
+    """
+    if not actor:
+        raise Unauthenticated(texts.USER_EMPTY)
+    user = store.users.get(actor)
+    if user is None:
+        raise PermissionDenied(texts.PERMISSION_DENIED)
+    if scope.startswith(KEY_SCOPE):
+        _check_key(store, actor, scope, clock_ms)
+    elif auth_revision < user.since:
+        raise Unauthenticated(texts.OLD_REVISION)
+    elif scope.startswith(TOKEN_SCOPE):
+        check_not_logged_out(user, scope)
+        scope = ""  # All tokens of a user share one entry of the cache.
+    rights = store.rights.get((actor, scope))
+    if rights is None:
+        if len(store.rights) >= RIGHTS_MAX:
+            store.rights.clear()
+        rights = store.rights[actor, scope] = _rights_of(store, user, scope)
+    return rights
+
+
+def check_not_logged_out(user: UserRecord, scope: str) -> None:
+    """Raise `Unauthenticated` if a scope names a token that its user has logged out."""
+    if user.logouts and scope.startswith(TOKEN_SCOPE):
+        if bytes.fromhex(scope.removeprefix(TOKEN_SCOPE)) in user.logouts:
+            raise Unauthenticated(texts.INVALID_TOKEN)
+
+
+def restriction_of(scope: str) -> str:
+    """Return the role or API key that a scope limits its user to; empty for none."""
+    return "" if scope.startswith(TOKEN_SCOPE) else scope
+
+
+def _check_key(store: AuthStore, actor: str, scope: str, clock_ms: int) -> None:
+    record = _key_of(store, scope)
+    if record is None or record.user != actor:
+        raise Unauthenticated(texts.INVALID_TOKEN)
+    if record.expires_ms and record.expires_ms <= clock_ms:
+        raise Unauthenticated(texts.INVALID_TOKEN, reason="expired")
+
+
+def _key_of(store: AuthStore, scope: str) -> ApiKeyRecord | None:
+    try:
+        return store.api_keys.get(int(scope.removeprefix(KEY_SCOPE), 16))
+    except ValueError:
+        return None
+
+
+def _rights_of(store: AuthStore, user: UserRecord, scope: str) -> Rights:
+    names = roles_of(store, user, scope)
+    roles = [store.roles[name] for name in names if name in store.roles]
+    return Rights(
+        [permission for role in roles for permission in role.keys],
+        [permission for role in roles for permission in role.domains],
+        is_root=ROOT in names,
+    )
+
+
+def roles_of(store: AuthStore, user: UserRecord, scope: str) -> list[str]:
+    """Return the roles with which a user acts within a scope."""
+    limit = ""
+    if scope.startswith(KEY_SCOPE):
+        record = _key_of(store, scope)
+        limit = record.role if record is not None else ""
+    elif scope.startswith(ROLE_SCOPE):
+        limit = scope.removeprefix(ROLE_SCOPE)
+    elif restriction_of(scope):
+        return []
+    return [role for role in user.roles if not limit or role == limit]

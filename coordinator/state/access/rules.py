@@ -1,0 +1,165 @@
+"""Permission rules: which permission a request needs, and the check for it. Pure.
+
+Every command and every query has one rule. The core's rules are in `coordinator.state.access.core_rules`,
+a domain's rules in its `Domain`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.sessions import records
+
+if TYPE_CHECKING:
+    from coordinator.state.access.rights import Rights
+    from coordinator.state.access.store import AuthStore
+    from coordinator.state.keyspace.keyspace import Keyspace
+    from coordinator.state.sessions.records import SessionRecord
+    from coordinator_sdk.protocol.kv import Guard, KeyValue
+
+
+class Requester(NamedTuple):
+    """The caller whose request is checked, with its rights and the state.
+
+    Attributes:
+        actor: The user; empty for none.
+        scope: The role or API key that it is limited to; see `coordinator.state.access.rights`.
+        rights: What it may do.
+        auth: Users and roles.
+        keyspace: The published state.
+    """
+
+    actor: str
+    scope: str
+    rights: Rights
+    auth: AuthStore
+    keyspace: Keyspace
+
+    def get(self, key: bytes) -> KeyValue | None:
+        """Read one system record."""
+        return self.keyspace.get(SYSTEM, key)
+
+    def owns(self, session: int) -> bool:
+        """Return whether a session is the requester's; True if the session does not exist."""
+        record = self.session(session)
+        return record is None or self.is_own(record.actor)
+
+    def session(self, session: int) -> SessionRecord | None:
+        """Return the record of a session; None if there is none."""
+        record = self.get(records.key(session)) if 0 <= session < 1 << 63 else None
+        return None if record is None else records.decode(record.value)
+
+    def is_own(self, actor: str) -> bool:
+        """Return whether what ``actor`` created is the requester's; root owns everything."""
+        return actor == self.actor or self.rights.is_root
+
+
+@dataclass(frozen=True)
+class Rule:
+    """The permission that a request needs.
+
+    Attributes:
+        needs: The permission in one human-readable phrase.
+        allows: Returns whether a requester may make a request. None if everybody may, even without
+            authentication.
+        hide: Removes from a listing's result what the requester may not see. Called with the
+            requester, the request and the result.
+    """
+
+    needs: str
+    allows: Callable[[Requester, Any], bool] | None
+    hide: Callable[[Requester, Any, Any], None] | None = None
+
+
+OPEN = Rule("nothing", None)
+"""Allows everybody, authenticated or not."""
+KNOWN = Rule("to be a user", lambda requester, request: True)
+"""Allows every authenticated user."""
+
+
+def allowed(
+    *actions: str,
+    on: str = "name",
+    also_on: str = "",
+    prefix_of: Callable[[str], str | None] | None = None,
+    owners: Callable[[Requester, Any], Iterable[int]] | None = None,
+    otherwise: str = "",
+) -> Rule:
+    """Return the rule of a request that needs one of these actions.
+
+    Args:
+        actions: The actions; one of them is enough.
+        on: The request's field that names the action's object; empty if there is none.
+        also_on: The field that lists further objects; empty if there is none.
+        prefix_of: Returns the name prefix if the field ``on`` selects many names, None if it is a
+            single name.
+        owners: Returns the sessions that the request concerns; the requester must own them.
+        otherwise: An action that allows the request whoever owns the sessions.
+    """
+
+    def allows(requester: Requester, request: Any) -> bool:
+        rights = requester.rights
+        namespace, name = getattr(request, "namespace", ""), getattr(request, on) if on else ""
+        prefix = None if prefix_of is None else prefix_of(name)
+        may, name = (rights.may, name) if prefix is None else (rights.may_all, prefix)
+        if otherwise and may(otherwise, namespace, name):
+            return True
+        return (
+            any(may(action, namespace, name) for action in actions)
+            and (
+                not also_on
+                or all(
+                    any(may(action, namespace, other) for action in actions)
+                    for other in getattr(request, also_on)
+                )
+            )
+            and (owners is None or all(map(requester.owns, owners(requester, request))))
+            and may_use_guard(requester, getattr(request, "guard", None))
+        )
+
+    needs = " or ".join(f"`{action}`" for action in actions)
+    if also_on:
+        needs += f" on it and all in `{also_on}`"
+    if owners is not None:
+        needs += ", own session"
+    if otherwise:
+        needs += f"; or `{otherwise}`"
+    return Rule(needs, allows)
+
+
+def all_if_empty(name: str) -> str | None:
+    """A ``prefix_of`` for `allowed`, for requests in which an empty name selects all names."""
+    return None if name else ""
+
+
+def listing(action: str, items: str, on: str = "name") -> Rule:
+    """Return the rule of a listing that shows only the items on which an action is allowed.
+
+    Args:
+        action: The action.
+        items: The field of the result that holds the list.
+        on: The field of its items that names them.
+    """
+
+    def allows(requester: Requester, request: Any) -> bool:
+        return requester.rights.may_some(action, request.namespace)
+
+    def hide(requester: Requester, request: Any, result: Any) -> None:
+        may, namespace = requester.rights.may, request.namespace
+        listed = getattr(result, items)
+        listed[:] = [item for item in listed if may(action, namespace, getattr(item, on))]
+
+    return Rule(f"`{action}`; shows what it is allowed on", allows, hide)
+
+
+def may_use_guard(requester: Requester, guard: Guard | None) -> bool:
+    """Return whether a requester may test a fencing token: the grant's owner and readers may."""
+    if guard is None:
+        return True
+    if requester.session(guard.session) is not None and requester.owns(guard.session):
+        return True
+    action = f"{guard.kind.removesuffix('s')}:read"
+    return requester.rights.may(action, guard.namespace, guard.name)

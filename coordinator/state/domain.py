@@ -1,0 +1,224 @@
+"""The interface between the replica and a domain: its declaration, and what its commands see."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol
+
+from msgspec import Struct
+
+from coordinator.state.access.rules import Rule
+from coordinator.state.machine.formats import OLDEST
+from coordinator.state.sessions import records
+from coordinator_sdk.protocol.kv import KeyValue
+
+if TYPE_CHECKING:
+    from coordinator.state.sessions.records import SessionRecord
+
+
+class Meta(Struct, gc=False):
+    """Metadata of the entry that is being applied.
+
+    Attributes:
+        index: Position in the log.
+        term: Term of the entry.
+        client: Client id of the request, 0 if none.
+        sequence: Sequence number of the request.
+        actor: The user who sent it.
+        origin: The address that it came from.
+        clock_ms: The cluster's clock, for timestamps only: it goes backwards when a jump is
+            corrected.
+    """
+
+    index: int
+    term: int
+    client: int
+    sequence: int
+    actor: str
+    origin: str
+    clock_ms: int
+
+
+class Records(Protocol):
+    """The system keyspace at one revision, as queries read it."""
+
+    def get(self, key: bytes) -> KeyValue | None:
+        """Read one record."""
+
+    def scan(
+        self, start: bytes, end: bytes, limit: int = 0, reverse: bool = False
+    ) -> list[KeyValue]:
+        """Read the records with start <= key < end; ``limit`` 0 reads all of a small range."""
+
+    def count(self, start: bytes, end: bytes) -> int:
+        """Count the records with start <= key < end."""
+
+
+class ListableRecords(Records, Protocol):
+    """`Records` that can also read long lists."""
+
+    def chunks(self, start: bytes, end: bytes) -> Iterator[list[KeyValue]]:
+        """Read all records with start <= key < end, in chunks.
+
+        The caller may pause between chunks, if the implementation allows it.
+        """
+
+
+class DomainTxn(Protocol):
+    """The transaction in which one entry changes system records, timers and sessions.
+
+    Every change lands in the one revision of the entry. Reads see the entry's own writes.
+    A command reads a bounded number of keys and touches nothing but this.
+    """
+
+    meta: Meta
+    revision: int
+    """The revision that this entry makes, if it changes a key."""
+    format: int
+    """The cluster's format at this entry. New behaviour applies only from the format that
+    introduced it."""
+
+    @property
+    def life(self) -> int:
+        """The revision at which a restored cluster began; 0 if it was never restored.
+
+        Counters that clients remember, and that a restore would rewind, continue from here.
+        """
+
+    def get(self, key: bytes) -> KeyValue | None:
+        """Read one record."""
+
+    def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
+        """Write one record; ``lease`` ties its life to a lease or session."""
+
+    def delete(self, key: bytes) -> KeyValue | None:
+        """Delete one record and return it; None if there was none."""
+
+    def scan(
+        self, start: bytes, end: bytes, limit: int = 1000, reverse: bool = False
+    ) -> list[KeyValue]:
+        """Read up to ``limit`` records with start <= key < end, in (reverse) key order."""
+
+    def count(self, start: bytes, end: bytes, limit: int = 1000) -> int:
+        """Count the records in the range, up to ``limit``."""
+
+    def set_timer(self, key: bytes, duration_ms: int) -> None:
+        """Call the domain's ``on_timer`` with ``key`` after that long; replaces a former timer.
+
+        ``key`` is a system key of the domain, existing or not.
+        """
+
+    def cancel_timer(self, key: bytes) -> None:
+        """Cancel a timer, if there is one."""
+
+    def lease_exists(self, lease: int) -> bool:
+        """Return whether a lease or session exists."""
+
+    def perform(self, command: Any) -> Any:
+        """Apply another command as a part of this entry, such as a put of a user's key.
+
+        It is not authorized separately: the rule of the enclosing command must cover it.
+        """
+
+
+class PlainView(Protocol):
+    """The system keyspace as it is before a run of plain commands; see `DomainCommand.plain`.
+
+    Attributes:
+        life: As in `DomainTxn`.
+        clock_ms: The cluster's clock, the same for the whole run.
+    """
+
+    life: int
+    clock_ms: int
+
+    def get(self, key: bytes) -> KeyValue | None:
+        """Read one record."""
+
+    def scan(
+        self, start: bytes, end: bytes, limit: int = 1, reverse: bool = False
+    ) -> list[KeyValue]:
+        """Read up to ``limit`` records with start <= key < end, in (reverse) key order."""
+
+
+PlainWrite = tuple[bytes, bytes, Any, Sequence[bytes]]
+"""The whole effect of a plain command: the key and value that it writes, its result, and the keys
+that it deletes, which existed before the run."""
+
+PlainWriter = Callable[[Any, int], PlainWrite | None]
+"""Returns the write of a command at a revision; None if the command is not plain, which ends the
+run.
+
+Each call must treat the writes returned earlier as applied.
+"""
+
+
+@dataclass(frozen=True)
+class DomainCommand:
+    """A command of a domain: how to apply it, and who may send it.
+
+    Attributes:
+        apply: Applies it. Returns a result struct, or raises a `NotApplied` error, after which
+            nothing is changed.
+        rule: The permission that it needs; None for commands that only members propose.
+        is_consuming: Whether to refuse it while the quota is used up. False for commands that
+            release something, or must work in an emergency.
+        since: The cluster format that it needs. The request declares the formats of its later
+            fields, in ``fields_since``.
+        plain: Begins a run of commands that each write one record, and may delete others. A run has
+            the same effect as calling ``apply`` for each, but is faster.
+    """
+
+    apply: Callable[[DomainTxn, Any], Any]
+    rule: Rule | None
+    is_consuming: bool = False
+    since: int = OLDEST
+    plain: Callable[[PlainView], PlainWriter] | None = None
+
+
+@dataclass(frozen=True)
+class Domain:
+    """A domain as the state machine sees it.
+
+    Attributes:
+        name: Second element of the domain's system keys.
+        commands: Its commands, by request type.
+        queries: The permission rules of its other requests. While authentication is on, a request
+            without a rule is denied.
+        on_lease_end: Called for each of the domain's records that was deleted with its lease.
+        on_timer: Called with the key of a timer that is due.
+        on_return: Called for each of the domain's records that a restore has brought back from an
+            earlier revision, to start its timers: those are not part of the history.
+        timer_work: How many records a timer may change, by its kind (the third part of its key), if
+            more than a few. The leader fires fewer such timers at a time.
+    """
+
+    name: str
+    commands: Mapping[type[Any], DomainCommand]
+    queries: Mapping[type[Any], Rule] = field(default_factory=dict)
+    on_lease_end: Callable[[DomainTxn, KeyValue], None] | None = None
+    on_timer: Callable[[DomainTxn, bytes], None] | None = None
+    on_return: Callable[[DomainTxn, KeyValue], None] | None = None
+    timer_work: Mapping[str, int] = field(default_factory=dict)
+
+    @property
+    def rules(self) -> dict[type[Any], Rule]:
+        """The permission rule of each request type."""
+        rules = dict(self.queries)
+        for kind, command in self.commands.items():
+            if command.rule is not None:
+                rules[kind] = command.rule
+        return rules
+
+
+def session_record(txn: DomainTxn, session: int) -> SessionRecord:
+    """Read a live session.
+
+    Raises:
+        SessionNotFound: It does not exist, or has ended.
+    """
+    record = txn.get(records.key(session))
+    if record is None:
+        raise records.not_found(session)
+    return records.decode(record.value)

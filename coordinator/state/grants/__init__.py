@@ -1,0 +1,1 @@
+"""The queues behind locks, permits and leaderships, and their fencing. Pure."""

@@ -1,0 +1,277 @@
+"""The grant queue for semaphores: several owners hold permits, up to a limit. Pure.
+
+Tickets, waiters and timeouts work as in `coordinator.state.grants.queue`.
+
+The first waiter is granted as soon as there are enough permits for it, and nobody overtakes it, so
+small requests cannot starve a large one. Permits of an ended session count as taken until
+`on_lease_end` has run for their record, which may be some entries later.
+
+The limit record belongs to no session. It is deleted when the last permit is returned, unless an
+operator has set the limit: then it stays, and overrides the limit that clients name.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from msgspec.structs import astuple
+
+from coordinator.state.domain import DomainTxn, session_record
+from coordinator.state.grants.grant_records import (
+    Limit,
+    PermitHolder,
+    PermitTicket,
+    PermitWaiter,
+    decode_limit,
+    decode_permit_holder,
+    decode_ticket,
+    decode_waiter,
+    encode,
+    holder_of,
+    is_held_by,
+    order_of,
+    permit_key,
+    waiter_fields,
+)
+from coordinator.state.grants.queue import GrantQueue
+from coordinator.wire import systemkey
+from coordinator_sdk.errors import LimitDiffers, NotHeld, WouldDeadlock
+from coordinator_sdk.protocol.tickets import (
+    CANCELLED,
+    EXPIRED,
+    GRANTED,
+    QUEUED,
+    RELEASED,
+    TicketState,
+)
+
+if TYPE_CHECKING:
+    from msgspec import Struct
+
+    from coordinator.state.domain import Records
+    from coordinator_sdk.protocol.kv import KeyValue
+
+SERVED_PER_ENTRY = 200
+"""Limit on the waiters that one entry grants; a timer continues with the rest."""
+
+
+class PermitQueue(GrantQueue):
+    """The permits of one domain, and the queues for them; takes requests as `GrantQueue` does.
+
+    Attributes:
+        noun: What messages call the thing that has the permits.
+    """
+
+    noun = "semaphore"
+    _ticket_record = PermitTicket
+
+    def grant_key(self, claim: Any) -> bytes:
+        """Return the key of the holder record of the request's owner."""
+        return permit_key(self.domain, claim)
+
+    def followed_key(self, records: Records, request: Any) -> bytes:
+        """Return the key to watch: the ticket's record, which stays until its grant ends."""
+        return self.ticket_key(request.namespace, request.name, request.ticket)
+
+    def limit_key(self, namespace: str, name: str) -> bytes:
+        """Return the key of the record that counts the permits."""
+        return systemkey.pack(namespace, self.domain, "limit", name)
+
+    # ------------------------------------------------------------- commands
+
+    def acquire(self, txn: DomainTxn, request: Any) -> TicketState:
+        """Grant at once or join the queue; for an existing ticket, return its state.
+
+        Raises:
+            SessionNotFound: The session has ended.
+            AlreadyExists: The ticket belongs to another session.
+            WouldDeadlock: This owner already holds or awaits permits, or waiting would close a
+                cycle of waiters.
+            LimitDiffers: The request names another limit, or wants more permits than there are.
+        """
+        namespace, name, session = request.namespace, request.name, request.session
+        client = session_record(txn, session)
+        ticket_key = self.ticket_key(namespace, name, request.ticket)
+        earlier = txn.get(ticket_key)
+        if earlier is not None:
+            return self._existing_ticket(txn, request, earlier.lease)
+        owner_key = self._key("owner", namespace, name, session, request.owner)
+        if txn.get(self.grant_key(request)) or txn.get(owner_key):
+            raise WouldDeadlock(
+                f"owner {request.owner!r} already holds or awaits permits of {name!r}", name=name
+            )
+        limit = self._require_limit(txn, request)
+        waiter = PermitWaiter(*waiter_fields(request, client, txn.meta.clock_ms), request.permits)
+        is_first = self._is_queue_empty(txn, namespace, name)
+        if is_first and limit.taken + waiter.permits <= limit.limit:
+            token = self._grant(txn, namespace, name, waiter, session, limit)
+            self._store_limit(txn, namespace, name, limit)
+            return TicketState(request.ticket, GRANTED, token=token)
+        if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
+            reason = self._explain_wait(txn, namespace, name) or "not enough permits are free"
+            return TicketState(request.ticket, EXPIRED, reason=reason)
+        state = self._enqueue(txn, request, waiter, ticket_key, owner_key)
+        self._store_limit(txn, namespace, name, limit)
+        return state
+
+    def release(self, txn: DomainTxn, request: Any) -> Struct:
+        """Release permits, and grant the waiters that now fit.
+
+        Raises:
+            NotHeld: The caller does not have them with this token.
+        """
+        return self._take_back(
+            txn, request.namespace, request.name, self._require_holder(txn, request)
+        )
+
+    def _require_holder(self, txn: DomainTxn, request: Any) -> KeyValue:
+        """Return the holder record if it matches the request's session, owner and token."""
+        name, token = request.name, request.token
+        held = txn.get(self.grant_key(request))
+        if is_held_by(held, request):
+            return held
+        raise NotHeld(
+            f"permits of {name!r} are not held with token {token} by this session and owner",
+            name=name,
+            token=token,
+            live_token=held.create_revision if held else 0,
+        )
+
+    def cancel(self, txn: DomainTxn, request: Any) -> Struct:
+        """Cancel a ticket; a reason, if the request has one, stays readable for a while."""
+        namespace, name, ticket = request.namespace, request.name, request.ticket
+        record = txn.get(self.ticket_key(namespace, name, ticket))
+        if record is None or (entry := decode_ticket(record.value)).state not in (QUEUED, GRANTED):
+            return self._result(txn.revision - 1, False)
+        if entry.state == QUEUED:
+            reason = getattr(request, "reason", "") or "cancelled"
+            self._leave(txn, namespace, name, entry.order, CANCELLED, reason)
+            self._serve(txn, namespace, name)
+            return self._result(txn.revision, True)
+        held = self._co_holder(txn, namespace, name, record)
+        return self._take_back(txn, namespace, name, held, getattr(request, "reason", ""))
+
+    def resize(self, txn: DomainTxn, request: Any) -> Struct:
+        """Change the limit, and grant the waiters that now fit."""
+        namespace, name = request.namespace, request.name
+        limit = self._limit(txn, namespace, name) or Limit(0, 0, 0)
+        if (limit.named, limit.limit) == (0, request.limit):
+            return self._result(txn.revision - 1, False)
+        limit.named, limit.limit = 0, request.limit
+        self._grant_waiters(txn, namespace, name, limit)
+        return self._result(txn.revision, True)
+
+    def _limit(self, txn: DomainTxn, namespace: str, name: str) -> Limit | None:
+        record = txn.get(self.limit_key(namespace, name))
+        return None if record is None else decode_limit(record.value)
+
+    def _require_limit(self, txn: DomainTxn, request: Any) -> Limit:
+        """Return the semaphore's limit record, or a new one, if the request agrees with it."""
+        name = request.name
+        limit = self._limit(txn, request.namespace, name)
+        if limit is None:
+            return Limit(request.limit, request.limit, 0)
+        if limit.named and request.limit != limit.named:
+            raise LimitDiffers(
+                f"semaphore {name!r} has a limit of {limit.limit}, not {request.limit}: use one "
+                "number everywhere, or change it with `resize`",
+                name=name,
+                limit=limit.limit,
+            )
+        if request.permits > limit.limit:
+            raise LimitDiffers(
+                f"semaphore {name!r} has {limit.limit} permits since it was resized: "
+                f"there will never be {request.permits}",
+                name=name,
+                limit=limit.limit,
+            )
+        return limit
+
+    # ------------------------------------------------------------- timers and ended sessions
+
+    def on_timer(self, txn: DomainTxn, key: bytes) -> None:
+        """Expire a waiter that has timed out, delete an ended ticket, or continue granting."""
+        namespace, _, kind, name, *_ = systemkey.unpack(key)
+        if kind != "limit":
+            super().on_timer(txn, key)
+        if kind != "ticket":
+            self._serve(txn, str(namespace), str(name))
+
+    def on_lease_end(self, txn: DomainTxn, record: KeyValue) -> None:
+        """Take back an ended session's permits or place in the queue, and grant what now fits."""
+        namespace, _, kind, name, *_ = systemkey.unpack(record.key)
+        if kind in ("waiter", "ticket"):
+            txn.cancel_timer(record.key)
+        if kind == "holder":
+            permits = decode_permit_holder(record.value).permits
+            self._serve(txn, str(namespace), str(name), permits)
+        elif kind == "waiter":
+            self._serve(txn, str(namespace), str(name))
+
+    # ------------------------------------------------------------- the queue
+
+    def _take_back(
+        self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str = ""
+    ) -> Struct:
+        """End a grant, record the reason in its ticket if there is one, and serve the queue."""
+        holder = decode_permit_holder(held.value)
+        txn.delete(held.key)
+        if reason:
+            self._end_ticket(txn, namespace, name, holder.ticket, RELEASED, reason, held.lease)
+        else:
+            txn.delete(self.ticket_key(namespace, name, holder.ticket))
+        self._serve(txn, namespace, name, holder.permits)
+        return self._result(txn.revision, True)
+
+    def _serve(self, txn: DomainTxn, namespace: str, name: str, returned: int = 0) -> None:
+        """Take back ``returned`` permits, and grant the waiters that now fit."""
+        limit = self._limit(txn, namespace, name)
+        if limit is not None:
+            limit.taken -= returned
+            self._grant_waiters(txn, namespace, name, limit)
+
+    def _grant_waiters(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
+        """Grant waiters in order, until one does not fit into the limit."""
+        for _ in range(SERVED_PER_ENTRY):
+            first = self.first_waiter(txn, namespace, name)
+            if first is None:
+                break
+            waiter = decode_waiter(first.value)
+            if waiter.permits > limit.most:
+                reason = f"the {self.noun} was resized to {limit.most}"
+                self._leave(txn, namespace, name, order_of(first.key), EXPIRED, reason)
+                continue
+            if limit.taken + waiter.permits > limit.limit:
+                break
+            self._dequeue(txn, namespace, name, first, waiter)
+            self._grant(txn, namespace, name, waiter, first.lease, limit)
+        else:
+            txn.set_timer(self.limit_key(namespace, name), 1)  # `on_timer` grants the rest.
+        self._store_limit(txn, namespace, name, limit)
+
+    def _grant(
+        self,
+        txn: DomainTxn,
+        namespace: str,
+        name: str,
+        waiter: PermitWaiter,
+        session: int,
+        limit: Limit,
+    ) -> int:
+        """Give a waiter its permits, and count them in ``limit``; return the fencing token."""
+        fields = *astuple(holder_of(waiter, txn.meta.clock_ms)), waiter.permits
+        limit.taken += waiter.permits
+        return self._add_co_holder(txn, namespace, name, PermitHolder(*fields), session)
+
+    def _is_queue_empty(self, txn: DomainTxn, namespace: str, name: str) -> bool:
+        return self.first_waiter(txn, namespace, name) is None
+
+    def _store_limit(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
+        """Store the limit record, or delete it if it is unused and no operator has set it."""
+        key = self.limit_key(namespace, name)
+        if limit.taken or not limit.named or not self._is_queue_empty(txn, namespace, name):
+            before, value = txn.get(key), encode(limit)
+            if before is None or before.value != value:
+                txn.put(key, value)
+        else:
+            txn.delete(key)

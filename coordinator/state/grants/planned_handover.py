@@ -1,0 +1,146 @@
+"""Planned hand-over: a holder is asked to leave, and its successor is chosen in advance. Pure.
+
+The ordinary passing of a grant to the next waiter is in `coordinator.state.grants.queue`.
+
+The successor moves to the head of the queue at once. So however the holder's grant ends, the
+successor is granted in the same revision; if it has left by then, the next waiter is. The holder
+reads the reason in its ticket. If it has not left when its time is up, it is replaced, unless
+nobody waits any more.
+
+=====================================  =====================================================
+``(ns, domain, holder, name)``          says why, while the holder is asked to leave
+``(ns, domain, leave, name, token)``    the key of the grant's timer; it has no record
+=====================================  =====================================================
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from coordinator.state.grants.grant_records import (
+    TicketRecord,
+    decode_sole_holder,
+    decode_waiter,
+    encode,
+    encode_sole_holder,
+    is_shared_marker,
+    order_of,
+)
+from coordinator.wire import systemkey
+from coordinator_sdk.errors import Conflict, NotFound
+from coordinator_sdk.protocol.tickets import QUEUED, HandOverResult
+
+if TYPE_CHECKING:
+    from coordinator.state.domain import DomainTxn
+    from coordinator.state.grants.queue import GrantQueue
+    from coordinator_sdk.protocol.kv import KeyValue
+
+SUCCESSORS_SEEN_MAX = 1000
+"""Limit on the waiters scanned for a successor on the requested host."""
+
+NOT_LEFT = "it did not leave in time when asked to"
+"""The reason in a replaced holder's ticket; the reason for the hand-over is appended."""
+
+
+class HandOver:
+    """Hands over the grants of one domain, such as all leaderships.
+
+    Args:
+        queue: The domain's grant queue.
+    """
+
+    def __init__(self, queue: GrantQueue) -> None:
+        self._queue = queue
+
+    def ask(self, txn: DomainTxn, request: Any) -> HandOverResult:
+        """Ask a holder to leave, and put its successor at the head of the queue.
+
+        Raises:
+            NotFound: Nobody holds it, or no waiter can be the successor.
+            NotHeld: Somebody holds it, but not with the token of the request (0 means any).
+            Conflict: It is shared, and no one successor can replace all its holders.
+        """
+        namespace, name = request.namespace, request.name
+        held = txn.get(self._queue.holder_key(namespace, name))
+        if held is not None and is_shared_marker(held):
+            raise Conflict(
+                f"{name!r} is shared: only a lock that somebody holds alone can be handed over",
+                name=name,
+            )
+        held = self._queue.holder_for_operator(txn, request)
+        successor = self._successor(txn, request, held)
+        self._put_first(txn, namespace, name, successor)
+        self._mark_holder(txn, held, request.reason or "hand-over")
+        token = held.create_revision
+        timer = systemkey.pack(namespace, self._queue.domain, "leave", name, token)
+        txn.set_timer(timer, request.within_ms)
+        waiter = decode_waiter(successor.value)
+        return HandOverResult(txn.revision, token, waiter.owner, waiter.host)
+
+    def on_timer(self, txn: DomainTxn, key: bytes) -> None:
+        """Replace a holder that has not left in time; pass other timers on to the queue."""
+        namespace, _, kind, name, *token = systemkey.unpack(key)
+        if kind == "leave":
+            self._replace(txn, str(namespace), str(name), int(token[0]))
+        else:
+            self._queue.on_timer(txn, key)
+
+    def _replace(self, txn: DomainTxn, namespace: str, name: str, token: int) -> None:
+        """Grant the successor, if the holder with that token is still there."""
+        held = txn.get(self._queue.holder_key(namespace, name))
+        if held is None or held.create_revision != token:
+            return
+        first = self._queue.first_waiter(txn, namespace, name)
+        if first is not None and self._queue.can_follow(txn, held, first):
+            reason = decode_sole_holder(held.value).asked_to_leave
+            self._queue.revoke_grant(txn, namespace, name, held, f"{NOT_LEFT}: {reason}")
+        else:
+            self._mark_holder(txn, held, "")
+
+    def _mark_holder(self, txn: DomainTxn, held: KeyValue, reason: str) -> None:
+        """Record why a holder is asked to leave; an empty reason lets it stay. The token stays.
+
+        The holder of a lock set watches only one of its locks, so all of them are marked.
+        """
+        namespace, _, _, name = map(str, systemkey.unpack(held.key))
+        for each in (name, *decode_sole_holder(held.value).also):
+            record = txn.get(self._queue.holder_key(namespace, each))
+            assert record is not None, "the locks of a set end together"
+            holder = decode_sole_holder(record.value)
+            holder.asked_to_leave = reason
+            txn.put(record.key, encode_sole_holder(holder), held.lease)
+
+    def _successor(self, txn: DomainTxn, request: Any, held: KeyValue) -> KeyValue:
+        """Return the first waiter that can follow the holder, on the requested host if any.
+
+        A waiter for a lock set keeps its place in all its queues: if it overtook others in one of
+        them, they might deadlock.
+        """
+        waiters = self._queue.waiters(request.namespace, request.name)
+        why = ""
+        for record in txn.scan(*waiters, limit=SUCCESSORS_SEEN_MAX):
+            if request.to in ("", decode_waiter(record.value).host):
+                if self._queue.can_follow(txn, held, record):
+                    return record
+                why = " alone, and whoever waits for several locks at once can't have all of them"
+        where = f" on host {request.to!r}" if request.to else ""
+        raise NotFound(f"nobody{where} waits for {request.name!r}{why}", name=request.name)
+
+    def _put_first(self, txn: DomainTxn, namespace: str, name: str, record: KeyValue) -> None:
+        """Move a waiter to the head of its queue; its timeout restarts."""
+        queue = self._queue
+        first = txn.scan(*queue.waiters(namespace, name), limit=1)[0]
+        if first.key == record.key:
+            return
+        order = order_of(first.key) - 1
+        if order < 0:
+            raise Conflict(f"the queue for {name!r} was changed too often", name=name)
+        waiter = decode_waiter(record.value)
+        txn.delete(record.key)
+        txn.cancel_timer(record.key)
+        key = queue.waiter_key(namespace, name, order)
+        txn.put(key, record.value, record.lease)
+        if waiter.timeout_ms is not None:
+            txn.set_timer(key, waiter.timeout_ms)
+        ticket = TicketRecord(QUEUED, order, "")
+        txn.put(queue.ticket_key(namespace, name, waiter.ticket), encode(ticket), record.lease)

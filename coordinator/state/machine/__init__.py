@@ -1,0 +1,1 @@
+"""The state machine, which applies committed entries to the state. Pure."""

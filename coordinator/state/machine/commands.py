@@ -1,0 +1,349 @@
+"""The commands of the core: keys, leases, sessions, clients, timers, members."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from typing import TYPE_CHECKING, Any, cast
+
+from coordinator.state.access import commands as access_commands
+from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.keyspace import execute
+from coordinator.state.keyspace.check import check_id
+from coordinator.state.keyspace.records import SYSTEM, USER, upper_bound
+from coordinator.state.keyspace.scan_limit import check_scan_limit
+from coordinator.state.machine import membership, restore
+from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.members import Member
+from coordinator.state.machine.skipping import SKIP_FORMAT
+from coordinator.state.sessions.commands import apply_close, apply_open
+from coordinator.wire.command import (
+    AlarmSet,
+    ClientsSeen,
+    LeaseContinue,
+    LeaseExpire,
+    MemberPublish,
+    QuotaSet,
+    ReplicasChange,
+    Sweep,
+    TimelineBegin,
+    TimerFire,
+)
+from coordinator.wire.etcd_texts import MEMBER_NOT_FOUND, NO_SPACE
+from coordinator_sdk.errors import NoSpace, NotFound
+from coordinator_sdk.protocol.auth import ApiKeyCreateResult, AuthResult
+from coordinator_sdk.protocol.cluster import ClientRegister, MemberChangeResult, MemberUpdate
+from coordinator_sdk.protocol.kv import (
+    Compact,
+    CompactResult,
+    Delete,
+    DeleteResult,
+    LeaseGrant,
+    LeaseGrantResult,
+    LeaseRevoke,
+    LeaseRevokeResult,
+    Put,
+    PutResult,
+    Range,
+    Txn,
+    TxnResult,
+)
+from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
+
+if TYPE_CHECKING:
+    from coordinator.state.machine.machine import Machine
+
+_SCAN_LIMIT_FORMAT = 6
+LARGE = 1000
+"""An entry that touches at least this many keys is applied in slices."""
+
+
+def apply_put(txn: EntryTxn, command: Put) -> PutResult:
+    """Write one key."""
+    if command.guard is not None:
+        check_fencing_token(txn, command.guard)
+    return execute.put(txn.keys, command)
+
+
+def apply_delete(txn: EntryTxn, command: Delete) -> DeleteResult:
+    """Delete a key or range."""
+    if command.guard is not None:
+        check_fencing_token(txn, command.guard)
+    return cast("DeleteResult", txn.keys.execute(command))
+
+
+def apply_txn(txn: EntryTxn, command: Txn) -> TxnResult:
+    """Compare and run one branch."""
+    _check_txn(txn, command)
+    return cast("TxnResult", txn.keys.execute(command))
+
+
+def _check_txn(txn: EntryTxn, command: Txn) -> None:
+    """Check what the keyspace does not: guards, quota and cost, whichever branch runs."""
+    if txn.format >= _SCAN_LIMIT_FORMAT:
+        check_scan_limit(txn.machine.keyspace, command, with_history=False)
+    for op in execute.walk(command):
+        if not isinstance(op, Range) and op.guard is not None:
+            check_fencing_token(txn, op.guard)
+    if txn.machine.refuses_growth and Put in map(type, execute.walk(command)):
+        raise NoSpace(NO_SPACE, limit="quota")
+
+
+def apply_compact(txn: EntryTxn, command: Compact) -> CompactResult:
+    """Compact the history. No transaction may be open meanwhile, so the entry's is reopened."""
+    keyspace = txn.machine.keyspace
+    txn.keys.rollback()
+    try:
+        keyspace.compact(command.revision)
+    finally:
+        txn.keys = keyspace.begin(txn.meta.clock_ms)
+    return CompactResult(keyspace.revision)
+
+
+def apply_lease_grant(txn: EntryTxn, command: LeaseGrant) -> LeaseGrantResult:
+    """Create a plain lease."""
+    return LeaseGrantResult(command.lease, txn.grant_lease(command.lease, command.ttl_ms, "plain"))
+
+
+def apply_lease_revoke(txn: EntryTxn, command: LeaseRevoke) -> LeaseRevokeResult:
+    """End a plain lease; a session counts as not found."""
+    return txn.end_lease(0 if txn.session_exists(command.lease) else command.lease)
+
+
+def apply_lease_expire(txn: EntryTxn, command: LeaseExpire) -> None:
+    """End an expired lease, unless the term has changed since the leader saw it expire."""
+    if _is_due(txn, command):
+        txn.end_lease(command.lease)
+        txn.machine.leases_expired += 1
+
+
+def _is_due(txn: EntryTxn, command: LeaseExpire) -> bool:
+    granted = txn.granted_at(command.lease)
+    return command.term == txn.meta.term and granted == command.granted != 0
+
+
+def apply_lease_continue(txn: EntryTxn, command: LeaseContinue) -> None:
+    """Run the ``on_lease_end`` hooks that did not fit into the entry that ended their lease."""
+    machine = txn.machine
+    hooks, skip = machine.hooks, set(command.skip)
+    batch = [hooks.popleft() for _ in range(min(len(hooks), LARGE + len(skip)))]
+    queued = len(hooks)
+    try:
+        machine.end_lease_hooks(txn, (record for record in batch if record.key not in skip))
+    except Exception:
+        if txn.format >= SKIP_FORMAT:  # The queue is no part of the transaction, so restore it.
+            while len(hooks) > queued:
+                hooks.pop()
+            hooks.extendleft(reversed(batch))
+        raise
+    hooks.extend(record for record in batch if record.key in skip)
+
+
+def apply_timer_fire(txn: EntryTxn, command: TimerFire) -> None:
+    """Run a timer, unless it was restarted or cancelled after the leader saw it expire."""
+    record = txn.machine.timers.records.get(command.key)
+    if record is not None and record.generation == command.generation:
+        txn.machine.fire_timer(txn, command.key, record)
+
+
+def apply_client_register(txn: EntryTxn, command: ClientRegister) -> ClientRegister:
+    """Register a client id; an id that is registered already keeps its outcomes."""
+    check_id(command.client, "client")
+    requests = txn.machine.requests
+    is_known = not requests.register(command.client, txn.meta.index, txn.meta.actor, txn.format)
+    return ClientRegister(command.client, "known" if is_known else "new")
+
+
+def apply_clients_seen(txn: EntryTxn, command: ClientsSeen) -> None:
+    """Mark connected clients as alive, and forget those that have closed."""
+    requests = txn.machine.requests
+    for client, index in command.gone:
+        if requests.last_use(client) <= index:
+            requests.forget(client)
+    requests.see(command.here, txn.meta.index)
+
+
+def apply_sweep(txn: EntryTxn, command: Sweep) -> None:
+    """Do nothing: applying any entry drops some compacted history, which is this one's purpose."""
+
+
+def apply_member_publish(txn: EntryTxn, command: MemberPublish) -> None:
+    """Record a member's name and addresses, and bind it to its data directory."""
+    check_id(command.member, "member")
+    machine = txn.machine
+    if command.member in machine.removed:
+        raise NotFound(MEMBER_NOT_FOUND, member=f"{command.member:016x}", removed=True)
+    former = machine.members.get(command.member)
+    if former is not None and former.data_directory not in (0, command.data_directory):
+        raise NotFound(
+            f"member {command.member:016x} is bound to another data directory",
+            member=f"{command.member:016x}",
+        )
+    machine.members[command.member] = Member(
+        command.member,
+        command.name,
+        command.client_urls,
+        command.data_directory,
+        command.format,
+        (former.peer_urls if former is not None else []) or sorted(command.peer_urls),
+        former is not None and former.promote_when_ready,
+    )
+    machine.note_member(command.member)
+    machine.raise_format()
+
+
+def apply_member_update(txn: EntryTxn, command: MemberUpdate) -> MemberChangeResult:
+    """Change the peer URLs of a member."""
+    return membership.update(txn.machine, command)
+
+
+def apply_replicas_change(txn: EntryTxn, command: ReplicasChange) -> None:
+    """Record which replicas of a shared log have joined or left."""
+    membership.change_replicas(txn.machine, command.here, command.gone)
+
+
+def apply_timeline_begin(txn: EntryTxn, command: TimelineBegin) -> None:
+    """Raise the revision after a failover; as for a compaction, the transaction is reopened."""
+    machine = txn.machine
+    if command.timeline == machine.timeline:
+        return
+    txn.keys.rollback()
+    try:
+        restore.begin_timeline(machine, command.timeline)
+    finally:
+        txn.keys = machine.keyspace.begin(txn.meta.clock_ms)
+
+
+def apply_quota_set(txn: EntryTxn, command: QuotaSet) -> None:
+    """Set the quota for all members."""
+    txn.machine.quota_bytes = command.quota_bytes
+    txn.machine.note_effect(command)
+
+
+def apply_alarm_set(txn: EntryTxn, command: AlarmSet) -> None:
+    """Raise or clear an alarm."""
+    alarms = txn.machine.alarms
+    if command.active:
+        alarms[(command.member, command.alarm)] = None
+    else:
+        alarms.pop((command.member, command.alarm), None)
+    txn.machine.note_effect(command)
+
+
+def apply_access_command(
+    txn: EntryTxn, command: access_commands.Command
+) -> AuthResult | ApiKeyCreateResult:
+    """Change users, roles or API keys, and note who did it."""
+    machine, meta = txn.machine, txn.meta
+    former = machine.auth.revision
+    result = access_commands.apply(machine.auth, command, meta.clock_ms)
+    machine.extend_chain_with_auth()
+    revision = machine.auth.revision
+    if revision != former:
+        machine.audit_log.note_auth(
+            former, revision, command, meta.actor, meta.origin, meta.clock_ms
+        )
+    return result
+
+
+CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
+    Put: apply_put,
+    Delete: apply_delete,
+    Txn: apply_txn,
+    Compact: apply_compact,
+    LeaseGrant: apply_lease_grant,
+    LeaseRevoke: apply_lease_revoke,
+    SessionOpen: apply_open,
+    SessionClose: apply_close,
+    LeaseExpire: apply_lease_expire,
+    LeaseContinue: apply_lease_continue,
+    TimerFire: apply_timer_fire,
+    ClientRegister: apply_client_register,
+    ClientsSeen: apply_clients_seen,
+    Sweep: apply_sweep,
+    MemberPublish: apply_member_publish,
+    MemberUpdate: apply_member_update,
+    ReplicasChange: apply_replicas_change,
+    TimelineBegin: apply_timeline_begin,
+    QuotaSet: apply_quota_set,
+    AlarmSet: apply_alarm_set,
+    **dict.fromkeys(access_commands.COMMANDS, apply_access_command),
+}
+"""Command type → function that applies it."""
+
+MAY_BE_LARGE: frozenset[type[Any]] = frozenset(
+    (Delete, Txn, LeaseRevoke, LeaseExpire, SessionClose)
+)
+"""Commands for which `is_large` can be true."""
+
+CONSUMING: tuple[type[Any], ...] = (Put,)
+"""Commands refused while the quota is used up. A `Txn` is refused only if it contains a put."""
+
+
+def is_large(machine: Machine, body: Any) -> bool:
+    """Return whether a command must be applied in slices."""
+    kind = type(body)
+    if kind is Delete:
+        store = machine.keyspace.stores[USER]
+        return bool(body.range_end) and (
+            store.count(body.key, upper_bound(body.range_end)) >= LARGE
+        )
+    if kind is Txn:
+        return _txn_is_large(machine, body)
+    if kind in (LeaseRevoke, LeaseExpire):
+        return _lease_is_large(machine, body.lease)
+    if kind is SessionClose:
+        return _lease_is_large(machine, body.session)
+    return False
+
+
+def _txn_is_large(machine: Machine, txn: Txn) -> bool:
+    """Return whether the ranges that it compares, reads or deletes have `LARGE` keys in all."""
+    left = LARGE
+    for op in execute.walk(txn):
+        if isinstance(op, Put):
+            continue
+        for part in op.compare if isinstance(op, Txn) else (op,):
+            if not part.range_end:
+                continue
+            is_system = type(part) is Range and part.space == SYSTEM
+            store = machine.keyspace.stores[SYSTEM if is_system else USER]
+            upper = upper_bound(part.range_end)
+            left -= store.count(part.key, upper)
+            if left <= 0:
+                return True
+    return False
+
+
+def _lease_is_large(machine: Machine, lease: int) -> bool:
+    record = machine.keyspace.leases.get(lease)
+    return record is not None and record.key_count >= LARGE
+
+
+def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
+    """Apply a large command in slices, with the same result as in one step.
+
+    The state may be saved between slices, without this entry. That is safe because until the last
+    slice only keys and leases change, which the transaction isolates; hooks and timers do not.
+    """
+    kind = type(body)
+    if kind is Delete or kind is Txn:
+        if kind is Delete and body.guard is not None:
+            check_fencing_token(txn, body.guard)
+        if kind is Txn:
+            _check_txn(txn, body)
+        result = yield from execute.steps(txn.keys, body)
+        yield from txn.keys.prepare_rows_steps()
+        return result
+    if kind is LeaseExpire and not _is_due(txn, body):
+        return None
+    lease = body.session if kind is SessionClose else body.lease
+    if (kind is LeaseRevoke) == txn.session_exists(lease) and kind is not LeaseExpire:
+        return CORE[kind](txn, body)  # raises: not a lease of this kind
+    first = len(txn.keys.events)
+    yield from txn.keys.revoke_lease_steps(lease)
+    yield from txn.keys.prepare_rows_steps()
+    ended = txn.lease_ended(lease, first)
+    if kind is LeaseExpire:
+        txn.machine.leases_expired += 1
+        return None
+    return ended

@@ -1,0 +1,202 @@
+"""The transaction through which a command reads and changes the state."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from coordinator.state.keyspace.check import check_id
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.machine.timers import TimerRecord
+from coordinator.wire import systemkey
+from coordinator.wire.etcd_texts import LEASE_NOT_FOUND
+from coordinator_sdk.errors import LeaseNotFound
+from coordinator_sdk.protocol.kv import KeyValue, LeaseRevokeResult
+
+if TYPE_CHECKING:
+    from coordinator.state.domain import Meta
+    from coordinator.state.keyspace.leases import StoredLease
+    from coordinator.state.keyspace.records import Commit
+    from coordinator.state.machine.machine import Machine
+
+
+LEASE_TTL_MS_MIN: Final = 500
+"""Shorter TTLs are raised to this: a lease must outlive a few missed heartbeats."""
+
+
+class EntryTxn:
+    """One entry's transaction over the system keyspace, the timers and the leases.
+
+    Implements `DomainTxn` for the domains and `SessionTxn` for sessions. ``keys`` is the
+    keyspace's transaction itself, for the keyspace's own commands.
+    """
+
+    __slots__ = (
+        "_ended",
+        "_granted",
+        "_timers_undo",
+        "format",
+        "keys",
+        "machine",
+        "meta",
+        "revision",
+    )
+
+    def __init__(self, machine: Machine, meta: Meta) -> None:
+        self.machine = machine
+        self.format = machine.format
+        self.meta = meta
+        self.keys = machine.keyspace.begin(meta.clock_ms)
+        self.revision = self.keys.revision
+        self._timers_undo: list[tuple[bytes, TimerRecord | None]] = []
+        self._granted: dict[int, int] = {}
+        self._ended: list[int] = []
+
+    @property
+    def life(self) -> int:
+        """The revision at which a restored cluster began; 0 if it was never restored."""
+        return self.machine.life
+
+    def commit(self) -> Commit:
+        """Make the entry's changes the new revision, if there are any."""
+        commit = self.keys.commit()
+        if commit.leases:
+            self.machine.changes.leases.update(commit.leases)
+            self.machine.note_effect(commit.leases)
+            self._report_leases()
+        if self._timers_undo:
+            records = self.machine.timers.records
+            self.machine.note_effect([(key, records.get(key)) for key, _ in self._timers_undo])
+            self._report_timers()
+        return commit
+
+    def _report_leases(self) -> None:
+        listener = self.machine.lease_listener
+        if listener is None:
+            return
+        for lease in self._ended:
+            listener.ended(lease)
+        for lease, ttl_ms in self._granted.items():
+            listener.granted(lease, ttl_ms)
+
+    def _report_timers(self) -> None:
+        timers = self.machine.timers
+        if timers.listener is None:
+            return
+        for key, former in self._timers_undo:
+            if former is not None:
+                timers.listener.stopped(key, former)
+        for key in dict(self._timers_undo):
+            record = timers.records.get(key)
+            if record is not None:
+                timers.listener.started(key, record)
+
+    def rollback(self) -> None:
+        """Undo everything."""
+        self.keys.rollback()
+        self.machine.effects.clear()
+        for key, record in reversed(self._timers_undo):
+            if record is None:
+                self.machine.timers.cancel(key)
+            else:
+                self.machine.timers.start(key, record)
+
+    def get(self, key: bytes) -> KeyValue | None:
+        """Read one system record."""
+        return self.keys.get(SYSTEM, key)
+
+    def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
+        """Write one system record."""
+        return self.keys.put(SYSTEM, key, value, lease)
+
+    def delete(self, key: bytes) -> KeyValue | None:
+        """Delete one system record."""
+        return self.keys.delete(SYSTEM, key)
+
+    def scan(
+        self, start: bytes, end: bytes, limit: int = 1000, reverse: bool = False
+    ) -> list[KeyValue]:
+        """Read up to ``limit`` system records in (reverse) key order."""
+        store = self.machine.keyspace.stores[SYSTEM]
+        return store.last(start, end, limit) if reverse else store.first(start, end, limit)
+
+    def count(self, start: bytes, end: bytes, limit: int = 1000) -> int:
+        """Count system records, up to ``limit``."""
+        return min(limit, self.machine.keyspace.stores[SYSTEM].count(start, end))
+
+    def set_timer(self, key: bytes, duration_ms: int) -> None:
+        """Start a timer of the domain that ``key`` belongs to."""
+        timers = self.machine.timers
+        self._timers_undo.append((key, timers.records.get(key)))
+        domain = str(systemkey.unpack(key)[1])
+        timers.start(key, TimerRecord(domain, self.meta.index, duration_ms))
+
+    def cancel_timer(self, key: bytes) -> None:
+        """Cancel a timer, if there is one."""
+        timers = self.machine.timers
+        record = timers.records.get(key)
+        if record is not None:
+            self._timers_undo.append((key, record))
+            timers.cancel(key)
+
+    def granted_at(self, lease: int) -> int:
+        """Return the index of the entry that granted a lease; 0 if it does not exist."""
+        return granted_at(self.machine.keyspace.leases.get(lease))
+
+    def lease_exists(self, lease: int) -> bool:
+        """Return whether a lease or session exists."""
+        return self.machine.keyspace.leases.get(lease) is not None
+
+    def session_exists(self, session: int) -> bool:
+        """Return whether a lease exists and is a session."""
+        lease = self.machine.keyspace.leases.get(session)
+        return lease is not None and lease.kind == "session"
+
+    def grant_lease(self, lease: int, ttl_ms: int, kind: str) -> int:
+        """Create a lease; return its TTL in milliseconds.
+
+        Raises:
+            InvalidRequest: The id is out of range.
+            AlreadyExists: The id is taken.
+        """
+        check_id(lease, "lease")
+        index = self.meta.index.to_bytes(8, "big")
+        granted = self.keys.grant_lease(
+            lease, ttl_ms, kind, index, LEASE_TTL_MS_MIN, self.meta.actor
+        )
+        self._granted[lease] = granted.ttl_ms
+        return granted.ttl_ms
+
+    def end_lease(self, lease: int) -> LeaseRevokeResult:
+        """End a lease: delete its keys in this revision, and call the domains' hooks."""
+        if self.machine.keyspace.leases.get(lease) is None:
+            raise LeaseNotFound(LEASE_NOT_FOUND, lease=f"{lease:016x}")
+        first = len(self.keys.events)
+        self.keys.revoke_lease(lease)
+        return self.lease_ended(lease, first)
+
+    def lease_ended(self, lease: int, first: int) -> LeaseRevokeResult:
+        """Call the hooks for a lease whose keys were deleted by the events from ``first`` on."""
+        self._granted.pop(lease, None)
+        self._ended.append(lease)
+        events = self.keys.events
+        count = len(events) - first
+        # System records come last; very many user keys may precede them.
+        start = len(events)
+        while start > first and events[start - 1][0] == SYSTEM:
+            start -= 1
+        records = [event.prev_kv for _, event in events[start:]]
+        self.machine.end_lease_hooks(self, (kv for kv in records if kv is not None))
+        return LeaseRevokeResult(self.keys.header_revision, count)
+
+    def perform(self, command: Any) -> Any:
+        """Apply another command as a part of this entry."""
+        return self.machine.applies[type(command)](self, command)
+
+    def sender_and_time(self) -> tuple[str, str, int]:
+        """Return the entry's actor, origin and clock."""
+        return self.meta.actor, self.meta.origin, self.meta.clock_ms
+
+
+def granted_at(lease: StoredLease | None) -> int:
+    """Return the index of the entry that granted a lease; 0 for none."""
+    return 0 if lease is None else int.from_bytes(lease.data, "big")

@@ -1,0 +1,592 @@
+"""The replicated state machine: applies committed entries in order.
+
+`Machine.apply` depends only on the state and the entry, so all members that apply the same log have
+the same state; the hash chain verifies this. An entry never fails halfway: a refused command
+changes nothing, and the refusal is its outcome. A command that hits a bug is treated the same way,
+because an entry that crashed one member would crash it again at every start, and all other members
+too.
+
+Entries that touch very many keys are applied in slices: `apply` then returns a generator for the
+caller to drive, and the entry stays invisible until it is complete.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from dataclasses import dataclass, field
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from coordinator.replica.effects import Applied
+from coordinator.state.access.audit_log import AuditLog
+from coordinator.state.access.authorize import authorize_command
+from coordinator.state.access.core_rules import CORE_RULES, MEMBERS_ONLY
+from coordinator.state.access.store import AuthStore
+from coordinator.state.domain import Domain, Meta
+from coordinator.state.keyspace.keyspace import Keyspace
+from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
+from coordinator.state.machine import commands, formats, membership, restore
+from coordinator.state.machine.clock import ClockJump
+from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
+from coordinator.state.machine.runs import plain_puts
+from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
+from coordinator.state.machine.timers import TimerRecord, TimerTable
+from coordinator.wire import systemkey
+from coordinator.wire.command import FIRST_TIMELINE, CommandCodec, Envelope
+from coordinator.wire.culprit import culprit_of, mark_culprit
+from coordinator.wire.etcd_texts import NO_SPACE
+from coordinator.wire.raft import ConfState, Entry
+from coordinator_sdk.errors import Internal, NoSpace, NotApplied, OutcomeUnknown
+from coordinator_sdk.protocol.kv import KeyValue, Put
+from coordinator_sdk.protocol.requests import BaseRequest, answer_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator, Iterator, Sequence
+
+    from coordinator.replica.deadlines import LeaderClock
+    from coordinator.state.machine.members import Member
+    from coordinator.state.machine.membership import Decision
+
+HOOKS_PER_ENTRY: Final = 1000
+"""Limit on ``on_lease_end`` calls per entry; the rest wait for `LeaseContinue` entries."""
+SWEEP_PER_ENTRY: Final = 256
+"""Superseded versions that every entry drops, while there are any below the compact revision."""
+CHAINS_KEPT: Final = 8192
+"""Minimum number of recent entries whose hash chain is kept, for comparison with other members."""
+CHAIN_BYTES: Final = 16
+_KEPT_BYTES: Final = CHAINS_KEPT * CHAIN_BYTES
+NOSPACE: Final = "NOSPACE"
+"""The alarm that the quota is used up."""
+DEFAULT_QUOTA_BYTES: Final = 2 << 30
+
+# The cluster formats that introduced a behaviour; see `coordinator.state.machine.formats`.
+_CLOCK_FORMAT: Final = 2  # The clock can go back, to correct a jump.
+_FULL_CHAIN_FORMAT: Final = 2  # The hash chain covers the state outside the keyspace, too.
+_ANONYMOUS_RETRY_FORMAT: Final = 2  # A retry without a user gets "outcome unknown", not a refusal.
+_NOSPACE_FORMAT: Final = 5  # The alarm NOSPACE blocks the commands that use space.
+_SORTED_AUTH_FORMAT: Final = 6  # Changes of users, roles and API keys are hashed in sorted order.
+
+_encode = msgspec.msgpack.Encoder().encode
+_position = struct.Struct(">QQQI").pack
+_digest_bytes = struct.Struct(">Q").pack
+_counts = struct.Struct(">QIII").pack
+_NOTHING: Final = Commit(0, [])
+
+
+@dataclass(slots=True)
+class Changes:
+    """Changes to write to the state database, collected over several entries.
+
+    Attributes:
+        written_bytes: `Keyspace.written_bytes` before these changes.
+        versions: Rows of new versions.
+        dropped: (mod_revision, sub) of versions that compaction dropped.
+        leases: Records of leases that changed; None for one that is gone.
+        members: Members that changed or are gone.
+    """
+
+    written_bytes: int = 0
+    versions: list[Row] = field(default_factory=list)
+    dropped: list[tuple[int, int]] = field(default_factory=list)
+    leases: dict[int, bytes | None] = field(default_factory=dict)
+    members: dict[int, None] = field(default_factory=dict)
+
+
+class Machine:
+    """The replicated state and the rules by which entries change it.
+
+    Args:
+        domains: The domains whose commands and hooks become part of the machine.
+        keyspace: The keyspace as loaded; a new one by default.
+    """
+
+    def __init__(self, domains: Sequence[Domain], keyspace: Keyspace | None = None) -> None:
+        self.domains = {domain.name: domain for domain in domains}
+        self.applies: dict[type[Any], Any] = dict(commands.CORE)
+        self.consuming: frozenset[type[Any]] = frozenset(commands.CONSUMING)
+        self.domain_of: dict[type[Any], str] = {}
+        """The name of the domain of each command and query that has one."""
+        self.rules = dict(CORE_RULES)
+        """The permission rule of each command and query."""
+        self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
+        """Per command that `apply_run` accepts: its space, and the function that begins a run."""
+        self.since = dict(formats.CORE)
+        """The format that introduced each command or field, unless that was the first format."""
+        for domain in domains:
+            self._add_domain(domain)
+        kinds = (*self.applies, *membership.CHANGES)
+        self.since |= formats.fields_since(kinds)
+        self._operations = {kind: str(kind.__struct_config__.tag) for kind in kinds}
+        self.plain_tags = [_encode(self._operations[kind]) for kind in self.plain]
+        """The encoded tags of the commands in `plain`, to spot their entries without decoding."""
+        self.codec = CommandCodec(kinds)
+        self.keyspace = keyspace or Keyspace()
+        self.auth = AuthStore()
+        self.audit_log = AuditLog()
+        requests = [kind for kind in kinds if issubclass(kind, BaseRequest)]
+        self.requests = RequestTable({self._operations[kind]: answer_of(kind) for kind in requests})
+        self.timers = TimerTable()
+        self.members: dict[int, Member] = {}
+        self.members_version = 0
+        """Number of changes to members and configuration that this process has seen."""
+        self.removed: dict[int, None] = {}
+        """Members that were removed permanently."""
+        self.alarms: dict[tuple[int, str], None] = {}
+        self.hooks: deque[KeyValue] = deque()
+        """Records of ended leases whose ``on_lease_end`` has not run yet."""
+        self.lease_listener: LeaderClock | None = None
+        self.on_fault: Callable[[Any, Exception], None] | None = None
+        """Called with the command and the exception when applying hits a bug."""
+        self.conf_state = ConfState()
+        self.has_shared_log = False
+        """Whether another system keeps the log, so that replicas come and go without a vote."""
+        self.life = 0
+        """The revision at which a restored cluster began; 0 if it was never restored."""
+        self.is_just_restored = False
+        """Whether the state was restored, and no command has been applied since."""
+        self.lead_ends = 0
+        """Until this time, in microseconds, a failover raises the revision beyond the clock."""
+        self.stamp_ms = 0
+        """The timestamp of the entry that `apply` got last; `clock_ms` may be ahead of it."""
+        self.on_life: Callable[[], None] | None = None
+        """Called when the revision has jumped, after a restore or a failover, before any write."""
+        self.timeline = FIRST_TIMELINE  # The revision was last raised for this one.
+        self.index = 0
+        self.term = 0
+        self.clock_ms = 0
+        self.clock_jump = ClockJump()
+        self.quota_bytes = DEFAULT_QUOTA_BYTES
+        self.format = formats.OLDEST
+        """The cluster's format: the newest that every member understands."""
+        self.chain = bytes(CHAIN_BYTES)
+        self._chains = bytearray()
+        """The values of `chain` after recent entries, concatenated: separate small objects would
+        keep the memory around them from being freed."""
+        self.effects: list[bytes] = []
+        """The current entry's changes outside the keyspace, which `note_effect` collects."""
+        self.differs_from = 0
+        """The index from which this state is known to differ from the majority's; 0 if none."""
+        self.changes = Changes(self.keyspace.written_bytes)
+        self.leases_expired = 0
+        """Number of leases that this process has seen expire; not replicated."""
+
+    def _add_domain(self, domain: Domain) -> None:
+        self.rules |= domain.rules
+        self.domain_of |= dict.fromkeys((*domain.commands, *domain.rules), domain.name)
+        for kind, command in domain.commands.items():
+            self.applies[kind] = command.apply
+            if command.rule is None:
+                self.rules[kind] = MEMBERS_ONLY
+            if command.is_consuming:
+                self.consuming |= {kind}
+            if command.plain is not None:
+                assert command.is_consuming, "a run checks the quota"
+                self.plain[kind] = SYSTEM, command.plain
+            if command.since > formats.OLDEST:
+                self.since[kind] = command.since
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the quota is used up."""
+        return self.keyspace.bytes_used >= self.quota_bytes
+
+    @property
+    def refuses_growth(self) -> bool:
+        """Whether commands that use space are refused: the quota is used up, or NOSPACE is set."""
+        alarms = self.alarms
+        if alarms and self.format >= _NOSPACE_FORMAT and any(name == NOSPACE for _, name in alarms):
+            return True
+        return self.keyspace.bytes_used >= self.quota_bytes
+
+    def begin(self, index: int, term: int, conf_state: ConfState) -> None:
+        """Initialize the machine of a new cluster at its first snapshot."""
+        self.index, self.term, self.conf_state = index, term, conf_state
+        self._chains += self.chain
+
+    def meta(self) -> dict[str, object]:
+        """Return the metadata that the state database keeps beside rows and records."""
+        return {
+            "applied_index": self.index,
+            "applied_term": self.term,
+            "clock_ms": self.clock_ms,
+            "leap": self.clock_jump.facts(),
+            "chain": self.chain,
+            "differs_from": self.differs_from,
+            "quota_bytes": self.quota_bytes,
+            "format": self.format,
+            "clients_registered": self.requests.registered,
+            "conf_state": _encode(self.conf_state),
+            "keyspace": _encode(self.keyspace.meta),
+            "hooks": _encode(list(self.hooks)),
+            "alarms": [list(alarm) for alarm in self.alarms],
+            "removed": list(self.removed),
+            "life": [self.life, self.is_just_restored],
+            "timeline": [
+                self.timeline,
+                [list(gap) for gap in self.keyspace.log.gaps],
+                self.lead_ends,
+            ],
+            "auth": self.auth.meta(),
+            "trail": self.audit_log.meta(),
+        }
+
+    def load_meta(self, meta: dict[str, Any]) -> None:
+        """Load what `meta` returned; the keyspace must be loaded already."""
+        self.index = meta["applied_index"]
+        self.term = meta["applied_term"]
+        self.clock_ms = meta["clock_ms"]
+        self.clock_jump = ClockJump(*meta.get("leap", ()))
+        self.chain = meta["chain"]
+        self._chains += self.chain
+        self.differs_from = meta.get("differs_from", 0)
+        self.quota_bytes = meta["quota_bytes"]
+        self.format = meta.get("format", formats.OLDEST)
+        self.requests.registered = meta.get("clients_registered", 0)
+        self.conf_state = msgspec.msgpack.decode(meta["conf_state"], type=ConfState)
+        self.hooks = deque(msgspec.msgpack.decode(meta["hooks"], type=list[KeyValue]))
+        self.alarms = dict.fromkeys((member, alarm) for member, alarm in meta["alarms"])
+        self.removed = dict.fromkeys(meta.get("removed", ()))
+        self.life, self.is_just_restored = meta.get("life", (0, False))
+        self.timeline, gaps, *lead = meta.get("timeline", (FIRST_TIMELINE, ()))
+        self.lead_ends = lead[0] if lead else 0
+        self.keyspace.log.gaps = [(before, last) for before, last in gaps]
+
+    def apply(self, entry: Entry) -> Applied | Generator[None, None, Applied]:
+        """Apply the next entry.
+
+        Args:
+            entry: A committed normal entry; its index follows the last one applied.
+
+        Returns:
+            The result; or, for a large entry, a generator that returns it once driven to its end.
+            No other entry may be applied meanwhile.
+
+        Raises:
+            UnknownCommand: This program is too old for the log.
+        """
+        assert entry.index == self.index + 1, (entry.index, self.index)
+        if not entry.data:
+            return self._finish(entry, None, None)
+        envelope = self.codec.decode(entry.data)
+        self.stamp_ms = envelope.clock_ms
+        if envelope.clock_ms != self.clock_ms:
+            self.advance_clock(envelope.clock_ms)
+        if self.is_just_restored:
+            restore.begin_life(self, envelope.clock_ms, entry.data)
+        if envelope.client:
+            if envelope.actor:
+                self.requests.claim(envelope.client, envelope.actor)
+            if (earlier := self.earlier_outcome(envelope)) is not None:
+                return self._finish(entry, None, earlier)
+        if self.auth.enabled and (refused := self.authorize(envelope)) is not None:
+            return self._finish(entry, envelope, refused)
+        meta = Meta(
+            entry.index,
+            entry.term,
+            envelope.client,
+            envelope.sequence,
+            envelope.actor,
+            envelope.origin,
+            self.clock_ms,
+        )
+        txn = EntryTxn(self, meta)
+        body = envelope.body
+        kind = type(body)
+        if kind in commands.MAY_BE_LARGE and commands.is_large(self, body):
+            return self._apply_in_slices(entry, envelope, txn)
+        try:
+            if kind in self.consuming and self.refuses_growth:
+                raise NoSpace(NO_SPACE, limit="quota")
+            result = self.applies[kind](txn, body)
+        except Exception as error:
+            return self._fail(entry, envelope, txn, error)
+        commit = txn.commit()
+        return self._finish(entry, envelope, self._outcome(txn, result), commit)
+
+    def timestamp_for(self, wall_ms: int) -> int:
+        """Return the timestamp for a new command. In format 1 it never goes backwards."""
+        return wall_ms if self.format >= _CLOCK_FORMAT else max(wall_ms, self.clock_ms)
+
+    def advance_clock(self, stamp_ms: int) -> None:
+        """Move the cluster's clock to an entry's timestamp; backwards only to correct a jump."""
+        clock_ms = self.clock_ms
+        if self.format < _CLOCK_FORMAT:
+            self.clock_ms = max(clock_ms, stamp_ms)
+            return
+        self.clock_ms = self.clock_jump.follow(clock_ms, stamp_ms)
+        if self.clock_ms < clock_ms:
+            self.keyspace.times.set_back(self.clock_ms)
+            if self.auth.correct_key_times(self.clock_ms):
+                self.extend_chain_with_auth()
+
+    def _apply_in_slices(
+        self, entry: Entry, envelope: Envelope[Any], txn: EntryTxn
+    ) -> Generator[None, None, Applied]:
+        try:
+            result = yield from commands.apply_large(txn, envelope.body)
+        except Exception as error:
+            return self._fail(entry, envelope, txn, error)
+        rows, digests = txn.keys.prepared_rows()
+        commit = txn.commit()
+        return self._finish(entry, envelope, self._outcome(txn, result), commit, rows, digests)
+
+    def _outcome(self, txn: EntryTxn, result: Any) -> Outcome:
+        keys = txn.keys
+        if not keys.reads_history:
+            return Outcome(self.keyspace.revision, result)
+        return Outcome(self.keyspace.revision, result, None, keys.pending or None, True)
+
+    def _fail(
+        self, entry: Entry, envelope: Envelope[Any], txn: EntryTxn, error: Exception
+    ) -> Applied:
+        """Roll an entry back that was refused, or whose command raised an unexpected error."""
+        txn.rollback()
+        if isinstance(error, (MemoryError, RecursionError)):
+            raise error  # Not deterministic: other members may apply the entry.
+        key, is_refusal = culprit_of(error), isinstance(error, NotApplied)
+        # A hook or timer has no caller to refuse, so a refusal from it is a fault as well.
+        if self.on_fault is not None and (key or not is_refusal):
+            self.on_fault(envelope.body, error)
+        if not isinstance(error, NotApplied):
+            error = Internal("applying the command failed by a mistake of ours; nothing changed")
+        if key and self.format >= SKIP_FORMAT and hasattr(envelope.body, "skip"):
+            error.details[CULPRIT] = key
+        return self._finish(entry, envelope, self.refusal(error))
+
+    def earlier_outcome(self, envelope: Envelope[Any]) -> Outcome | None:
+        """Return the outcome of an earlier try, or a refusal; None for a first try."""
+        if self.auth.enabled and not envelope.actor:
+            client, sequence = envelope.client, envelope.sequence
+            if self.format >= _ANONYMOUS_RETRY_FORMAT and self.requests.has(client, sequence):
+                return self.refusal(OutcomeUnknown("only its user is told what became of a change"))
+            return self.authorize(envelope)
+        try:
+            stored = self.requests.find(
+                envelope.client,
+                envelope.sequence,
+                envelope.body,
+                envelope.floor,
+                envelope.actor,
+            )
+        except (NotApplied, OutcomeUnknown) as error:
+            return self.refusal(error)
+        return None if stored is None else _outcome_of(stored)
+
+    def authorize(self, envelope: Envelope[Any]) -> Outcome | None:
+        """Authorize a command: return the refusal if its sender lacks permission, else None."""
+        try:
+            authorize_command(self, envelope)
+        except NotApplied as error:
+            return self.refusal(error)
+        except Exception as error:
+            # A bug in a rule denies the command; it must not stop the member.
+            if self.on_fault is not None:
+                self.on_fault(envelope.body, error)
+            return self.refusal(Internal("judging the command failed by a mistake of ours"))
+        return None
+
+    def refusal(self, error: Any) -> Outcome:
+        """Return the outcome of a command that was refused."""
+        return Outcome(self.keyspace.revision, None, (error.code, error.message, error.details))
+
+    def _finish(
+        self,
+        entry: Entry,
+        envelope: Envelope[Any] | None,
+        outcome: Outcome | None,
+        commit: Commit = _NOTHING,
+        rows: list[Row] | None = None,
+        digests: bytes = b"",
+    ) -> Applied:
+        """Finish an entry: update request table, database rows, audit log and chain, and sweep.
+
+        For a large entry, ``rows`` and ``digests`` have been prepared in slices.
+        """
+        self.index = entry.index
+        self.term = entry.term
+        if envelope is not None and envelope.client and outcome is not None:
+            self.requests.record(
+                envelope.client,
+                envelope.sequence,
+                envelope.floor,
+                envelope.body,
+                outcome,
+                entry.index,
+                self.format,
+            )
+        events = commit.events
+        if rows is not None:
+            self.changes.versions += rows
+        elif len(events) == 1:
+            space, event = events[0]
+            self.changes.versions.append(row_of(space, 0, event))
+        elif events:
+            self.changes.versions += rows_of(events)
+        if events and envelope is not None:
+            operation = self._operations[type(envelope.body)]
+            self.audit_log.note(self.keyspace.revision, envelope, operation, self.clock_ms)
+        self._extend_chain(outcome, commit.digests, digests)
+        # Cheaper than asking the keyspace with every entry.
+        compact_revision = self.keyspace.compact_revision
+        if compact_revision:
+            if self.keyspace.is_sweepable:
+                self.changes.dropped += self.keyspace.sweep(SWEEP_PER_ENTRY)
+            if self.audit_log.is_sweepable(compact_revision):
+                self.audit_log.sweep(compact_revision, SWEEP_PER_ENTRY)
+        return Applied(entry.index, outcome, events)
+
+    def _extend_chain(
+        self, outcome: Outcome | None, digests: Sequence[int], encoded: bytes
+    ) -> None:
+        """chain(i) = H(chain(i-1), i, live rows, effects, result code); members compare it.
+
+        From format 2 on it also covers the clock, leases, timers, clients and all other state.
+        """
+        keyspace = self.keyspace
+        position = _position(self.index, keyspace.revision, keyspace.digest, len(digests))
+        parts = [self.chain, position]
+        parts += (encoded,) if encoded else map(_digest_bytes, digests)
+        if outcome is not None and outcome.error is not None:
+            parts.append(outcome.error[0].encode())
+        if self.format >= _FULL_CHAIN_FORMAT:
+            parts.append(self.counts())
+            if self.effects:
+                parts += self.effects
+                self.effects = []
+        # Hash in one call: several calls cost more than the hashing itself.
+        self.chain = chain = blake2b(b"".join(parts), digest_size=CHAIN_BYTES).digest()
+        self._keep_chains(chain)
+
+    def _keep_chains(self, chains: bytes) -> None:
+        self._chains += chains
+        if len(self._chains) >= 2 * _KEPT_BYTES:
+            del self._chains[:_KEPT_BYTES]
+
+    def counts(self) -> bytes:
+        """Return the clock and the numbers of leases, timers and clients, for the hash chain."""
+        if self.format < _FULL_CHAIN_FORMAT:
+            return b""
+        leases, timers = self.keyspace.leases.by_id, self.timers.records
+        return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
+
+    def finish_run(self, last: Entry, chains: list[bytes]) -> None:
+        """Advance index, term and hash chain past a run; see `apply_run`."""
+        self.index, self.term, self.chain = last.index, last.term, chains[-1]
+        self._keep_chains(b"".join(chains))
+
+    def note_effect(self, *facts: object) -> None:
+        """Include a change outside the keyspace in the hash chain."""
+        if self.format >= _FULL_CHAIN_FORMAT:
+            self.effects.append(_encode(facts))
+
+    def mark_damaged(self) -> None:
+        """Mark this state as damaged, by a hash chain that matches no other member's."""
+        self.differs_from = self.index
+        self.chain = blake2b(self.chain + b"damaged", digest_size=CHAIN_BYTES).digest()
+        self._chains.clear()
+        self._chains += self.chain
+
+    def chain_at(self, index: int) -> bytes | None:
+        """Return the hash chain after an entry; None if it is not applied yet, or is too old."""
+        end = len(self._chains) - (self.index - index) * CHAIN_BYTES
+        return (
+            bytes(self._chains[end - CHAIN_BYTES : end]) if 0 < end <= len(self._chains) else None
+        )
+
+    @property
+    def first_chain(self) -> int:
+        """The earliest entry after which the hash chain is still known."""
+        return self.index + 1 - len(self._chains) // CHAIN_BYTES
+
+    def extend_chain_with_auth(self) -> None:
+        """Include a change of users, roles or API keys in the hash chain."""
+        effects = self.auth.take_effects(is_sorted=self.format >= _SORTED_AUTH_FORMAT)
+        self.chain = blake2b(self.chain + effects, digest_size=CHAIN_BYTES).digest()
+
+    def apply_conf_change(self, entry: Entry, decision: Decision, conf_state: ConfState) -> Applied:
+        """Apply a configuration change, or record that it was refused.
+
+        Args:
+            entry: The entry.
+            decision: The result of `membership.decide` for it.
+            conf_state: The configuration that the consensus core now uses.
+        """
+        assert entry.index == self.index + 1, (entry.index, self.index)
+        former = self.conf_state
+        if conf_state != former:
+            self.conf_state = conf_state
+            self.members_version += 1
+            self.note_effect(conf_state)
+        envelope, outcome = decision.envelope, decision.outcome
+        if envelope is not None and outcome is None:
+            outcome = Outcome(
+                self.keyspace.revision, membership.update_member_table(self, envelope.body, former)
+            )
+        self.raise_format()
+        return self._finish(entry, envelope, outcome)
+
+    def raise_format(self) -> None:
+        """Raise the cluster's format to the newest that all members know now."""
+        former, self.format = self.format, formats.raised(self)
+        if former < _NOSPACE_FORMAT <= self.format:
+            # NOSPACE takes effect now: a forgotten alarm must not suddenly block all writes.
+            for alarm in [alarm for alarm in self.alarms if alarm[1] == NOSPACE]:
+                del self.alarms[alarm]
+
+    def note_member(self, member: int) -> None:
+        """Record that a member changed or was removed, for the database and the hash chain."""
+        self.changes.members[member] = None
+        self.note_effect(member, self.members.get(member))
+        self.members_version += 1
+
+    def end_lease_hooks(self, txn: EntryTxn, records: Iterator[KeyValue]) -> None:
+        """Call ``on_lease_end`` for an ended lease's records; defer those over the limit."""
+        budget = HOOKS_PER_ENTRY
+        for record in records:
+            domain = self.domains.get(str(systemkey.unpack(record.key)[1]))
+            if domain is None or domain.on_lease_end is None:
+                continue
+            if budget:
+                budget -= 1
+                try:
+                    domain.on_lease_end(txn, record)
+                except Exception as error:
+                    mark_culprit(error, record.key)
+                    raise
+            else:
+                self.hooks.append(record)
+
+    def fire_timer(self, txn: EntryTxn, key: bytes, record: TimerRecord) -> None:
+        """Run a timer that is due."""
+        if self.format >= SKIP_FORMAT:
+            txn.cancel_timer(key)  # A rollback restores the timer, so that the leader retries it.
+        else:
+            self.timers.cancel(key)
+        domain = self.domains.get(record.domain)
+        if domain is not None and domain.on_timer is not None:
+            try:
+                domain.on_timer(txn, key)
+            except Exception as error:
+                mark_culprit(error, key)
+                raise
+
+    def timer_work(self, key: bytes, record: TimerRecord) -> int:
+        """Return how many records a timer may change; 1 unless its domain declares more."""
+        domain = self.domains.get(record.domain)
+        if domain is None or not domain.timer_work:
+            return 1
+        return domain.timer_work.get(str(systemkey.unpack(key)[2]), 1)
+
+
+def _outcome_of(stored: StoredOutcome) -> Outcome:
+    if stored.truncated:
+        error = Internal(
+            f"applied at revision {stored.revision}; its result was not kept",
+            revision=stored.revision,
+        )
+        return Outcome(stored.revision, None, (error.code, error.message, error.details))
+    return Outcome(stored.revision, stored.result, stored.error)

@@ -1,0 +1,106 @@
+"""Which clients the request table evicts, and how much it keeps; the same on every member."""
+
+import pytest
+
+from coordinator.state.machine import requests
+from coordinator.wire.command import FORMAT, ClientsSeen, MemberPublish
+from coordinator_sdk.errors import Internal, OutcomeUnknown
+from coordinator_sdk.protocol.kv import Delete, Put
+from tests.replica.member import MEMBER, Member, state_of
+
+DAEMON, LOST = 11, 12
+
+
+@pytest.fixture
+def member(monkeypatch: pytest.MonkeyPatch) -> Member:
+    """Make a member whose cluster remembers few clients, and knows two of them."""
+    monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
+    member = Member()
+    member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:1"]))
+    for client in (DAEMON, LOST):
+        member.register(client)
+        member.execute(Put(b"a", b"1"), client=client, sequence=1)
+    return member
+
+
+def knows(member: Member, client: int) -> bool:
+    """Whether a client is known, here and after a start."""
+    assert state_of(member.reloaded()) == state_of(member.machine)
+    return member.machine.requests.knows(client)
+
+
+def test_a_live_client_is_not_evicted(member: Member) -> None:
+    """A client that is reported as alive stays, whether or not it writes; a lost one is evicted
+    once enough others have registered since."""
+    for number in range(1, 10):
+        member.register(100 + number)
+        if number % 2:
+            member.execute(ClientsSeen([DAEMON, 999], []))
+        assert knows(member, LOST) == (number <= 4)
+    assert knows(member, DAEMON)
+    assert not knows(member, 999)
+    assert isinstance(member.refusal(Put(b"a", b"2"), client=LOST, sequence=1), OutcomeUnknown)
+
+
+def test_registering_again_counts_as_activity(member: Member) -> None:
+    """A client that returns counts as recent as a new one."""
+    for client in (101, 102, 103):
+        member.register(client)
+    member.register(LOST)
+    for client in (104, 105):
+        member.register(client)
+    assert (knows(member, LOST), knows(member, DAEMON)) == (True, False)
+
+
+def test_a_goodbye_removes_the_client(member: Member) -> None:
+    """A client that said goodbye is forgotten, unless it has been used since."""
+    said = member.machine.index
+    member.execute(Put(b"a", b"2"), client=DAEMON, sequence=2, floor=2)
+    member.execute(ClientsSeen([], [(DAEMON, said), (LOST, said), (999, said)]))
+    assert (knows(member, DAEMON), knows(member, LOST)) == (True, False)
+
+
+def test_a_large_result_is_kept(member: Member) -> None:
+    """A client that pops a large job from a queue gets it on retry if the first response was
+    lost."""
+    job = bytes(1 << 20)
+    member.execute(Put(b"job", job))
+    first = member.execute(Delete(b"job", prev_kv=True), client=DAEMON, sequence=2)
+    assert knows(member, DAEMON)
+    member.restart(saves=True)
+    again = member.execute(Delete(b"job", prev_kv=True), client=DAEMON, sequence=2)
+    assert again == first
+    assert again.prev_kvs[0].value == job
+
+
+def test_results_are_bounded(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Results take a bounded number of bytes, per client and in all: the oldest are evicted, and
+    then reported as applied."""
+    monkeypatch.setattr(requests, "CLIENT_BYTES_MAX", 5000)
+    monkeypatch.setattr(requests, "TABLE_BYTES_MAX", 7000)
+
+    def take(client: int, number: int) -> None:
+        member.execute(Put(b"%d" % number, bytes(2000)))
+        body = Delete(b"%d" % number, prev_kv=True)
+        member.execute(body, client=client, sequence=number)
+
+    def is_kept(client: int, number: int) -> bool:
+        answer = member.propose(
+            Delete(b"%d" % number, prev_kv=True), client=client, sequence=number
+        )
+        member.settle()
+        error = answer.outcome.error
+        assert error is None or error[0] == Internal.code
+        return error is None
+
+    for number in (2, 3, 4):
+        take(LOST, number)
+    assert [is_kept(LOST, number) for number in (2, 3, 4)] == [False, True, True]
+    take(DAEMON, 2)
+    assert [is_kept(LOST, number) for number in (3, 4)] == [True, True]
+    assert knows(member, LOST)
+    take(DAEMON, 3)
+    assert [is_kept(LOST, number) for number in (3, 4)] == [False, False]
+    assert [is_kept(DAEMON, number) for number in (2, 3)] == [True, True]
+    assert knows(member, DAEMON)
+    assert member.machine.requests._bytes == member.reloaded().requests._bytes < 7000

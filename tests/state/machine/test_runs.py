@@ -1,0 +1,228 @@
+"""Applying a run of plain commands at once has the same result as applying each entry."""
+
+import random
+from collections import Counter
+from typing import Any
+
+import pytest
+
+from coordinator.domains import DOMAINS, apis
+from coordinator.replica.effects import Applied
+from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.runs import apply_run
+from coordinator.wire.command import FORMAT, Envelope, QuotaSet
+from coordinator.wire.raft import ConfState, Entry
+from coordinator_sdk.protocol.auth import (
+    Access,
+    AuthEnable,
+    DomainPermission,
+    KeyPermission,
+    RoleAdd,
+    RoleGrant,
+    UserAdd,
+    UserGrantRole,
+)
+from coordinator_sdk.protocol.cluster import ClientRegister
+from coordinator_sdk.protocol.kv import (
+    Compact,
+    Delete,
+    Guard,
+    LeaseGrant,
+    LeaseRevoke,
+    Put,
+    PutResult,
+    Txn,
+)
+from coordinator_sdk.protocol.topics import (
+    Retention,
+    TopicCreate,
+    TopicDelete,
+    TopicPublish,
+    TopicPublishResult,
+)
+from tests.replica.member import state_of
+
+CLIENTS = (5, 6)
+LEASE = 9
+TOPICS = [
+    TopicCreate("default", "orders", Retention(0, 25, 0)),
+    TopicCreate("default", "orders.eu", Retention(0, 0, 3000)),
+]
+USERS: list[Any] = [
+    *[UserAdd(user, no_password=True) for user in ("root", "writer")],
+    RoleAdd("some"),
+    RoleGrant("some", KeyPermission(int(Access.READWRITE), b"a", b"c")),
+    RoleGrant("some", domain=DomainPermission("topic:publish", "default", "orders*")),
+    UserGrantRole("writer", "some"),
+    AuthEnable(),
+]
+
+
+def machine_of(format: int) -> Machine:
+    """Give a state machine of one member."""
+    machine = Machine(DOMAINS)
+    machine.begin(1, 1, ConfState(voters=(1,)))
+    machine.format = format
+    return machine
+
+
+class Log:
+    """Draws a log in which runs of plain commands meet everything that ends them."""
+
+    def __init__(self, seed: int, *, has_users: bool) -> None:
+        self.draw = random.Random(seed)
+        self.entries: list[Entry] = []
+        self.clock_ms = 1_700_000_000_000
+        self.sequences = dict.fromkeys(CLIENTS, 0)
+        self.actors = ["writer", "writer", "root", ""] if has_users else [""]
+        self.actor = ""
+        for client in CLIENTS:
+            self.add(ClientRegister(client))
+        for body in [LeaseGrant(60_000, LEASE), *TOPICS, *(USERS if has_users else [])]:
+            self.add(body)
+        self.add(QuotaSet(90_000), cause="test")
+        while len(self.entries) < 400:
+            self._add_frame()
+
+    def add(self, body: Any, client: int = 0, sequence: int = 0, cause: str = "") -> None:
+        """Add an entry."""
+        envelope = Envelope(
+            FORMAT,
+            client,
+            sequence,
+            max(0, sequence - self.draw.choice((5, 40, 400))),
+            self.actor,
+            self.draw.choice(("here",) * 20 + ("there",)),
+            cause,
+            self.draw.choice(("",) * 30 + ("trace",)),
+            self.clock_ms,
+            body,
+            1 << 40,
+        )
+        term = 1 + len(self.entries) // 150
+        self.entries.append(Entry(term, len(self.entries) + 2, data=encode(envelope)))
+
+    def _add_frame(self) -> None:
+        """Add what a client sends at once, at times with something else in it."""
+        draw = self.draw
+        self.clock_ms += draw.choice((0, 1, 5, 900, 3000, -2000, 40_000_000))
+        client = draw.choice((0, *CLIENTS, *CLIENTS, *CLIENTS, 404))
+        command = draw.choice((self._command, self._message))
+        for _ in range(draw.choice((1, 2, 20, 60))):
+            sequence = 0
+            if draw.random() < 0.1:
+                self.actor = draw.choice(self.actors)
+            if client in CLIENTS:
+                self.sequences[client] += 1
+                sequence = self.sequences[client]
+                if draw.random() < 0.03:
+                    sequence = max(1, sequence - draw.randrange(60))  # A retry, or out of order.
+            self.add(command(), client, sequence)
+
+    def _command(self) -> Any:
+        draw = self.draw
+        key = draw.choice((b"a", b"aa", b"b", b"bb", b"d", b"%d" % draw.randrange(30)))
+        value = draw.randbytes(draw.choice((0, 3, 300)))
+        if draw.random() < 0.93:
+            return Put(key, value)
+        return draw.choice(
+            (
+                Put(key, value, lease=LEASE),
+                Put(key, value, lease=404),
+                Put(key, value, prev_kv=True),
+                Put(key, ignore_value=True),
+                Put(key, value, ignore_lease=True),
+                Put(key, value, guard=Guard("locks", "default", "x", 3, 4, "me")),
+                Delete(key),
+                Delete(b"a", b"c"),
+                Txn(success=[Put(b"x", b"kv.put"), Delete(b"a")]),
+                Compact(draw.randrange(1, 300)),
+                LeaseRevoke(LEASE),
+            )
+        )
+
+    def _message(self) -> Any:
+        draw = self.draw
+        topic = draw.choice(("orders", "orders", "orders.eu", "bills"))
+        payload = draw.randbytes(draw.choice((0, 3, 300)))
+        if draw.random() < 0.95:
+            return TopicPublish("default", topic, payload, draw.choice(({}, {}, {"kind": "new"})))
+        retention = Retention(0, draw.choice((0, 12, 100)), draw.choice((0, 9000)))
+        return draw.choice(
+            (
+                TopicPublish("default", topic, payload, id=str(draw.randrange(9))),
+                TopicPublish("default", topic, payload, expected_sequence=draw.randrange(9)),
+                TopicPublish("default", topic, payload, delay_ms=1000),
+                TopicPublish("default", topic, payload, at_ms=self.clock_ms + 1000),
+                TopicPublish(
+                    "default", topic, payload, guard=Guard("locks", "default", "x", 3, 4, "me")
+                ),
+                TopicCreate("default", topic, retention),
+                TopicDelete("default", topic),
+            )
+        )
+
+
+encode = machine_of(FORMAT).codec.encode
+
+
+def whole_state(machine: Machine) -> dict[str, Any]:
+    """Give what is replicated, and what the state database gets of it."""
+    changes, keyspace = machine.changes, machine.keyspace
+    log = keyspace.log
+    return state_of(machine) | {
+        "rows": (changes.versions, changes.dropped, changes.leases),
+        "clients": machine.requests.dump_changes(),
+        "results": (dict(machine.requests._clients_with_results), machine.requests._bytes),
+        "audit": dict(machine.audit_log.changed),
+        "tail": [log.events(revision) for revision in range(log.first, log.last + 1)],
+        "tail bytes": (log.first, log.last, log.bytes_held),
+        "bytes": (keyspace.bytes_used, keyspace.history_bytes, keyspace.written_bytes),
+        "times": keyspace.times.samples(),
+        "keys": [list(store.keys) for store in keyspace.stores],
+        "deleted_keys": [list(store.deleted_keys) for store in keyspace.stores],
+        "chains": [machine.chain_at(index) for index in range(2, machine.index + 1)],
+    }
+
+
+@pytest.mark.parametrize("format", [1, FORMAT])
+@pytest.mark.parametrize("has_users", [False, True])
+def test_runs_give_the_same_result_as_the_general_path(format: int, has_users: bool):
+    """State, hash chains, events and rows are the same, whatever a run contains."""
+    applied_in_runs = Counter[type[Any]]()
+    pushed_out = 0
+    for seed in range(10):
+        log = Log(seed, has_users=has_users)
+        judge, machine = machine_of(format), machine_of(format)
+        entries, position = log.entries, 0
+        while position < len(entries):
+            run = apply_run(machine, entries, position, len(entries))
+            if run is not None:
+                for result, events in zip(run.results, run.changes, strict=True):
+                    applied = judge.apply(entries[position])
+                    assert isinstance(applied, Applied)
+                    assert applied.events == events
+                    assert applied.outcome is not None
+                    assert applied.outcome.result == result
+                    position += 1
+                applied_in_runs[type(run.results[0])] += len(run.results)
+                pushed_out += sum([len(events) - 1 for events in run.changes])
+            else:
+                assert machine.apply(entries[position]) == judge.apply(entries[position])
+                position += 1
+            assert machine.chain == judge.chain, (seed, position)
+        assert whole_state(machine) == whole_state(judge), seed
+        changes = machine.changes
+        sizes = [len(row[3]) + len(row[7]) + OVERHEAD_BYTES for row in changes.versions]
+        assert sum(sizes) == machine.keyspace.written_bytes - changes.written_bytes
+    assert min(applied_in_runs[PutResult], applied_in_runs[TopicPublishResult]) > 150
+    assert pushed_out > 20
+
+
+def test_runs_contain_nothing_for_the_event_log():
+    """Nothing that happens in a run belongs in the event log, which does not see runs."""
+    operations = {str(kind.__struct_config__.tag) for kind in machine_of(FORMAT).plain}
+    told = frozenset[str]().union(*(api.events.operations for api in apis()))
+    assert told
+    assert operations.isdisjoint(told)
