@@ -20,14 +20,14 @@ from coordinator.cli.serve import build_parser, settings_of
 from coordinator.config import ConfigError, parse_url
 from coordinator.domains import apis
 from coordinator.domains.schedules import model as schedules
+from coordinator.engines.raft.boot import Booted
+from coordinator.engines.raft.group import RaftGroup
 from coordinator.net.peers.dialling import Dialler
 from coordinator.net.peers.errors import PeerUnreachable
 from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.tls.setup import peer_credentials
-from coordinator.node.boot import Booted
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
 from coordinator.node.node import Node
-from coordinator.node.raft_group import RaftGroup
 from coordinator.state.machine.entry import granted_at
 from coordinator.storage.files import DiskFiles
 from coordinator.storage.identity import DataDirectory

@@ -16,7 +16,7 @@ from coordinator_sdk import Client, jobs
 from coordinator_sdk._grants import grants
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests import forked
-from tests.engines import differences
+from tests.engines.contract import differences
 
 # `ci` gives the same examples on every run; `soak` looks further: HYPOTHESIS_PROFILE=soak.
 settings.register_profile(
@@ -40,7 +40,7 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 grants.GRACE_SECONDS = jobs.GRACE_SECONDS = 20.0
 
 
-FIRST = {"engines": -2.0, "simulation": -1.0}
+FIRST = {"contract": -2.0, "simulation": -1.0}
 """Folders whose tests come before all others."""
 BEGAN = time.monotonic()
 
@@ -61,7 +61,9 @@ def pytest_configure(config: pytest.Config) -> None:
     """Fork the servers of the quick tests; the slow ones have them started as users do, unless time
     is short."""
     if config.getoption("engine") != "raft":
-        from tests.engines import shared  # Everything else does without a server's modules.
+        from tests.engines.contract import (
+            shared,  # Everything else does without a server's modules.
+        )
 
         shared.use(config.getoption("engine"))
     if config.getoption("markexpr") == "not slow" or config.getoption("forked"):

@@ -247,7 +247,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     from coordinator.api.server import Server, listen, listen_for_probes
     from coordinator.app import build_app
     from coordinator.domains import apis
-    from coordinator.node.engines import shared_log_of
+    from coordinator.engines.select import shared_log_of
     from coordinator.node.group import MembershipEnded
     from coordinator.node.node import Node
 

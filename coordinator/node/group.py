@@ -1,7 +1,7 @@
 """A member's view of its cluster: the interface for the node and the API, whatever the engine.
 
-`coordinator.node.raft_group.RaftGroup` replicates a log with the other members;
-`coordinator.node.shared_log.group.SharedGroup` reads a log that another system keeps.
+`coordinator.engines.raft.group.RaftGroup` replicates a log with the other members;
+`coordinator.engines.shared.group.SharedGroup` reads a log that another system keeps.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from coordinator.state.machine.machine import Machine
 from coordinator_sdk.errors import NotApplied
 
 if TYPE_CHECKING:
+    from coordinator.engines.raft.keepalive import OnLeaseTimes
     from coordinator.net.peers.interfaces import Links
     from coordinator.net.peers.traffic import LinkState
     from coordinator.node.faults.leader_state import LeaderState
     from coordinator.node.opened import OpenedMember
-    from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
     from coordinator.wire.raft import Message
     from coordinator_sdk.errors import CoordinatorError

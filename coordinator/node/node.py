@@ -8,24 +8,24 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from coordinator.engines.raft.boot import Booted, boot
+from coordinator.engines.raft.group import RaftGroup
+from coordinator.engines.raft.membership_changes import publication
+from coordinator.engines.shared.boot import BootedReplica, boot_replica
+from coordinator.engines.shared.group import SharedGroup
 from coordinator.net.peers.network import StreamNetwork
-from coordinator.node.boot import Booted, boot
 from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.faults.disk_stall import DiskStall
 from coordinator.node.group import Group, GroupHost, MemberRemoved, MembershipEnded
 from coordinator.node.housekeeping import Housekeeping
 from coordinator.node.loop import TurnLoop
-from coordinator.node.membership.changes import publication
 from coordinator.node.persistence import Persistence
-from coordinator.node.raft_group import RaftGroup
 from coordinator.node.serving.connected_clients import ConnectedClients
 from coordinator.node.serving.freshness import Freshness
 from coordinator.node.serving.refusals import refusal_of
 from coordinator.node.serving.turns import Turns
 from coordinator.node.serving.watch_catchup import WatchCatchup
-from coordinator.node.shared_log.boot import BootedReplica, boot_replica
-from coordinator.node.shared_log.group import SharedGroup
 from coordinator.node.status import status_of
 from coordinator.replica.effects import VALID_MS, Proposal, refused_retry
 from coordinator.state.keyspace.watch import WatchHub
@@ -50,12 +50,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from coordinator.config import Config
+    from coordinator.engines.raft.keepalive import OnLeaseTimes
+    from coordinator.engines.shared.core.ports import SharedLog
     from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.net.tls.credentials import TlsCredentials
     from coordinator.node.environment import Environment
-    from coordinator.node.peers.keepalive import OnLeaseTimes
     from coordinator.replica.replica import Replica
-    from coordinator.sharedlog.ports import SharedLog
     from coordinator.state.access.audit_log import AuditRecord
     from coordinator.state.domain import Domain
     from coordinator.state.keyspace.records import Events

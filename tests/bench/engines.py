@@ -33,7 +33,7 @@ from tests.bench.workloads import (
     put_c64,
 )
 from tests.compat.etcd import etcd_cluster, etcd_program
-from tests.pglog.servers import open_folder, programs
+from tests.engines.postgres.servers import open_folder, programs
 from tools.postgres import LocalPostgres, release
 
 BEGIN = "<!-- engines: written by `python -m tests.bench.engines` -->"

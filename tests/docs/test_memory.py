@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from coordinator.engines.raft import boot
 from coordinator.net.peers.limits import TransportLimits
-from coordinator.node import boot, persistence
+from coordinator.node import persistence
 from coordinator.state.keyspace import history
 from coordinator.state.machine import requests
 from coordinator.storage import engine, state, write_behind

@@ -11,13 +11,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from coordinator.etcdlog.log import EtcdLog
-from coordinator.etcdlog.settings import EtcdSettings
-from coordinator.sharedlog.ports import (
-    WINDOW,
-    LogFull,
-    LogUnreachable,
-)
+from coordinator.engines.etcd.log import EtcdLog
+from coordinator.engines.etcd.settings import EtcdSettings
+from coordinator.engines.shared.core.ports import WINDOW, LogFull, LogUnreachable
 from tests.drill.etcd_faults import in_turns, troubled_etcd
 
 SECONDS = 600.0

@@ -13,9 +13,9 @@ from typing import Any
 
 import asyncpg
 
-from coordinator.pglog.log import SESSIONS_MAX
+from coordinator.engines.postgres.log import SESSIONS_MAX
 from tests.drill.shared_engine import engine_drill, how_they_ended, replicas, write
-from tests.pglog.servers import (
+from tests.engines.postgres.servers import (
     Pair,
     administer,
     end_sessions,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.pglog.log import SESSIONS_MAX
+from coordinator.engines.postgres.log import SESSIONS_MAX
 from tests.drill.postgres_engine import postgres_engine
 
 

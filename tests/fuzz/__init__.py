@@ -31,7 +31,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     ),
     "gateway_json": ("coordinator.etcd.messages.go_json", "coordinator.etcd.messages.message_json"),
     "hpack": ("coordinator.net.grpc.hpack_decoder", "hpack.hpack", "hpack.table"),
-    "http2_client": (*_HTTP2, "coordinator.etcdlog.grpc_client"),
+    "http2_client": (*_HTTP2, "coordinator.engines.etcd.grpc_client"),
     "http2_server": (
         *_HTTP2,
         *("coordinator.etcd.http2.connection", "coordinator.etcd.http2.outgoing"),

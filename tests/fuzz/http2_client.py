@@ -7,7 +7,7 @@ from typing import Any
 
 import hpack
 
-from coordinator.etcdlog.grpc_client import CallFailed, GrpcConnection
+from coordinator.engines.etcd.grpc_client import CallFailed, GrpcConnection
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.frames import DATA, END_HEADERS, END_STREAM, HEADERS, frame

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from coordinator.node.membership.changes import Membership
-from coordinator.node.peers.forward import Forwarding
-from coordinator.node.peers.keepalive import Keepalive
+from coordinator.engines.raft.forward import Forwarding
+from coordinator.engines.raft.keepalive import Keepalive
+from coordinator.engines.raft.membership_changes import Membership
 from coordinator.node.peers.outbox import Outbox
 from coordinator.replica.effects import Proposal
 from coordinator.state.machine.requests import Outcome

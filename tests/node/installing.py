@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from coordinator.domains import DOMAINS
-from coordinator.node.boot import boot
+from coordinator.engines.raft.boot import boot
+from coordinator.engines.raft.installation import Installation
 from coordinator.node.environment import DiskDirectory, Environment, SystemEnvironment
 from coordinator.node.persistence import Persistence
-from coordinator.node.snapshots.installation import Installation
 from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.snapshots.transfer import SnapshotReceiver
 from coordinator.replica.effects import Append

@@ -7,13 +7,13 @@ from typing import Any
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
-from coordinator.node import boot
-from coordinator.node.membership.changes import Membership
+from coordinator.engines.raft import boot
+from coordinator.engines.raft.membership_changes import Membership
+from coordinator.engines.raft.order import RaftOrder
 from coordinator.raft import RawNode
 from coordinator.raft.errors import StepPeerNotFound
 from coordinator.replica.effects import Proposal
 from coordinator.replica.log import ReplicaLog
-from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.members import Member

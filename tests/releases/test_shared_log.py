@@ -12,7 +12,7 @@ import pytest
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
-from tests.pglog.servers import open_folder, programs
+from tests.engines.postgres.servers import open_folder, programs
 from tests.releases.answers import ask
 from tests.releases.released import FORMATS, today, unpack
 from tests.releases.stored import check, contents, fill

@@ -13,12 +13,12 @@ import msgspec
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
-from coordinator.node import boot
+from coordinator.engines.raft import boot
+from coordinator.engines.raft.order import RaftOrder
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.raft import RawNode
 from coordinator.replica.effects import Append, Proposal
-from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
 from coordinator.state.domain import Domain
 from coordinator.state.keyspace.records import USER, Events

@@ -1,7 +1,7 @@
 """Access to the Raft internals of a replica."""
 
+from coordinator.engines.raft.order import RaftOrder
 from coordinator.raft import RawNode
-from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
 
 

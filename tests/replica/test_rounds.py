@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from coordinator.replica.raft_order import READ_RETRY_MS
+from coordinator.engines.raft.order import READ_RETRY_MS
 from coordinator.wire.raft import Message, MessageType
 from coordinator_sdk.errors import CoordinatorError, NoLeader, Unavailable
 from coordinator_sdk.protocol.kv import Put

@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
+from coordinator.engines.raft.order import RaftOrder
 from coordinator.replica.effects import Proposal
-from coordinator.replica.raft_order import RaftOrder
 from coordinator_sdk.errors import NotApplied, error_from_wire
 from coordinator_sdk.protocol.kv import Put
 from tests.simulation.client import Client

@@ -26,22 +26,22 @@ from coordinator.domains.topics.consumers import commands as consumer_commands
 from coordinator.domains.topics.consumers import open_group
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.domains.topics.publish_runs import TopicEnd
+from coordinator.engines.raft.exchange import Peers
+from coordinator.engines.raft.forward import Forwarding
+from coordinator.engines.raft.group import RaftGroup
+from coordinator.engines.raft.keepalive import Keepalive
+from coordinator.engines.shared.core.appending import BatchAppender
+from coordinator.engines.shared.core.order import SharedOrder
+from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.node import Node
-from coordinator.node.peers.exchange import Peers
-from coordinator.node.peers.forward import Forwarding
-from coordinator.node.peers.keepalive import Keepalive
 from coordinator.node.persistence import Persistence
-from coordinator.node.raft_group import RaftGroup
 from coordinator.node.serving.watch_catchup import WatchCatchup
 from coordinator.raft import follower, leader
 from coordinator.raft.log import RaftLog
 from coordinator.raft.tracker import ProgressTracker
 from coordinator.replica.deadlines import LeaderClock
 from coordinator.replica.replica import Replica
-from coordinator.sharedlog.appending import BatchAppender
-from coordinator.sharedlog.order import SharedOrder
-from coordinator.sharedlog.validation import BatchValidator
 from coordinator.state.grants import deadlocks, fencing
 from coordinator.state.grants.lock_queue import LockQueue
 from coordinator.state.grants.permits import PermitQueue

@@ -15,11 +15,11 @@ from typing import Any
 
 import msgspec
 
+from coordinator.engines.raft.order import RaftOrder
 from coordinator.node import node as node_module
 from coordinator.node.peers.outbox import Outbox
 from coordinator.raft import RawNode
 from coordinator.replica.effects import Append, Applied, Effects
-from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.records import SYSTEM, Events
 from coordinator.wire.raft import Entry, Message, MessageType

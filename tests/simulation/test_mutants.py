@@ -63,9 +63,9 @@ def test_planted_mistake_matches_the_signature_and_is_undone(name: str):
 
 def test_instrumentation_is_removed_afterwards():
     """Everything that the simulation patches in the product exists, and is restored afterwards."""
+    from coordinator.engines.raft.order import RaftOrder
     from coordinator.node import node, persistence
     from coordinator.node.peers.outbox import Outbox
-    from coordinator.replica.raft_order import RaftOrder
     from coordinator.replica.replica import Replica
 
     def replaced() -> list[object]:

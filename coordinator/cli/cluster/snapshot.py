@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from coordinator.cli.command import CommandSet, Context
+    from coordinator.engines.shared.core.ports import SharedLog
     from coordinator.node.membership.bootstrap import Origin
-    from coordinator.sharedlog.ports import SharedLog
     from coordinator.storage.backup import BackupStatus
 
 STANDARD_INPUT, STANDARD_OUTPUT = "/dev/fd/0", "/dev/fd/1"
@@ -287,7 +287,7 @@ async def _restore_directory(
 
 def _shared_log(context: Context) -> SharedLog | None:
     """Return the shared log to restore into; None to restore into a data directory."""
-    from coordinator.node.engines import shared_log_of
+    from coordinator.engines.select import shared_log_of
     from coordinator.node.group import LogUnusable
 
     flags = context.flags
@@ -311,9 +311,9 @@ async def _restore_log(
     context: Context, log: SharedLog, file: str, revision: int, shown_path: str
 ) -> None:
     from coordinator.domains import DOMAINS
+    from coordinator.engines.shared.core.ports import LogError
+    from coordinator.engines.shared.restore import restore_log
     from coordinator.node.group import LogUnusable
-    from coordinator.node.shared_log.restore import restore_log
-    from coordinator.sharedlog.ports import LogError
 
     try:
         restored = await restore_log(file, log, DOMAINS, revision)

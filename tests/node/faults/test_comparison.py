@@ -7,8 +7,8 @@ import asyncio
 
 import pytest
 
+from coordinator.engines.raft.group import RaftGroup
 from coordinator.node.node import Node
-from coordinator.node.raft_group import RaftGroup
 from coordinator.state.keyspace.records import USER
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.cluster import MemberRemove

@@ -9,8 +9,8 @@ import pytest
 
 from coordinator.config import Config, ConfigError
 from coordinator.domains import DOMAINS
-from coordinator.node import boot
-from coordinator.node.boot import Booted
+from coordinator.engines.raft import boot
+from coordinator.engines.raft.boot import Booted
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership import bootstrap
 from coordinator.node.membership.bootstrap import CannotJoin, Inquire, Origin, join

@@ -15,7 +15,7 @@ import pytest
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
-from coordinator.node.boot import boot
+from coordinator.engines.raft.boot import boot
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership.bootstrap import Origin, founder, initial_cluster
 from coordinator.node.node import Node

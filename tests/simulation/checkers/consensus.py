@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from coordinator.engines.raft.order import RaftOrder
 from coordinator.raft import RawNode
 from coordinator.raft.errors import EntriesCompacted, RaftStorageError
-from coordinator.replica.raft_order import RaftOrder
 from coordinator.replica.replica import Replica
 from coordinator.wire.raft import Entry, Message
 from tests.replica.raw import raw_of

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.node.peers.forward import Forwarding
-from coordinator.node.peers.keepalive import Keepalive
+from coordinator.engines.raft.forward import Forwarding
+from coordinator.engines.raft.keepalive import Keepalive
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator_sdk.errors import NoLeader
 

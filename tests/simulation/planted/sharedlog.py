@@ -6,12 +6,12 @@ from typing import Any
 
 import msgspec
 
-from coordinator.sharedlog.appending import AppendBatch, BatchAppender
-from coordinator.sharedlog.batch import BatchContents, LogPlace
-from coordinator.sharedlog.order import SharedOrder
-from coordinator.sharedlog.outgoing import OnRenewed
-from coordinator.sharedlog.ports import Appended, LogError, LogFull, LoggedBatch
-from coordinator.sharedlog.validation import BatchValidator
+from coordinator.engines.shared.core.appending import AppendBatch, BatchAppender
+from coordinator.engines.shared.core.batch import BatchContents, LogPlace
+from coordinator.engines.shared.core.order import SharedOrder
+from coordinator.engines.shared.core.outgoing import OnRenewed
+from coordinator.engines.shared.core.ports import Appended, LogError, LogFull, LoggedBatch
+from coordinator.engines.shared.core.validation import BatchValidator
 
 
 def take_everything_for_new(note: Any) -> Any:

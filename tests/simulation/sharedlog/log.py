@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
-from coordinator.sharedlog.ports import Appended, LogError, LoggedBatch, LogUnreachable
-from tests.sharedlog.memory import MemoryLog, MemorySystem
+from coordinator.engines.shared.core.ports import Appended, LogError, LoggedBatch, LogUnreachable
+from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.simulation.clock import VirtualLoop
 
 LATENCY_SECONDS = 0.003

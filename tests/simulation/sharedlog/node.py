@@ -12,22 +12,22 @@ from coordinator.domains import DOMAINS
 from coordinator.domains.limits.refills import Refills
 from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.topics.planned.due_messages import DueMessages
-from coordinator.node.loop import TurnLoop
-from coordinator.node.persistence import machine_batch
-from coordinator.node.snapshots.loading import load_machine
-from coordinator.replica import install
-from coordinator.replica.effects import VALID_MS, Proposal
-from coordinator.replica.replica import Replica
-from coordinator.sharedlog.appending import AppendBatch
-from coordinator.sharedlog.batch import PLACE, LogPlace, facts_of, place_of
-from coordinator.sharedlog.order import LogRequest, SharedOrder, begin, trim_until
-from coordinator.sharedlog.ports import (
+from coordinator.engines.shared.core.appending import AppendBatch
+from coordinator.engines.shared.core.batch import PLACE, LogPlace, facts_of, place_of
+from coordinator.engines.shared.core.order import LogRequest, SharedOrder, begin, trim_until
+from coordinator.engines.shared.core.ports import (
     Appended,
     LogError,
     LogTrimmed,
     LogUnreachable,
     SnapshotManifest,
 )
+from coordinator.node.loop import TurnLoop
+from coordinator.node.persistence import machine_batch
+from coordinator.node.snapshots.loading import load_machine
+from coordinator.replica import install
+from coordinator.replica.effects import VALID_MS, Proposal
+from coordinator.replica.replica import Replica
 from coordinator.storage.stream import read_header, read_snapshot
 from tests.simulation.cluster import Environment
 from tests.storage.memory_state import MemoryDatabase, MemoryInstaller, MemoryStateStore

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from typing import Any, cast
 from unittest.mock import patch
 
+from coordinator.engines.shared.core import order, ports, validation
+from coordinator.engines.shared.core.appending import AppendBatch, BatchAppender
 from coordinator.replica.replica import Replica
-from coordinator.sharedlog import order, ports, validation
-from coordinator.sharedlog.appending import AppendBatch, BatchAppender
 from coordinator_sdk.protocol.kv import Put
-from tests.sharedlog.memory import MemorySystem
+from tests.engines.shared_core.memory import MemorySystem
 from tests.simulation import checkers
 from tests.simulation.checkers.consensus import Consensus
 from tests.simulation.client import Client

@@ -1,0 +1,1 @@
+"""The engines that keep the log: Raft among the members, PostgreSQL, or etcd."""

@@ -1,0 +1,318 @@
+"""A shared log in the tables of a PostgreSQL."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from coordinator.engines.postgres import server_settings
+from coordinator.engines.postgres.connection import PostgresConnection
+from coordinator.engines.postgres.errors import CREATED_CONCURRENTLY, state_of
+from coordinator.engines.postgres.server import PostgresServer, ReadPassword
+from coordinator.engines.postgres.tables import RELATIONS, TABLES, Statements, creation_script
+from coordinator.engines.postgres.wakeup import PollInterval, Wakeup
+from coordinator.engines.shared.core.ports import (
+    WINDOW,
+    Appended,
+    LogError,
+    LoggedBatch,
+    LogRefused,
+    LogRewound,
+    LogTrimmed,
+    LogUnreachable,
+    SnapshotManifest,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+LONG_SECONDS: Final = 30.0
+"""Timeout of statements that may move much data."""
+SESSIONS_MAX: Final = 8
+"""The most database sessions of a replica: four connections, and an abandoned statement of each."""
+OWN_MAX: Final = 8
+"""How many batches that this process appended are cached for `follow`."""
+
+_log = logging.getLogger("coordinator.postgres")
+_encode_manifest = msgspec.msgpack.Encoder().encode
+_decode_manifest = msgspec.msgpack.Decoder(SnapshotManifest).decode
+
+
+class PostgresLog:
+    """A `coordinator.engines.shared.core.ports.SharedLog` in PostgreSQL.
+
+    All tables are in one schema. A replica has four connections: one to append, one to query the
+    end, one to follow the log, and one for snapshots. Whatever it returns is on the synchronous
+    standbys, if there are any.
+
+    Args:
+        url: The connection URL.
+        schema: The schema that holds the log.
+        read_password: Returns the password for each connection; by default the driver finds one.
+
+    Raises:
+        LogRefused: The URL is invalid.
+    """
+
+    def __init__(self, url: str, schema: str, read_password: ReadPassword | None = None) -> None:
+        self._server = PostgresServer(url, read_password)
+        self._schema = schema
+        self._statements = Statements.of(schema)
+        self._writer = PostgresConnection(self._server, schema, "writer")
+        self._reader = PostgresConnection(self._server, schema, "reader")
+        self._follower = PostgresConnection(self._server, schema, "follower", self._listen)
+        self._snapshots = PostgresConnection(self._server, schema, "snapshots")
+        self._cluster = 0
+        self._newest = LoggedBatch(0, "", 0)
+        """The last batch seen in the log. If the log lacks it, the database was rewound."""
+        self._end = 0
+        """The last reported end of the log."""
+        self._confirmed_end = 0
+        """The last end that `end` returned; the standbys have the log up to there."""
+        self._wakeup = Wakeup()
+        self._own: dict[int, LoggedBatch] = {}
+        """Batches appended by this process, by position, so that `follow` need not read them."""
+        self._announcing: asyncio.Task[None] | None = None
+        self._unannounced = 0
+
+    # ------------------------------------------------------------ connecting
+
+    async def open(self) -> int:
+        """Connect, create the log if it does not exist, and return the cluster id."""
+        (row,) = await self._snapshots.fetch(server_settings.QUERY)
+        settings = server_settings.ServerSettings(*row)
+        if reasons := server_settings.refusals(settings):
+            raise LogRefused(f"{self._server.name}: {'; '.join(reasons)}")
+        for text in server_settings.warnings(settings):
+            _log.warning("%s: %s", self._server.name, text)
+        while not self._cluster:
+            if not await self._has_tables():
+                await self._make_tables()
+            rows = await self._snapshots.fetch(self._statements.cluster)
+            if not rows:
+                raise LogRefused(f"{self._server.name}: the table 'cluster' is empty")
+            self._cluster = rows[0]["id"]
+        # Reconnect: this connection caches no statements, as a pooler was not yet ruled out.
+        self._snapshots.disconnect()
+        return self._cluster
+
+    async def _has_tables(self) -> bool:
+        """Return whether the schema holds a log; refuse one where its names are taken."""
+        (row,) = await self._snapshots.fetch(RELATIONS, self._schema, TABLES)
+        if row["names"] and not (row["has_layout"] and len(row["names"]) == len(TABLES)):
+            raise LogRefused(
+                f"{self._server.name}: the schema {self._schema} has the table "
+                f"{' and '.join(row['names'])}, but no complete log of Coordinator: choose a "
+                "schema of its own with --postgres-schema"
+            )
+        return bool(row["names"])
+
+    async def _make_tables(self) -> None:
+        query = "SELECT FROM pg_namespace WHERE nspname = $1"
+        has_schema = bool(await self._snapshots.fetch(query, self._schema))
+        cluster = secrets.randbits(62) or 1
+        script = creation_script(self._schema, cluster, with_schema=not has_schema)
+        try:
+            await self._snapshots.run(script)
+        except LogError as error:
+            if state_of(error.__cause__ or error) not in CREATED_CONCURRENTLY:
+                raise
+            if not await self._has_tables():
+                raise LogRefused(
+                    f"{error}: choose a schema of its own with --postgres-schema"
+                ) from error
+
+    async def close(self) -> None:
+        """Close all connections; calls in progress raise `LogUnreachable`."""
+        for connection in (self._writer, self._reader, self._follower, self._snapshots):
+            connection.close()
+        self._wakeup.notify()
+        if self._announcing is not None:
+            self._announcing.cancel()  # It may be connecting.
+            await asyncio.wait((self._announcing,))
+
+    # ------------------------------------------------------------ the log
+
+    async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
+        """Append a batch durably, unless it is there, is stale, or is for another timeline."""
+        newest = self._newest
+        (row,) = await self._writer.fetch(
+            self._statements.append,
+            *(self._cluster, newest.position, newest.name, name, seen, data, seen + WINDOW),
+            timeline,
+        )
+        if not row["is_same"]:
+            raise self._rewound(newest.position)
+        position = row["log_end"]
+        self._end = max(self._end, position)
+        if seen > position:
+            raise self._rewound(seen)
+        if row["is_new"]:
+            batch = LoggedBatch(position, name, seen, data)
+            self._advance(batch)
+            self._own[position] = batch
+            while len(self._own) > OWN_MAX:
+                del self._own[next(iter(self._own))]
+            self._announce(position)
+        self._wakeup.notify()
+        return Appended(position, is_new=row["is_new"], timeline=row["timeline"])
+
+    async def end(self) -> int:
+        """Return the last position, including all appends acknowledged before this call."""
+        newest = self._newest
+        confirmed = max(newest.position, self._confirmed_end)
+        rows = await self._reader.fetch(
+            self._statements.end, self._cluster, newest.position, newest.name, confirmed
+        )
+        row = self._first_row(rows, newest, self._reader)
+        position: int = row["log_end"]
+        self._confirmed_end = position
+        if position > newest.position:
+            self._end = max(self._end, position)
+            self._wakeup.notify()
+        return position
+
+    async def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
+        """Yield the batches after a position as they arrive, until an error occurs."""
+        pause = PollInterval()
+        while True:
+            count = self._wakeup.count
+            own = self._own.pop(after + 1, None)
+            if own is not None:
+                batches, log_end = [own], max(own.position, self._end)
+            else:
+                batches, log_end = await self._read(after)
+                if after > log_end:
+                    raise self._rewound(after)
+                self._end = log_end
+            if batches:
+                after = batches[-1].position
+                yield batches
+            if after >= log_end:
+                is_notified = not self._server.is_pooled
+                seconds = pause.after(is_notified=is_notified, had_batches=bool(batches))
+                await self._wakeup.wait(count, seconds)
+
+    async def trim(self, until: int) -> None:
+        """Remove the batches up to a position, but keep the last ``WINDOW``.
+
+        So a late retry of an append either finds its batch or is rejected as too old.
+        """
+        is_done = False
+        while not is_done:
+            (row,) = await self._snapshots.fetch(self._statements.trim, until, seconds=LONG_SECONDS)
+            is_done = row["is_done"]
+
+    async def _read(self, after: int) -> tuple[list[LoggedBatch], int]:
+        """Return the next batches after a position, and the end of the log."""
+        newest = self._newest
+        expected = self._cluster, newest.position, newest.name
+        rows = await self._follower.fetch(self._statements.read, *expected, after)
+        first = self._first_row(rows, newest, self._follower)
+        if first["trimmed"] > after:
+            raise LogTrimmed(f"the log was trimmed up to {first['trimmed']}")
+        batches = [
+            LoggedBatch(row["position"], row["name"], row["seen"], row["data"])
+            for row in rows
+            if row["position"] is not None
+        ]
+        if batches:
+            if batches[-1].position - after != len(batches):
+                raise LogRefused(f"{self._server.name}: somebody has removed rows of the log")
+            self._advance(batches[-1])
+        return batches, first["log_end"]
+
+    # ------------------------------------------------------------ snapshots
+
+    async def save_piece(self, snapshot: str, number: int, data: bytes) -> None:
+        """Write a piece of an unpublished snapshot."""
+        query = self._statements.save_piece
+        await self._snapshots.fetch(query, snapshot, number, data, seconds=LONG_SECONDS)
+
+    async def load_piece(self, snapshot: str, number: int) -> bytes | None:
+        """Read a piece of a snapshot; None if a newer snapshot has replaced it."""
+        query = self._statements.load_piece
+        rows = await self._snapshots.fetch(query, snapshot, number, seconds=LONG_SECONDS)
+        return rows[0]["data"] if rows else None
+
+    async def snapshot(self) -> SnapshotManifest | None:
+        """Return the current snapshot; None if there is none yet."""
+        (row,) = await self._snapshots.fetch(self._statements.snapshot)
+        manifest = row["snapshot_place"]
+        return _decode_manifest(manifest) if manifest is not None else None
+
+    async def publish_snapshot(
+        self, new: SnapshotManifest, former: SnapshotManifest | None
+    ) -> bool:
+        """Atomically make a snapshot the current one, and remove the former one."""
+        (row,) = await self._snapshots.fetch(
+            self._statements.publish_snapshot,
+            *(new.name, _encode_manifest(new), new.pieces, former.name if former else None),
+            seconds=LONG_SECONDS,
+        )
+        return bool(row["is_new"])
+
+    async def discard_snapshots(self) -> None:
+        """Remove the pieces of snapshots that were begun before the current one was published."""
+        await self._snapshots.fetch(self._statements.discard_snapshots, seconds=LONG_SECONDS)
+
+    # ------------------------------------------------------------ detecting failovers and rewinds
+
+    def _first_row(
+        self, rows: list[Any], newest: LoggedBatch, connection: PostgresConnection
+    ) -> Any:
+        """Return the first row, after checking that it shows a primary with the same log."""
+        if rows and rows[0]["is_standby"]:
+            connection.disconnect()
+            raise LogUnreachable(f"{self._server.name} is a standby now")
+        if not rows or not rows[0]["is_same"]:
+            raise self._rewound(newest.position)
+        return rows[0]
+
+    def _rewound(self, position: int) -> LogRewound:
+        return LogRewound(
+            f"{self._server.name} lacks batch {position} of the log, which it had: it was "
+            "restored, or a standby without the last changes has taken over"
+        )
+
+    def _advance(self, batch: LoggedBatch) -> None:
+        if batch.position > self._newest.position:
+            self._newest = LoggedBatch(batch.position, batch.name, batch.seen)
+
+    # ------------------------------------------------------------ notifications
+
+    @property
+    def _channel(self) -> str:
+        return f"coordinator_{self._cluster:x}"
+
+    async def _listen(self, connection: Any) -> None:
+        if not self._server.is_pooled:
+            await connection.add_listener(self._channel, self._on_notify)
+            connection.add_termination_listener(lambda _connection: self._wakeup.notify())
+
+    def _on_notify(self, _connection: Any, _process: int, _channel: str, position: str) -> None:
+        """Wake `follow`, unless the announced position has been seen already."""
+        if position.isdecimal() and int(position) > self._newest.position:
+            self._end = int(position)
+            self._wakeup.notify()
+
+    def _announce(self, position: int) -> None:
+        """Notify the other replicas of a new position.
+
+        This is a separate transaction, with nothing to sync: while a notifying transaction commits,
+        PostgreSQL blocks all others that notify, in every database.
+        """
+        self._unannounced = position
+        if self._announcing is None or self._announcing.done():
+            self._announcing = asyncio.create_task(self._send_notifications())
+
+    async def _send_notifications(self) -> None:
+        with suppress(LogError):  # The others also poll.
+            while self._unannounced:
+                position, self._unannounced = self._unannounced, 0
+                await self._reader.fetch("SELECT pg_notify($1, $2)", self._channel, str(position))

@@ -1,0 +1,1 @@
+"""The engine with which the members replicate the log themselves."""

@@ -1,0 +1,357 @@
+"""Sends each peer its frames at the end of a turn, receives theirs, and admits peers."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from coordinator import __version__
+from coordinator.engines.raft.failover import Failover
+from coordinator.engines.raft.forward import Forwarding
+from coordinator.engines.raft.keepalive import Keepalive
+from coordinator.engines.raft.rebuild import Rebuild
+from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello, PeerNetwork
+from coordinator.node.faults.comparison import Comparison
+from coordinator.node.membership.bootstrap import describe
+from coordinator.node.peers.member_status import StatusExchange
+from coordinator.node.peers.outbox import Outbox
+from coordinator.node.peers.relay import Relay
+from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
+from coordinator.raft import RawNode
+from coordinator.raft.errors import ProposalDropped, StepLocalMessage, StepPeerNotFound
+from coordinator.replica.replica import Replica
+from coordinator.state.machine import membership
+from coordinator.storage.identity import MemberIdentity
+from coordinator.wire.command import FORMAT
+from coordinator.wire.peer import PeerFrame, decode_frame
+from coordinator.wire.raft import Message, MessageType
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from coordinator.net.peers.interfaces import SnapshotSink
+    from coordinator.state.machine.machine import Machine
+
+_log = logging.getLogger("coordinator.node.peers")
+
+# Prefixes of the reasons for refusing a peer. Other releases match on these words, too.
+OTHER_CLUSTER: Final = "other cluster"
+"""The peer belongs to another cluster."""
+_OTHER_CLUSTER_REMEDY: Final = (
+    "; if one of the two was meant to join the other, it has started its own cluster instead: stop "
+    "it, empty its data directory, and start it with --initial-cluster-state existing"
+)
+REMOVED: Final = "removed"
+"""The peer was removed from the cluster."""
+OLD_RELEASE: Final = "old release"
+"""The peer's release can't read the cluster's current format."""
+OTHER_DIRECTORY: Final = "other data directory"
+"""The peer's data directory is not the one that it has voted with."""
+TWO_PROCESSES: Final = "two processes"
+"""A newer process runs as the same member, from a copy of its data directory."""
+RUNS_KEPT: Final = 16
+"""Incarnations remembered for each member."""
+MSG_SNAP: Final = MessageType.MSG_SNAP
+COMMIT_SECONDS: Final = 0.005
+"""How long a commit notice waits to ride along with new entries before it is sent on its own."""
+UNKNOWN_MAX: Final = 16
+"""Limit on links to peers that are not in this member's state yet."""
+UNKNOWN_URLS_MAX: Final = 8
+
+
+@dataclass(slots=True)
+class _Incarnations:
+    """The processes that have sent a hello as one member.
+
+    Attributes:
+        runs: Their incarnations, in order of first appearance.
+        returned: Incarnations that sent a hello again after another one had.
+        latest: The incarnation of the last hello.
+    """
+
+    runs: list[int]
+    returned: set[int]
+    latest: int = 0
+
+
+@dataclass(kw_only=True, eq=False)
+class Peers:
+    """Sends frames to the other members, and routes the contents of theirs to the right part.
+
+    Implements `coordinator.net.peers.interfaces.PeerHandler`.
+
+    Attributes:
+        incarnation: Identifies this process among all runs of the member.
+        own_urls: This member's peer URLs, used until the replicated state has them.
+        schedule: Requests a turn of the node's loop.
+        on_refused: Called with the reason if a peer refuses this member permanently.
+        on_failure: Called if an incoming frame broke an invariant; the member must stop.
+        heard_ms: When the last frame of each member arrived.
+    """
+
+    identity: MemberIdentity
+    incarnation: int
+    own_urls: tuple[str, ...]
+    replica: Replica
+    raw: RawNode
+    network: PeerNetwork
+    outbox: Outbox
+    forwarding: Forwarding
+    keepalive: Keepalive
+    failover: Failover
+    sender: SnapshotSender
+    receiver: SnapshotReceiver
+    statuses: StatusExchange
+    comparison: Comparison
+    rebuild: Rebuild
+    relay: Relay
+    schedule: Callable[[], None]
+    on_refused: Callable[[str], None]
+    on_failure: Callable[[BaseException], None]
+
+    def __post_init__(self) -> None:
+        self.heard_ms: dict[int, int] = {}
+        self._commits_timer: asyncio.TimerHandle | None = None
+        self._peer_urls: Mapping[int, tuple[str, ...]] = {}
+        self._runs: dict[int, _Incarnations] = {}
+        self._unknown: dict[int, tuple[str, ...]] = {}
+
+    @property
+    def _machine(self) -> Machine:
+        return self.replica.machine
+
+    # ------------------------------------------------------------ sending
+
+    def set_peers(self, peers: Mapping[int, tuple[str, ...]]) -> None:
+        """Set the other members and their addresses."""
+        if peers != self._peer_urls:
+            self._peer_urls = peers
+            self.network.set_peers(peers)
+
+    def follow_members(self) -> None:
+        """Link to the members listed in the replicated state; call it periodically."""
+        if self._machine.index:
+            by_member = membership.peer_urls(self._machine, self.identity.member_id)
+            self._unknown = {
+                member: urls
+                for member, urls in self._unknown.items()
+                if member not in by_member and member not in self._machine.removed
+            }
+            self.set_peers({**self._unknown, **by_member})
+
+    def _link_unknown(self, hello: PeerHello) -> None:
+        """Link back to a peer that was added by entries this member lacks: it may be the leader."""
+        member = hello.member
+        if member in self._machine.members or not hello.urls or not self._machine.index:
+            return
+        if len(self._unknown) < UNKNOWN_MAX or member in self._unknown:
+            self._unknown[member] = hello.urls[:UNKNOWN_URLS_MAX]
+            asyncio.get_running_loop().call_soon(self.follow_members)
+
+    def send(self, messages: list[Message]) -> None:
+        """Send a turn's Raft messages, and flush the outbox."""
+        for message in messages:
+            if message.type == MSG_SNAP:
+                self._send_snapshot(message)
+            else:
+                self.outbox.add(message)
+        for member, lost in self.outbox.flush(self.replica.now_ms):
+            self.raw.report_unreachable(member)
+            if lost.forwards:
+                self.forwarding.unsent([forward.call for forward in lost.forwards])
+            if lost.renews:
+                self.keepalive.unsent([renew.call for renew in lost.renews])
+        if self.outbox.commits and self._commits_timer is None:
+            loop = asyncio.get_running_loop()
+            self._commits_timer = loop.call_later(COMMIT_SECONDS, self._send_commits)
+
+    def _send_commits(self) -> None:
+        """Send the commit notices that no later entries have carried."""
+        self._commits_timer = None
+        if self.outbox.commits:
+            self.outbox.send_commits()
+            self.schedule()
+
+    def _send_snapshot(self, message: Message) -> None:
+        if self._machine.differs_from:
+            return  # Never spread a wrong state; a sound member is about to take over.
+        member = message.to
+
+        def done(delivered: bool) -> None:
+            self.raw.report_snapshot(member, delivered=delivered)
+            self.schedule()
+
+        self.sender.send(message, done)
+
+    # ------------------------------------------------------------ handshake
+
+    def hello(self) -> PeerHello:
+        """Return this member's handshake."""
+        identity = self.identity
+        own = self._machine.members.get(identity.member_id)
+        return PeerHello(
+            PEER_FORMAT,
+            identity.cluster_id,
+            identity.member_id,
+            identity.directory_id,
+            self.incarnation,
+            release=__version__,
+            urls=tuple(own.peer_urls) if own and own.peer_urls else self.own_urls,
+            reads_format=FORMAT,
+            life=self._machine.life,
+        )
+
+    def admit(self, hello: PeerHello) -> str:
+        """Return the reason for refusing a peer; empty to admit it.
+
+        An unknown peer is admitted, because this member may be the one that lags behind.
+        """
+        member, machine = hello.member, self._machine
+        if hello.cluster != self.identity.cluster_id:
+            own = self.identity.cluster_id
+            return f"{OTHER_CLUSTER}: this is {own:016x}, not {hello.cluster:016x}"
+        if hello.life and machine.life and hello.life != machine.life:
+            return f"{OTHER_CLUSTER}: the same backup was restored again, with the same token"
+        if member == self.identity.member_id:
+            return f"member {member:016x} is this one: two must not have the same id"
+        if member in machine.removed:
+            return f"{REMOVED}: member {member:016x} was removed from the cluster"
+        record = machine.members.get(member)
+        if record and record.data_directory not in (0, hello.directory):
+            return (
+                f"{OTHER_DIRECTORY}: member {member:016x} has its votes and log in data directory "
+                f"{record.data_directory:016x}, but runs with {hello.directory:016x}; "
+                "remove it from the cluster and add it as a new member"
+            )
+        if hello.reads_format < machine.format:
+            return (
+                f"{OLD_RELEASE}: member {member:016x} runs release {hello.release or 'unknown'}, "
+                f"which reads format {hello.reads_format}; the cluster has format "
+                f"{machine.format}: upgrade the member to release {__version__} or newer"
+            )
+        if self._was_replaced(hello):
+            return (
+                f"{TWO_PROCESSES}: member {member:016x} runs elsewhere by now, from a copy "
+                "of its data directory or machine; stop one of the two, empty its directory, and "
+                "add it as a new member"
+            )
+        self._link_unknown(hello)
+        return ""
+
+    def _was_replaced(self, hello: PeerHello) -> bool:
+        """Return whether a hello comes from a process that a newer one has superseded.
+
+        A hello may arrive late, long after its process ended. So a newer process counts only once
+        it has sent a hello again after another one did, which shows that both are running.
+        """
+        run = hello.incarnation
+        history = self._runs.setdefault(hello.member, _Incarnations([], set()))
+        if run in history.runs:
+            if run != history.latest:
+                history.returned.add(run)
+        else:
+            history.runs.append(run)
+            del history.runs[:-RUNS_KEPT]
+            history.returned.intersection_update(history.runs)
+        history.latest = run
+        later = history.runs[history.runs.index(run) + 1 :]
+        return not history.returned.isdisjoint(later)
+
+    def refused(self, member: int, reason: str) -> None:
+        """Stop if this member is refused permanently; otherwise log why there is no link."""
+        if f"member {self.identity.member_id:016x}" in reason and reason.startswith(
+            (REMOVED, OTHER_DIRECTORY, OLD_RELEASE, TWO_PROCESSES)
+        ):
+            self.on_refused(reason)
+        else:
+            is_other_cluster = "this is " in reason and ", not " in reason
+            remedy = _OTHER_CLUSTER_REMEDY if is_other_cluster else ""
+            _log.warning("no link to member %016x: %s%s", member, reason, remedy)
+
+    def describe(self) -> bytes:
+        """Return the member list for a peer that wants to join."""
+        return describe(self.identity, self._machine, self.raw)
+
+    # ------------------------------------------------------------ receiving
+
+    def received(self, member: int, frame: bytes) -> None:
+        """Handle a frame. Any exception is a broken invariant and stops the member."""
+        try:
+            parts = decode_frame(frame)
+        except ValueError as error:
+            _log.error("member %016x: %s", member, error)
+            return
+        try:
+            self.take(member, parts)
+        except Exception as error:
+            self.on_failure(error)
+        self.heard_ms[member] = self.replica.now_ms
+        self.schedule()
+
+    def take(self, member: int, parts: PeerFrame) -> None:
+        """Route a frame's parts; a `Placed` goes before the messages that may commit its entry."""
+        for clock_ms in parts.clocks:
+            self.forwarding.note_clock(member, clock_ms)
+        for placed in parts.placed:
+            self.forwarding.placed(placed)
+        for forward in parts.forwards:
+            self.forwarding.take(member, forward)
+        for renew in parts.renews:
+            self.keepalive.take(member, renew)
+        for renewed in parts.renewed:
+            self.keepalive.take_answer(renewed)
+        for message in parts.messages:
+            self._step(member, message)
+        for request in parts.status_requests:
+            self.statuses.answer(member, request)
+        for reply in parts.status_replies:
+            self.statuses.receive(member, reply)
+        for chain in parts.chains:
+            self.comparison.take(member, chain)
+        for wanted in parts.states_wanted:
+            self.rebuild.take(member, wanted)
+        for relayed in parts.relayed:
+            self.relay.take(member, relayed)
+
+    def _step(self, member: int, message: Message) -> None:
+        # Snapshots have their own connection and commands their own part of the frame. A member may
+        # send only in its own name, except for the types in _FORWARDED.
+        if message.type in _SENT_SEPARATELY or message.to != self.identity.member_id:
+            return
+        if message.from_ != member and message.type not in _FORWARDED:
+            return
+        try:
+            self.raw.step(message)
+        except (ProposalDropped, StepLocalMessage, StepPeerNotFound):
+            return
+
+    def linked(self, member: int) -> None:
+        """Send what has been waiting for the link to a member, which is now up."""
+        self.relay.linked(member)
+        self.schedule()
+
+    def unreachable(self, member: int) -> None:
+        """Report to the Raft core that something sent to a member was lost."""
+        self.raw.report_unreachable(member)
+        # If the link is only full, its drops were reported already and the rest will arrive.
+        if not self.network.is_linked(member):
+            self.forwarding.lost(member)
+            self.keepalive.lost(member)
+            self.relay.lost(member)
+        self.schedule()
+
+    def process_died(self, member: int) -> None:
+        """Start an election at once if the member whose process has ended was the leader."""
+        self.failover.process_died(member)
+
+    def open_snapshot(self, member: int, head: bytes) -> SnapshotSink:
+        """Start receiving a snapshot."""
+        return self.receiver.open(member, head)
+
+
+_FORWARDED: Final[frozenset[Any]] = frozenset((MessageType.MSG_TRANSFER_LEADER,))
+"""Messages that a follower forwards on behalf of another member."""
+_SENT_SEPARATELY: Final[frozenset[Any]] = frozenset((MSG_SNAP, MessageType.MSG_PROP))

@@ -1,0 +1,317 @@
+"""The Raft engine's group: peer links, forwarding, snapshots and membership changes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import TYPE_CHECKING
+
+from coordinator.engines.raft.exchange import OLD_RELEASE, REMOVED, Peers
+from coordinator.engines.raft.failover import Failover
+from coordinator.engines.raft.forward import Forwarding
+from coordinator.engines.raft.installation import Installation
+from coordinator.engines.raft.keepalive import Keepalive
+from coordinator.engines.raft.leader_watch import LeaderWatch
+from coordinator.engines.raft.membership_changes import Membership
+from coordinator.engines.raft.rebuild import Rebuild
+from coordinator.net.peers.errors import CannotListenForPeers
+from coordinator.net.peers.network import StreamNetwork
+from coordinator.node.group import Group, MemberRemoved, MembershipEnded, ReleaseTooOld
+from coordinator.node.membership.bootstrap import may_run_without_peers, own_peer_urls
+from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
+from coordinator.state.machine import formats
+from coordinator.wire.command import FORMAT
+from coordinator_sdk.errors import CoordinatorError
+
+if TYPE_CHECKING:
+    import random
+
+    from coordinator.engines.raft.boot import Booted
+    from coordinator.engines.raft.keepalive import OnLeaseTimes
+    from coordinator.net.peers.interfaces import PeerNetwork
+    from coordinator.net.peers.traffic import LinkState
+    from coordinator.node.group import GroupHost
+    from coordinator.replica.effects import Append, Proposal
+    from coordinator.wire.raft import Message
+
+_log = logging.getLogger("coordinator.node")
+
+LEADER_WAIT_MS = 2000
+"""How long requests wait for a leader, in addition to two election timeouts."""
+
+
+class RaftGroup(Group):
+    """A member's part in a cluster that replicates its log with Raft."""
+
+    engine = "raft"
+    membership: Membership
+    leader_watch: LeaderWatch
+
+    def __init__(self, booted: Booted, network: PeerNetwork, host: GroupHost) -> None:
+        super().__init__(booted, network, host)
+        self._booted = booted
+        self._raw = booted.order.raw
+        self._network = network
+        self._election_timeout_ms = host.config.election_timeout_ms
+        self.membership = Membership(
+            self._replica,
+            self._raw,
+            is_linked=network.is_linked,
+            schedule=host.schedule,
+            election_timeout_ms=self._election_timeout_ms,
+            strict=host.config.strict_reconfig_check,
+            learners_max=host.config.max_learners,
+        )
+        self._build_forwarding(host.environment.random)
+        self._build_snapshots(host)
+        self._build_peers(host)
+        self.leader_watch = LeaderWatch(
+            self._raw,
+            self._peers.heard_ms,
+            timeout_ms=self._election_timeout_ms,
+            boottime_ns=host.environment.boottime_ns,
+        )
+
+    def _build_forwarding(self, draw: random.Random) -> None:
+        timeout_ms = 2 * self._election_timeout_ms + LEADER_WAIT_MS
+        self._forwarding = Forwarding(
+            self._replica,
+            self._outbox,
+            propose=self._propose_here,
+            first_call=draw.getrandbits(62),
+            timeout_ms=timeout_ms,
+        )
+        self._keepalive = Keepalive(
+            self._replica, self._outbox, first_call=draw.getrandbits(62), timeout_ms=timeout_ms
+        )
+        call_later = asyncio.get_running_loop().call_later
+        self._failover = Failover(self._raw, draw, call_later=call_later, schedule=self._schedule)
+
+    def _build_snapshots(self, host: GroupHost) -> None:
+        replica, raw = self._replica, self._raw
+        self._sender = SnapshotSender(
+            self._network,
+            host.persistence,
+            match_of=self._match_of,
+            last_index=lambda: raw.last_index,
+        )
+        self._installation = Installation(
+            self._booted, self._replacement, schedule=host.schedule, on_failure=host.on_failure
+        )
+        self._receiver = SnapshotReceiver(
+            self._booted.directory,
+            host.domains,
+            # A member that is frozen for a rebuild also accepts a snapshot at its own index.
+            applied_index=lambda: replica.machine.index - (1 if replica.is_frozen else 0),
+            offer=self._installation.offer,
+        )
+        self._rebuild = Rebuild(
+            replica,
+            raw,
+            self.comparison,
+            self._sender,
+            self._outbox,
+            is_linked=self._is_linked,
+            is_receiving=lambda: self._receiver.is_busy,
+            transfer_leadership=lambda: self.membership.transfer(0, lambda answer: None),
+            on_diverged=host.on_diverged,
+            election_timeout_ms=self._election_timeout_ms,
+        )
+        self.comparison.on_diverged = self._rebuild.tick
+
+    def _build_peers(self, host: GroupHost) -> None:
+        self._peers = Peers(
+            identity=self._booted.identity,
+            incarnation=host.environment.random.getrandbits(62) + 1,
+            replica=self._replica,
+            raw=self._raw,
+            network=self._network,
+            outbox=self._outbox,
+            own_urls=own_peer_urls(host.config),
+            forwarding=self._forwarding,
+            keepalive=self._keepalive,
+            failover=self._failover,
+            sender=self._sender,
+            receiver=self._receiver,
+            statuses=self.statuses,
+            comparison=self.comparison,
+            rebuild=self._rebuild,
+            relay=self.relay,
+            schedule=host.schedule,
+            on_refused=self._refused,
+            on_failure=host.on_failure,
+        )
+        self._peers.set_peers(self._booted.peers)
+
+    # ------------------------------------------------------------ lifecycle
+
+    async def start(self) -> None:
+        """Listen for peers and dial them. A lone member with default URLs may run unreachable.
+
+        Raises:
+            CannotListenForPeers: An address is in use.
+        """
+        try:
+            await self._network.start(self._peers)
+        except CannotListenForPeers as error:
+            if not may_run_without_peers(self._host.config, self._booted.peers):
+                raise
+            _log.warning("serving alone, as no other member can connect: %s", error)
+            await self._network.start(self._peers, listens=False)
+        if self._booted.is_only_voter:
+            self._raw.campaign()
+            self._schedule()
+
+    @property
+    def leader(self) -> int:
+        """The id of the leader; 0 if unknown."""
+        return self._replica.standing.lead
+
+    @property
+    def behind(self) -> int:
+        """How many entries are committed and not applied here yet."""
+        return self._replica.standing.committed - self._replica.machine.index
+
+    def awaited(self) -> str:
+        """Describe which members a starting member waits for; empty if none."""
+        if self._booted.is_only_voter:
+            return ""
+        silent = [
+            urls[0] if urls else f"member {member:016x}"
+            for member, urls in sorted(self._booted.peers.items())
+            if not self._network.is_linked(member)
+        ]
+        if silent:
+            return (
+                f"a majority of the members is needed, and there is no link to {', '.join(silent)}"
+            )
+        return "the members have not elected a leader yet"
+
+    def links(self) -> list[LinkState]:
+        """Return the state of the peer links, for metrics."""
+        network = self._network
+        return network.links() if isinstance(network, StreamNetwork) else []
+
+    @property
+    def has_successor(self) -> bool:
+        """Whether another voter is linked and so could lead."""
+        voters = self._replica.machine.conf_state.voters
+        return any(voter != self._member_id and self._is_linked(voter) for voter in voters)
+
+    def reaches_leader(self) -> bool:
+        """Return whether the leader is linked or, on the leader, a majority of the voters."""
+        own, lead = self._member_id, self._replica.standing.lead
+        if lead != own:
+            return lead != 0 and self._network.is_linked(lead)
+        voters = self._replica.machine.conf_state.voters
+        linked = sum(voter == own or self._network.is_linked(voter) for voter in voters)
+        return 2 * linked > len(voters)
+
+    async def leave(self) -> None:
+        """Transfer leadership before stopping, if this member leads and is not the only voter."""
+        if self._replica.is_leader and len(self._replica.machine.conf_state.voters) > 1:
+            with contextlib.suppress(CoordinatorError):
+                await self.membership.transfer_leadership()
+
+    async def stop(self) -> None:
+        """Stop elections and snapshot transfers in progress."""
+        self._failover.is_stopped = True
+        await self._receiver.stop()
+        await self._sender.stop()
+        await self._upgrade.settle()
+
+    async def install(self, append: Append) -> None:
+        """Replace the state by the snapshot of a durable append."""
+        await self._installation.commit(append)
+
+    async def _stop_snapshots(self) -> None:
+        await self._sender.stop()
+
+    # ------------------------------------------------------------ client requests
+
+    def propose(self, proposal: Proposal) -> None:
+        """Propose a command here if this member leads, or else forward it to the leader."""
+        machine = self._replica.machine
+        if machine.format < FORMAT and (refused := formats.refusal(machine, proposal.body)):
+            self._replica.refuse(proposal, refused)
+        elif self.leader_watch.is_leaderless:
+            self._replica.refuse(proposal, self.leader_watch.error)
+        elif self._replica.standing.is_leader:
+            self._propose_here(proposal)
+        else:
+            self._forwarding.submit(proposal)
+        self._schedule()
+
+    @property
+    def has_fast_path(self) -> bool:
+        """Whether this member leads, in contact with a quorum and with no tie between states."""
+        return (
+            self._replica.standing.is_leader
+            and self.comparison.tie is None
+            and not self.leader_watch.is_leaderless
+        )
+
+    def _propose_here(self, proposal: Proposal) -> None:
+        if self.comparison.tie is not None and (refused := self.comparison.refusal(proposal.body)):
+            self._replica.refuse(proposal, refused)
+        elif self.membership.concerns(proposal.body):
+            self.membership.admit(proposal, self._admitted)
+        else:
+            self._replica.propose(proposal)
+
+    def _admitted(self, proposal: Proposal) -> None:
+        """Propose an admitted membership change, or forward it if leadership has moved."""
+        if self._replica.standing.is_leader or proposal.placed is not None:
+            # A follower's command is not forwarded again: once refused, it asks the new leader.
+            self._replica.propose(proposal)
+        else:
+            self._forwarding.submit(proposal)
+        self._schedule()
+
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
+        """Ask the leader to renew leases or report their remaining time; see `Keepalive.ask`."""
+        if self.leader_watch.is_leaderless:
+            done(self.leader_watch.error)
+            return
+        self._keepalive.ask(leases, done, ttl_only=ttl_only)
+        self._schedule()
+
+    # ------------------------------------------------------------ called by the loop
+
+    def gather(self) -> None:
+        """Dispatch requests that wait for a leader; called before each turn."""
+        self._forwarding.dispatch()
+        self._keepalive.dispatch()
+
+    @property
+    def has_frames(self) -> bool:
+        """Whether anything besides Raft messages waits to be sent."""
+        return bool(self._outbox.frames)
+
+    def send(self, messages: list[Message]) -> None:
+        """Send Raft messages and everything else that is queued for the peers."""
+        self._peers.send(messages)
+
+    def tick(self) -> None:
+        """Run the periodic checks and timeouts."""
+        self.leader_watch.tick(self._replica.now_ms)
+        self._failover.tick(self._replica.now_ms, self._election_timeout_ms)
+        self._forwarding.tick()
+        self._keepalive.tick()
+        self.membership.tick()
+        self._upgrade.tick()
+        self.comparison.tick()
+        self._rebuild.tick()
+        self._peers.follow_members()
+        if self._member_id in self._replica.machine.removed:
+            self._host.on_failure(MemberRemoved("this member was removed from the cluster"))
+
+    def _refused(self, reason: str) -> None:
+        kinds = {REMOVED: MemberRemoved, OLD_RELEASE: ReleaseTooOld}
+        kind = next((kinds[start] for start in kinds if reason.startswith(start)), MembershipEnded)
+        self._host.on_failure(kind(reason))
+
+    def _match_of(self, member: int) -> int | None:
+        progress = self._raw.progress.get(member)
+        return progress.match if progress is not None and self._replica.is_leader else None

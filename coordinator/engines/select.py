@@ -1,0 +1,33 @@
+"""Selects the engine that keeps the log: Raft, etcd or PostgreSQL."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+from coordinator.engines.shared.core.ports import LogRefused
+from coordinator.node.group import LogUnusable
+
+if TYPE_CHECKING:
+    from coordinator.config import Config
+    from coordinator.engines.shared.core.ports import SharedLog
+
+LOGS: Final = {"etcd": "engines.etcd", "postgres": "engines.postgres"}
+"""The package of each shared-log engine; imported only when used."""
+
+
+def shared_log_of(config: Config) -> SharedLog | None:
+    """Return the configured shared log, not yet open; None if the engine is Raft.
+
+    Raises:
+        ConfigError: The engine's settings are invalid.
+        LogUnusable: The engine's driver is not installed.
+    """
+    if config.engine == "raft":
+        return None
+    package = import_module(f"coordinator.{LOGS[config.engine]}")
+    try:
+        log: SharedLog = package.open_log(config)
+    except LogRefused as error:
+        raise LogUnusable(str(error)) from None
+    return log

@@ -1,0 +1,123 @@
+"""A replica's progress in the shared log: how far it has read, and where the log ends."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from msgspec import Struct
+
+from coordinator.engines.shared.core.ports import RETRY_MS, LogRewound
+
+if TYPE_CHECKING:
+    from coordinator.engines.shared.core.order import SharedOrder
+    from coordinator.engines.shared.core.ports import LogError
+
+
+class GetEnd(Struct, frozen=True):
+    """A request to call `SharedLog.end`.
+
+    Attributes:
+        number: Sequence number of the query.
+        read: How far the log had been read when the query was sent.
+    """
+
+    number: int
+    read: int
+
+
+class EndQuery:
+    """Queries the end of the log, with one query in flight for all waiting reads.
+
+    A query is complete once the log has been read up to the end that it returned.
+    """
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._in_flight: GetEnd | None = None
+        self._end: int | None = None
+        self._after_ms = 0
+        self.is_due = False
+        """Whether `request` has to be called."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a query has been sent and is not complete."""
+        return self._in_flight is not None
+
+    def ask(self, now_ms: int) -> bool:
+        """Schedule a query; False if one is open or has just failed."""
+        if self._in_flight is not None or now_ms < self._after_ms:
+            return False
+        self.is_due = True
+        return True
+
+    def request(self, read: int) -> GetEnd:
+        """Return the query to send now."""
+        self.is_due = False
+        self._count += 1
+        self._in_flight = GetEnd(self._count, read)
+        return self._in_flight
+
+    def answer(self, query: GetEnd, answer: int | LogError, now_ms: int) -> bool:
+        """Record the result of a query; False if it failed or is outdated.
+
+        Raises:
+            LogRewound: The log is shorter than what was read of it.
+        """
+        if query is not self._in_flight:
+            return False
+        if not isinstance(answer, int):
+            self._in_flight = None
+            self._after_ms = now_ms + RETRY_MS
+            return False
+        if answer < query.read:
+            raise LogRewound(
+                f"the log ends at batch {answer}, and this replica has read batch {query.read}: "
+                "its system was put back to an earlier state"
+            )
+        self._end = answer
+        return True
+
+    def is_reached(self, read: int) -> bool:
+        """Return whether the queried end has been read; if so, complete the query."""
+        if self._end is None or read < self._end:
+            return False
+        self.reset()
+        return True
+
+    def reset(self) -> None:
+        """Forget the open query."""
+        self._end = self._in_flight = None
+
+
+class SharedStanding:
+    """A replica's role, term and indexes; a `coordinator.replica.order.Standing`.
+
+    Args:
+        order: The replica's order.
+        member: The replica's id.
+    """
+
+    is_leader = True
+    role = "replica"
+
+    def __init__(self, order: SharedOrder, member: int) -> None:
+        self._order = order
+        self.id = member
+
+    @property
+    def term(self) -> int:
+        """The current term; it rises whenever the duties change hands."""
+        return self._order.read_place.term
+
+    @property
+    def lead(self) -> int:
+        """This replica, as it can do all that a leader can; 0 while the log can't be reached."""
+        return self.id if self._order.is_connected else 0
+
+    @property
+    def last_index(self) -> int:
+        """Index of the last entry that was read."""
+        return self._order.read_place.index
+
+    committed = last_index

@@ -1,0 +1,170 @@
+"""Performs the I/O with a shared log on behalf of the pure `SharedOrder`.
+
+One task follows the log from the position that the order asks for, and restarts when the stream
+breaks. The order's requests run as they come: at most one append and one end query at a time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING, Final
+
+from coordinator.engines.shared.core.appending import AppendBatch
+from coordinator.engines.shared.core.ports import (
+    LogError,
+    LogRefused,
+    LogRewound,
+    LogTrimmed,
+    LogUnreachable,
+)
+from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
+from coordinator.node.group import LogUnusable
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from coordinator.engines.shared.boot import BootedReplica
+    from coordinator.engines.shared.core.order import LogRequest
+    from coordinator.engines.shared.core.ports import LoggedBatch
+    from coordinator.node.group import GroupHost
+
+_log = logging.getLogger("coordinator.node.shared_log")
+
+REWOUND: Final = (
+    "{error}. What this replica has read is not in the log any more: its system was put back to an "
+    "earlier state. To continue with that state, start every replica with an empty --data-dir; "
+    "fencing tokens may then be issued again, except after a failover of PostgreSQL. To keep the "
+    "later state, restore a backup into an empty log, with `coordctl snapshot restore`"
+)
+
+
+def unusable(error: LogError) -> LogUnusable:
+    """Turn a fatal error of the log into one that tells operators what to do."""
+    is_rewound = isinstance(error, LogRewound)
+    return LogUnusable(REWOUND.format(error=error) if is_rewound else str(error))
+
+
+def require_cluster(cluster: int, expected: int) -> None:
+    """Check that the log belongs to the same cluster as the local state.
+
+    Raises:
+        LogUnusable: It belongs to another cluster.
+    """
+    if cluster != expected:
+        raise LogUnusable(
+            f"the shared log is that of cluster {cluster:016x}, and --data-dir holds the state of "
+            f"cluster {expected:016x}. If the log is the right one, start with an empty "
+            "--data-dir; if its system has lost the log, restore a backup into it first"
+        )
+
+
+class LogDriver:
+    """Feeds the log's batches to the order, and runs the order's requests against the log.
+
+    Args:
+        booted: The replica, with its log and order.
+        host: The node.
+        on_batches: Called with the batches read from the log.
+        on_appending: Called when a new batch is first sent to the log.
+        catch_up: Installs the log's snapshot, when batches that this replica needs were trimmed.
+
+    Attributes:
+        end: The last position of the log known to this replica.
+    """
+
+    def __init__(
+        self,
+        booted: BootedReplica,
+        host: GroupHost,
+        *,
+        on_batches: Callable[[list[LoggedBatch]], None],
+        on_appending: Callable[[], None],
+        catch_up: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._booted = booted
+        self._log = booted.shared_log
+        self._order = booted.order
+        self._host = host
+        self._on_batches = on_batches
+        self._on_appending = on_appending
+        self._catch_up = catch_up
+        self._reader: asyncio.Task[None] | None = None
+        self._requests: set[asyncio.Task[None]] = set()
+        self._last_batch_name = ""
+        self._warnings = ThrottledWarnings()
+        self.end = booted.order.place.position
+
+    def start(self) -> None:
+        """Start following the log."""
+        self._reader = asyncio.create_task(self._guarded(self._follow), name="shared log")
+
+    async def stop(self) -> None:
+        """Cancel all tasks; an append in flight may still reach the log."""
+        tasks = [*self._requests, *([self._reader] if self._reader is not None else [])]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def send(self) -> None:
+        """Start the requests that the order has ready."""
+        for request in self._order.requests():
+            if isinstance(request, AppendBatch) and request.name != self._last_batch_name:
+                self._last_batch_name = request.name
+                self._on_appending()
+            task = asyncio.create_task(self._guarded(self._run_request, request))
+            self._requests.add(task)
+            task.add_done_callback(self._requests.discard)
+
+    # ------------------------------------------------------------ requests
+
+    async def _run_request(self, request: LogRequest) -> None:
+        try:
+            if isinstance(request, AppendBatch):
+                appended = await self._log.append(
+                    request.name, request.seen, request.data, request.timeline
+                )
+                self.end = max(self.end, appended.position)
+                self._order.answer(request, appended)
+            else:
+                end = await self._log.end()
+                self.end = max(self.end, end)
+                self._order.answer(request, end)
+        except (LogRefused, LogRewound):
+            raise
+        except LogError as error:
+            self._warnings.warn(error)
+            self._order.answer(request, error)
+        self._host.schedule()
+
+    # ------------------------------------------------------------ reading
+
+    async def _follow(self) -> None:
+        """Follow the log until cancelled, reconnecting with backoff."""
+        retry = LogRetry(self._host.environment.random, on_failure=self._warnings.warn)
+        if not self._booted.is_connected:
+            require_cluster(await retry.call(self._log.open), self._booted.identity.cluster_id)
+        while True:
+            try:
+                async for batches in self._log.follow(self._order.follow_after):
+                    self._order.take(batches)
+                    if batches:
+                        self.end = max(self.end, batches[-1].position)
+                        self._on_batches(batches)
+                    retry.reset()
+                    self._host.schedule()
+            except LogTrimmed as error:
+                _log.warning("%s: taking the state from the snapshot in the log", error)
+                await self._catch_up()
+            except LogUnreachable as error:
+                self._warnings.warn(error)
+            await retry.wait()
+
+    async def _guarded(self, work: Callable[..., Awaitable[None]], *args: LogRequest) -> None:
+        """Run ``work``, and stop the replica if it raises."""
+        try:
+            await work(*args)
+        except LogError as error:
+            self._host.on_failure(unusable(error))
+        except Exception as error:
+            self._host.on_failure(error)

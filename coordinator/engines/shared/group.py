@@ -1,0 +1,330 @@
+"""The group of a replica whose log another system keeps: etcd or PostgreSQL."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING, Final
+
+from coordinator.config.engines import system_of
+from coordinator.engines.raft.membership_changes import publication
+from coordinator.engines.shared.boot import fetch_snapshot, require_release
+from coordinator.engines.shared.core.batch import place_of
+from coordinator.engines.shared.driver import LogDriver
+from coordinator.engines.shared.links import LogLinks
+from coordinator.engines.shared.log_watch import LogWatch
+from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
+from coordinator.engines.shared.snapshots import SnapshotWriter
+from coordinator.node.group import Group, LogUnusable
+from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
+from coordinator.replica import install
+from coordinator.state.machine import formats
+from coordinator.wire.command import FORMAT
+from coordinator.wire.etcd_texts import BAD_TRANSFEREE
+from coordinator.wire.peer import decode_frame
+from coordinator_sdk.errors import Conflict, Unavailable
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from coordinator.engines.raft.keepalive import OnLeaseTimes
+    from coordinator.engines.shared.boot import BootedReplica
+    from coordinator.node.group import GroupHost
+    from coordinator.replica.effects import Append, Proposal
+    from coordinator.replica.replica import Replica
+    from coordinator.state.machine.machine import Machine
+    from coordinator.wire.raft import Message
+    from coordinator_sdk.errors import CoordinatorError
+
+_log = logging.getLogger("coordinator.node.shared_log")
+
+LEAVE_SECONDS: Final = 1.0
+"""How long a stopping replica waits for its goodbye to reach the log."""
+POLL_SECONDS: Final = 0.01
+PUBLISH_MS: Final = 5000
+"""How often a replica checks that its published member record is current."""
+
+
+class NoTransfer:
+    """Refuses leadership transfers, because a shared log has no leader.
+
+    Args:
+        replica: Has the member list.
+    """
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+
+    def transfer(self, to: int, done: Callable[[int | CoordinatorError], None]) -> None:
+        """Fail with a `Conflict`."""
+        if to and to not in self._replica.machine.members:
+            done(Conflict(BAD_TRANSFEREE, member=f"{to:016x}"))
+            return
+        done(
+            Conflict(
+                "there is no leader to move: every replica of a shared log takes changes. When the "
+                "replica on duty stops, another one takes over automatically"
+            )
+        )
+
+
+class SharedGroup(Group):
+    """A replica's part in a cluster whose log another system keeps.
+
+    Attributes:
+        snapshots: Writes snapshots of the state into the log.
+    """
+
+    leader_watch: LogWatch
+
+    def __init__(self, booted: BootedReplica, host: GroupHost) -> None:
+        self._booted = booted
+        self._order = order = booted.order
+        self._links = LogLinks(
+            booted.identity.member_id,
+            order.broadcast,
+            on_linked=lambda member: self.relay.linked(member),
+            on_lost=lambda member: self.relay.lost(member),
+        )
+        super().__init__(booted, self._links, host)
+        self.engine = host.config.engine
+        self._publish_ms = 0
+        self.membership = NoTransfer(booted.replica)
+        self.leader_watch = LogWatch(
+            order, system_of(self.engine), boottime_ns=host.environment.boottime_ns
+        )
+        self.snapshots = SnapshotWriter(booted, host, self.comparison)
+        self._driver = LogDriver(
+            booted,
+            host,
+            on_batches=self.snapshots.count,
+            on_appending=self._links.on_batch_sent,
+            catch_up=self._catch_up,
+        )
+        order.on_message = self._receive
+        order.on_duplicate_id = self._stop_duplicate
+
+    # ------------------------------------------------------------ lifecycle
+
+    async def start(self) -> None:
+        """Start following the log."""
+        self._driver.start()
+
+    async def leave(self) -> None:
+        """Pass the duties on, announce the departure, and wait briefly for pending batches."""
+        self._order.leave()
+        self._schedule()
+        now = asyncio.get_running_loop().time
+        deadline = now() + LEAVE_SECONDS
+        while (  # noqa: ASYNC110 - no single event signals this
+            self._order.pending and now() < deadline and not self.leader_watch.is_leaderless
+        ):
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def stop(self) -> None:
+        """Stop all tasks and close the log."""
+        await self.snapshots.stop()
+        await self._driver.stop()
+        await self._upgrade.settle()
+        await self._booted.shared_log.close()
+
+    async def install(self, append: Append) -> None:
+        """Never called: `SharedOrder` produces no appends."""
+        raise AssertionError("a replica of a shared log has no log of its own")
+
+    async def _stop_snapshots(self) -> None:
+        await self.snapshots.stop()
+
+    # ------------------------------------------------------------ status
+
+    def awaited(self) -> str:
+        """Describe what a starting replica waits for."""
+        behind = self.behind
+        if self.leader_watch.is_leaderless:
+            return self.leader_watch.error.message
+        return f"{behind} batches of the shared log are still to be read" if behind else ""
+
+    @property
+    def leader(self) -> int:
+        """The replica on duty, or this one if none is; 0 while the log is unreachable."""
+        lead = self._replica.standing.lead
+        return self._order.place.duty_replica or lead if lead else 0
+
+    @property
+    def behind(self) -> int:
+        """How many batches are known to be in the log, and not applied here yet."""
+        return max(0, self._driver.end - self._order.place.position)
+
+    @property
+    def lacks_space(self) -> bool:
+        """Whether the system that keeps the log is out of space."""
+        return self._order.is_full
+
+    @property
+    def has_successor(self) -> bool:
+        """Whether another replica is alive."""
+        return bool(self.reachable_members())
+
+    def reaches_leader(self) -> bool:
+        """Return whether the log answers."""
+        return not self.leader_watch.is_leaderless
+
+    # ------------------------------------------------------------ client requests
+
+    def propose(self, proposal: Proposal) -> None:
+        """Propose a command locally, as every replica may, or refuse it."""
+        machine = self._replica.machine
+        if machine.format < FORMAT and (refused := formats.refusal(machine, proposal.body)):
+            self._replica.refuse(proposal, refused)
+        elif self.leader_watch.is_leaderless:
+            self._replica.refuse(proposal, self.leader_watch.error)
+        elif self.comparison.tie is not None and (
+            refused_by_tie := self.comparison.refusal(proposal.body)
+        ):
+            self._replica.refuse(proposal, refused_by_tie)
+        else:
+            self._replica.propose(proposal)
+        self._schedule()
+
+    @property
+    def has_fast_path(self) -> bool:
+        """Whether the log answers and there is no tie between states."""
+        return self.comparison.tie is None and not self.leader_watch.is_leaderless
+
+    def ask_leases(self, leases: list[int], done: OnLeaseTimes, *, ttl_only: bool) -> None:
+        """Renew leases or, with ``ttl_only``, report their remaining time."""
+        if self.leader_watch.is_leaderless:
+            done(self.leader_watch.error)
+            return
+        order = self._order
+        if ttl_only:
+            self._replica.read(lambda error: done(error or order.remaining(leases)))
+        else:
+            order.renew(leases, done)
+        self._schedule()
+
+    # ------------------------------------------------------------ called by the loop
+
+    def gather(self) -> None:
+        """Do nothing: no request waits for a leader."""
+
+    @property
+    def has_frames(self) -> bool:
+        """Whether messages for other replicas or requests to the log are waiting."""
+        has_queued = self._outbox.frames or self._links.has_queued
+        return bool(has_queued) or self._order.has_requests
+
+    def send(self, messages: list[Message]) -> None:
+        """Queue the messages for other replicas, and start the order's requests to the log."""
+        if self._outbox.frames:
+            self._outbox.flush(self._replica.now_ms)
+        if self._links.has_queued:
+            self._links.flush()
+        self._driver.send()
+
+    def tick(self) -> None:
+        """Run the periodic checks and timeouts."""
+        replica = self._replica
+        machine, now_ms = replica.machine, replica.now_ms
+        self.leader_watch.tick(now_ms)
+        self._links.tick(now_ms, machine.members)
+        self._upgrade.tick()
+        self.comparison.tick()
+        if machine.differs_from and not self._booted.has_diverged:
+            self._stop_diverged()
+        self.snapshots.tick()
+        self._republish(now_ms)
+        try:
+            require_release(machine)
+        except Exception as error:
+            self._host.on_failure(error)
+
+    def _republish(self, now_ms: int) -> None:
+        """Publish this replica's member record again if it was removed or is out of date."""
+        machine, identity = self._replica.machine, self._booted.identity
+        if self._publish_ms == 0 and identity.member_id not in machine.members:
+            return  # The node makes the first publication when it starts.
+        if now_ms < self._publish_ms + PUBLISH_MS:
+            return
+        self._publish_ms = now_ms
+        command = publication(self._host.config, identity, machine)
+        if command is not None:
+            self._replica.propose_internal(command, "what was known of it was not true")
+
+    # ------------------------------------------------------------ input from the log
+
+    def _receive(self, sender: int, message: bytes) -> None:
+        """Handle another replica's message, if it completes a frame addressed to this one."""
+        try:
+            frame = self._links.read(sender, message)
+            if frame is None:
+                return
+            parts = decode_frame(frame)
+        except ValueError as error:
+            _log.error("replica %016x: %s", sender, error)
+            return
+        for request in parts.status_requests:
+            self.statuses.answer(sender, request)
+        for reply in parts.status_replies:
+            self.statuses.receive(sender, reply)
+        for chain in parts.chains:
+            self.comparison.take(sender, chain)
+        for relayed in parts.relayed:
+            self.relay.take(sender, relayed)
+
+    def _stop_diverged(self) -> None:
+        """Refuse all requests and stop; the next start fetches the state from the log."""
+        first = self._replica.machine.differs_from
+        problem = f"the state of this replica differs from that of the others since entry {first}"
+        self._booted.has_diverged = True
+        self._host.on_diverged(Unavailable(f"{problem}; it is stopping"))
+        self._host.on_failure(
+            LogUnusable(f"{problem}: start it again, and it takes the state from the shared log")
+        )
+
+    def _stop_duplicate(self) -> None:
+        """Stop because another process has this replica's id; the next start draws a new one."""
+        self._booted.has_duplicate_id = True
+        self._host.on_failure(
+            LogUnusable(
+                f"another replica runs with a copy of {self._booted.cache.path}: start this one "
+                "again, and it gets an id of its own"
+            )
+        )
+
+    async def _catch_up(self) -> None:
+        """Install the log's snapshot, because batches that this replica needs were trimmed."""
+        booted, order, replica = self._booted, self._order, self._replica
+        retry = LogRetry(self._host.environment.random, on_failure=ThrottledWarnings().warn)
+        installer = await fetch_snapshot(
+            booted.shared_log, booted.directory, replica.machine, order.place, retry
+        )
+        if installer is None:
+            raise LogUnusable(
+                "the shared log lacks what this replica has to read next, and no snapshot there "
+                "holds it: somebody else has removed a part of the log. Restore a backup into an "
+                "empty one"
+            )
+        machine = await load_received(installer, self._host.domains)
+        store = await installer.open()
+        try:
+            place = place_of(await store.load_meta())
+        finally:
+            await store.close()
+        install.stop_applying(replica)
+        if machine.index == replica.machine.index:
+            await installer.abort()  # The missed batches contained no entries.
+            order.restart(place)
+            return
+        replica.is_frozen = True
+
+        def take_over(replica: Replica, machine: Machine) -> None:
+            install.stop_applying(replica)
+            order.restart(place)
+            install.take_over(replica, machine)
+
+        try:
+            await self._replacement.replace(ReceivedSnapshot(machine, installer), take_over)
+        except BaseException as error:
+            self._host.on_failure(error)  # The replica has no state database; a restart recovers.
+            raise

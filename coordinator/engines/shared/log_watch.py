@@ -1,0 +1,81 @@
+"""Detects that the shared log has been silent so long that clients should try another replica."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from coordinator.node.faults.leader_state import LeaderState
+from coordinator_sdk.errors import NoLeader
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from coordinator.engines.shared.core.order import SharedOrder
+
+_log = logging.getLogger("coordinator.node.shared_log")
+
+SILENT_MS: Final = 3000
+"""Silence after which requests are refused. A healthy log delivers a batch every second."""
+
+
+class LogWatch(LeaderState):
+    """Checks on every tick whether the log answers, and counts changes of the replica on duty.
+
+    Args:
+        order: Knows when the log last answered.
+        system: Display name of the system that keeps the log.
+        boottime_ns: A monotonic clock that includes suspended time.
+    """
+
+    def __init__(self, order: SharedOrder, system: str, *, boottime_ns: Callable[[], int]) -> None:
+        super().__init__()
+        self._order = order
+        self._system = system
+        self._boottime_ns = boottime_ns
+        self._heard_ns = boottime_ns()
+        self._began_ms = -1
+        self._was_silent = False
+        self._silent_ms = 0
+        self._duty_replica = 0
+
+    @property
+    def is_leaderless(self) -> bool:
+        """Whether the log has been silent for so long that requests are refused."""
+        return self._silent_ms > 0
+
+    @property
+    def leaderless_ms(self) -> int:
+        """How long the log has been silent as of the last tick; 0 unless `is_leaderless`."""
+        return self._silent_ms
+
+    @property
+    def error(self) -> NoLeader:
+        """The error that requests get while the log is silent."""
+        return NoLeader(
+            f"{self._system}, which keeps the log, has not answered this replica for "
+            f"{self._silent_ms / 1000:.0f} s",
+            leaderless_ms=self._silent_ms,
+            silent=[],
+        )
+
+    def tick(self, now_ms: int) -> None:
+        """Check whether the log answers, and call back if that has changed."""
+        duty_replica = self._order.place.duty_replica
+        if duty_replica not in (0, self._duty_replica):
+            self._duty_replica = duty_replica
+            self.leaders_seen += 1
+            _log.info("replica %016x is on duty in term %d", duty_replica, self._order.place.term)
+        if self._began_ms < 0:
+            self._began_ms = now_ms
+        silent_ms = min(self._order.silent_ms, now_ms - self._began_ms)
+        clock_ns, was_lost = self._boottime_ns(), self.is_leaderless
+        is_silent = silent_ms > SILENT_MS
+        if not is_silent:
+            self._heard_ns = clock_ns - 1_000_000 * silent_ms
+            self._silent_ms = 0
+        elif self._was_silent:  # Takes two ticks: after a process pause, read the backlog first.
+            self._silent_ms = max(1, (clock_ns - self._heard_ns) // 1_000_000)
+        self._was_silent = is_silent
+        if self.is_leaderless != was_lost:
+            self._notify(is_lost=self.is_leaderless)

@@ -1,1 +1,0 @@
-"""The node's side of a shared log: the I/O around the pure `coordinator.sharedlog`."""

@@ -1,0 +1,110 @@
+"""A log in a PostgreSQL whose primary is lost, or waits for its standby."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from coordinator.engines.postgres.log import PostgresLog
+from coordinator.engines.shared.core.ports import LoggedBatch, LogRewound, LogUnreachable
+from tests.engines.postgres.servers import Pair, reached
+from tests.engines.shared_core.batches import read
+
+pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
+
+
+@asynccontextmanager
+async def running(pair: Pair, logs: int = 1) -> AsyncIterator[list[PostgresLog]]:
+    """Run both servers, and open logs of one cluster."""
+    opened: list[PostgresLog] = []
+    try:
+        await pair.start()
+        opened = [PostgresLog(pair.url, "coordinator") for _ in range(logs)]
+        for log in opened:
+            await log.open()
+        yield opened
+    finally:
+        for log in opened:
+            await log.close()
+        pair.stop()
+
+
+async def append_all(log: PostgresLog, writer: str, count: int) -> list[int]:
+    """Append batches one after the other, each until it is there; gives their positions."""
+    positions: list[int] = []
+    seen = 0
+    while len(positions) < count:
+        name = f"{writer}.{len(positions)}"
+        appended = await reached(partial(log.append, name, seen, name.encode()))
+        batches = [LoggedBatch(appended.position, name, seen)]
+        if not appended.is_new:
+            batches = await reached(partial(read, log, seen, appended.position))
+        positions += [batch.position for batch in batches if batch.name == name]
+        seen = appended.position
+    return positions
+
+
+async def read_all(log: PostgresLog) -> list[LoggedBatch]:
+    """Read a log that is not long."""
+    return await reached(partial(read, log, 0, 1 << 40))
+
+
+async def test_a_failover_loses_nothing_with_a_synchronous_standby(folder: Path) -> None:
+    """Writers continue on the new primary; every batch is there once, at its acknowledged
+    position."""
+    pair = Pair(folder)
+    async with running(pair, logs=3) as logs:
+        writing = [
+            asyncio.create_task(append_all(log, f"{number}", 300))
+            for number, log in enumerate(logs)
+        ]
+        for _ in range(2):
+            await asyncio.sleep(0.2)
+            await pair.fail_over()
+        written = await asyncio.gather(*writing)
+        batches = await read_all(logs[0])
+        assert [batch.position for batch in batches] == list(range(1, 901))
+        places = {batch.name: batch.position for batch in batches}
+        assert len(places) == 900
+        for writer, positions in enumerate(written):
+            assert positions == [places[f"{writer}.{number}"] for number in range(300)]
+
+
+async def test_a_standby_without_the_last_commits_is_recognised(folder: Path) -> None:
+    """A replica that has seen more than the new primary has stops instead of continuing on a
+    different history."""
+    pair = Pair(folder, is_synchronous=False)
+    async with running(pair, logs=2) as (writer, other):
+        await append_all(writer, "kept", 3)
+        assert len(await read_all(other)) == 3
+        await pair.caught_up()
+        pair.standby.stop()
+        await append_all(writer, "lost", 2)
+        pair.primary.stop()
+        await asyncio.to_thread(pair.standby.start)
+        await pair.promote()
+        with pytest.raises(LogRewound, match="lacks batch 5"):
+            await append_all(writer, "more", 1)
+        assert [batch.name for batch in await read_all(other)] == ["kept.0", "kept.1", "kept.2"]
+
+
+async def test_a_batch_is_invisible_until_the_standby_has_it(folder: Path) -> None:
+    """While the synchronous standby is down, a new batch is neither acknowledged nor read;
+    afterwards it is there."""
+    pair = Pair(folder)
+    async with running(pair, logs=2) as (writer, other):
+        await append_all(writer, "a", 1)
+        assert await other.end() == 1
+        pair.standby.stop()
+        with pytest.raises(LogUnreachable):
+            await writer.append("b", 1, b"b")
+        for _ in range(300):
+            assert await other.end() == 1
+        await asyncio.to_thread(pair.standby.start)
+        assert await append_all(writer, "b", 1) == [3]
+        assert [batch.name for batch in await read_all(other)] == ["a.0", "b", "b.0"]

@@ -1,0 +1,130 @@
+"""A member that is cut off from the cluster sends its clients away, neither late nor too soon."""
+
+from __future__ import annotations
+
+import pytest
+
+from coordinator.engines.raft.leader_watch import LeaderWatch
+from tests.node.replicas import Replicas
+from tests.replica.raw import raw_of
+
+TIMEOUT_MS = 1000
+
+
+class Watched:
+    """The leader watch of one member, with the moments at which it sent its clients away."""
+
+    def __init__(self, id: int, voters: int = 3) -> None:
+        self.group = Replicas(voters)
+        self.raw = raw_of(self.group.by_id[id])
+        self.heard: dict[int, int] = {}
+        self.now_ms = self.slept_ms = 0
+        self.leader_watch = LeaderWatch(
+            self.raw,
+            self.heard,
+            timeout_ms=TIMEOUT_MS,
+            boottime_ns=lambda: 1_000_000 * (self.now_ms + self.slept_ms),
+        )
+        self.told: list[int] = []
+        self.leader_watch.on_lost.append(lambda: self.told.append(self.now_ms))
+
+    def pass_ms(self, span_ms: int, *heard: int) -> None:
+        """Let time pass, with something from ``heard`` before each tick."""
+        for _ in range(0, span_ms, 100):
+            self.now_ms += 100
+            self.heard.update(dict.fromkeys(heard, self.now_ms))
+            self.leader_watch.tick(self.now_ms)
+
+
+def test_a_leader_without_quorum_is_leaderless_after_one_timeout():
+    """It sends its clients away once, while it still leads, and recovers when a peer is back."""
+    alone = Watched(1)
+    alone.pass_ms(3000, 2)
+    assert not alone.told
+    alone.pass_ms(1000)
+    assert not alone.told
+    alone.pass_ms(3000)
+    assert len(alone.told) == 1
+    assert 4000 < alone.told[0] <= 4000 + 200
+    assert alone.raw.is_leader
+    assert alone.leader_watch.is_leaderless
+    alone.pass_ms(100, 3)
+    assert not alone.leader_watch.is_leaderless
+
+
+def test_stepping_down_does_not_restart_the_leaderless_timer():
+    """A leader that steps down because no peer answers gets no extra time before it counts as
+    leaderless."""
+    alone = Watched(1)
+    alone.pass_ms(1000, 2, 3)
+    alone.pass_ms(800)
+    alone.raw.raft.become_follower(alone.raw.term, 0)
+    alone.pass_ms(400)
+    assert len(alone.told) == 1
+    assert alone.leader_watch.is_leaderless
+
+
+def test_a_paused_leader_reads_peer_messages_before_giving_up():
+    """The first tick after a pause proves nothing, because the peers' messages are read after
+    it."""
+    paused = Watched(1)
+    paused.pass_ms(1000, 2)
+    paused.now_ms += 60_000
+    paused.pass_ms(100)
+    paused.pass_ms(1000, 2)
+    assert not paused.told
+
+
+def test_a_single_member_is_never_leaderless():
+    """A cluster of one always has a quorum."""
+    alone = Watched(1, voters=1)
+    alone.pass_ms(10_000)
+    assert not alone.told
+
+
+def test_a_follower_is_leaderless_two_timeouts_after_last_contact():
+    """Clients are sent away two timeouts after the leader's last message, regardless of when the
+    follower forgot the leader."""
+    follower = Watched(2)
+    follower.pass_ms(1000, 1)
+    follower.pass_ms(1500)
+    follower.raw.forget_leader()
+    follower.pass_ms(500)
+    assert not follower.told
+    assert not follower.leader_watch.is_leaderless
+    follower.pass_ms(200)
+    assert len(follower.told) == 1
+    assert follower.leader_watch.is_leaderless
+
+
+@pytest.mark.parametrize("gap_ms", [900, 1900])
+def test_a_timely_election_sends_no_client_away(gap_ms: int):
+    """No client is sent away if a leader is found within two timeouts."""
+    follower = Watched(2)
+    follower.pass_ms(1000, 1)
+    follower.raw.forget_leader()
+    follower.pass_ms(gap_ms)
+    follower.raw.raft.become_follower(follower.raw.term + 1, 3)
+    follower.pass_ms(1000, 3)
+    assert not follower.told
+
+
+def test_leaderless_time_includes_system_sleep():
+    """A leaderless member reports the age of its state, system sleep included, and notifies when it
+    finds a leader."""
+    follower = Watched(2)
+    ended: list[int] = []
+    follower.leader_watch.on_found.append(lambda: ended.append(follower.now_ms))
+    follower.pass_ms(1000, 1)
+    assert follower.leader_watch.leaderless_ms == 0
+    follower.raw.forget_leader()
+    follower.pass_ms(5000)
+    assert follower.leader_watch.leaderless_ms == 5000
+    follower.slept_ms = 3_600_000
+    follower.pass_ms(100)
+    assert follower.leader_watch.leaderless_ms == 3_605_100
+    assert not ended
+    follower.raw.raft.become_follower(follower.raw.term + 1, 3)
+    follower.pass_ms(100, 3)
+    assert follower.leader_watch.leaderless_ms == 0
+    assert ended == [follower.now_ms]
