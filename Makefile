@@ -91,7 +91,7 @@ test-full: $(DEV_STAMP) dashboard-if-possible ## All tests, also repeated kills,
 # Recorded outputs are replayed if CONFORMANCE_DIR points to them.
 .PHONY: compat
 compat: $(DEV_STAMP) ## Run etcd's clients and applications against this server and against etcd: ARGS= PAGE=1 (writes the table)
-	@COMPAT_WHOLE=1 COMPAT_PAGE=$(PAGE) $(BIN)/python -m pytest tests/compat tests/etcd $(ARGS)
+	@COMPAT_WHOLE=1 COMPAT_PAGE=$(PAGE) $(BIN)/python -m pytest tests/compat tests/server/etcd $(ARGS)
 
 .PHONY: compat-clients
 compat-clients: ## Install third-party etcd clients, for `make compat`

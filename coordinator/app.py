@@ -17,25 +17,28 @@ from coordinator import __version__
 from coordinator.api.auth.authentication import Authenticator
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.http import health, largest
 from coordinator.api.http.description import Description
 from coordinator.api.http.errors import answer_error
-from coordinator.api.http.head import without_body
-from coordinator.api.http.pages import MANUAL, Pages, manual_folder, page_folder
 from coordinator.api.http.routes import age, router_of
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
 from coordinator.api.limits.settings import Limits, limits_of
-from coordinator.api.monitoring import member_metrics
 from coordinator.api.monitoring.monitor import Monitor
-from coordinator.api.operations import (
+from coordinator.api.registry import Operation
+from coordinator.api.totals.follower import TallyFollower
+from coordinator.api.totals.metrics import register as register_totals
+from coordinator.api.totals.sessions import SessionTally
+from coordinator.metrics import Metrics
+from coordinator.operations import (
     alarms,
     audit,
     auth,
     cluster,
     grant_history,
+    health,
     keyspace,
     keyspace_routes,
+    largest,
     login,
     maintenance,
     monitoring,
@@ -46,15 +49,13 @@ from coordinator.api.operations import (
     waits,
     watches,
 )
-from coordinator.api.operations.scheduled_backups import BackupSchedule
-from coordinator.api.operations.status_feed import StatusFeed
-from coordinator.api.registry import Operation
-from coordinator.api.serving import Serving
-from coordinator.api.totals.follower import TallyFollower
-from coordinator.api.totals.metrics import register as register_totals
-from coordinator.api.totals.sessions import SessionTally
-from coordinator.etcd.lazy_server import LazyEtcdServer
-from coordinator.metrics import Metrics
+from coordinator.operations.scheduled_backups import BackupSchedule
+from coordinator.operations.status_feed import StatusFeed
+from coordinator.server import member_metrics
+from coordinator.server.etcd.lazy_server import LazyEtcdServer
+from coordinator.server.http.head import without_body
+from coordinator.server.http.pages import MANUAL, Pages, manual_folder, page_folder
+from coordinator.server.serving import Serving
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, NotFound
 
 if TYPE_CHECKING:

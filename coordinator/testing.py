@@ -14,7 +14,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.reading import NowView
-from coordinator.api.server import Server, listen
 from coordinator.app import build_app
 from coordinator.cli.serve import build_parser, settings_of
 from coordinator.config import ConfigError, parse_url
@@ -28,6 +27,7 @@ from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.tls.setup import peer_credentials
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
 from coordinator.node.node import Node
+from coordinator.server.server import Server, listen
 from coordinator.state.machine.entry import granted_at
 from coordinator.storage.files import DiskFiles
 from coordinator.storage.identity import DataDirectory

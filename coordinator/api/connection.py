@@ -1,7 +1,7 @@
 """The interface through which operations answer a client, whatever its protocol.
 
 Answers and stream items are queued, and sent together at the end of the event loop's turn.
-Subclasses do the sending: `coordinator.api.websocket.connection` writes frames,
+Subclasses do the sending: `coordinator.server.websocket.connection` writes frames,
 `coordinator.api.http.streaming` feeds an HTTP response, and `OneCall` resolves a future.
 """
 
@@ -35,9 +35,9 @@ from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
     from coordinator.api.auth.authentication import Authenticator
+    from coordinator.api.grants import NewGrants
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.api.limits.quotas import QuotaUse
-    from coordinator.api.operations.grants import NewGrants
     from coordinator.node.node import Node
     from coordinator.state.keyspace.watcher import EncodedBatch
 

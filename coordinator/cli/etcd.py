@@ -15,11 +15,11 @@ import time
 from typing import TYPE_CHECKING, NamedTuple
 
 from coordinator import __version__
-from coordinator.api.http.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
 from coordinator.cli.serve import serve
 from coordinator.cli.server.etcd_file import read_file
 from coordinator.config import ConfigError, resolve
 from coordinator.config.rules import RANGES
+from coordinator.operations.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

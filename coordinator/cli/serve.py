@@ -213,10 +213,10 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
     config = fit_connections(config)
     _tune_allocator()
     gc.disable()  # Objects loaded at startup live forever; scanning them only costs time.
-    from coordinator.api.server import CannotListen
     from coordinator.net.peers.errors import CannotListenForPeers
     from coordinator.node.group import MemberRemoved, MembershipEnded
     from coordinator.node.membership.bootstrap import CannotJoin
+    from coordinator.server.server import CannotListen
     from coordinator.storage.errors import StorageError
 
     expected = (CannotJoin, CannotListen, CannotListenForPeers, ConfigError, MembershipEnded)
@@ -244,12 +244,12 @@ def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     """Run the member until a signal stops it, or it fails."""
-    from coordinator.api.server import Server, listen, listen_for_probes
     from coordinator.app import build_app
     from coordinator.domains import apis
     from coordinator.engines.select import shared_log_of
     from coordinator.node.group import MembershipEnded
     from coordinator.node.node import Node
+    from coordinator.server.server import Server, listen, listen_for_probes
 
     shared_log = shared_log_of(config)
     stop = _watch_signals()
@@ -347,7 +347,7 @@ def _tune_allocator() -> None:
 
 
 def _announce(config: Config, node: Node) -> None:
-    from coordinator.api.http.pages import has_dashboard
+    from coordinator.server.http.pages import has_dashboard
 
     logger.info(
         "serving %s · data %s · member %s (%016x) · ready in %d ms%s",

@@ -15,11 +15,11 @@ from websockets.asyncio.client import ClientConnection, connect
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.http.routes import decode_json
 from coordinator.api.limits.settings import Limits
-from coordinator.api.server import Server, listen, listen_for_probes
-from coordinator.api.serving import Serving
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.node.node import Node
+from coordinator.server.server import Server, listen, listen_for_probes
+from coordinator.server.serving import Serving
 from coordinator_sdk.protocol.cluster import Hello, HelloResult
 from coordinator_sdk.protocol.codec import CODECS, MSGPACK, Codec
 from coordinator_sdk.protocol.frames import Closing, Failure, Header, Item, Result, Stream

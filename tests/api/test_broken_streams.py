@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.operations.grants import TicketFollower
+from coordinator.api.grants import TicketFollower
 from coordinator.domains import apis
 from coordinator.domains.elections import model
 from coordinator.state.keyspace.watcher import EncodedBatch
@@ -20,7 +20,7 @@ from coordinator_sdk.errors import Internal
 from coordinator_sdk.protocol.kv import WatchEvents
 from tests.api.member import running
 from tests.domains.small_node import Small
-from tests.etcd.client import Refused, connected
+from tests.server.etcd.client import Refused, connected
 
 POISON = b"poison"
 

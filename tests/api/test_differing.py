@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.api.http.health import checks
+from coordinator.operations.health import checks
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Watch
 from tests.api.member import Running, running, until
 from tests.api.together import together
-from tests.etcd.client import Refused, connected
+from tests.server.etcd.client import Refused, connected
 
 ENTRY = 7
 WATCH = "/etcdserverpb.Watch/Watch"

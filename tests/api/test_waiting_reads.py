@@ -9,10 +9,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 
 from coordinator.api import reading
-from coordinator.api.operations import audit
-from coordinator.api.operations.audit import blame
 from coordinator.api.reading import LARGE_KEYS, read_range
 from coordinator.node.serving.turns import READERS_MAX
+from coordinator.operations import audit
+from coordinator.operations.audit import blame
 from coordinator.state.keyspace import USER, ranges
 from coordinator.state.keyspace.ranges import drain
 from coordinator_sdk.errors import Compacted, NotApplied

@@ -12,12 +12,12 @@ from typing import Any
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.limits.settings import Limits
-from coordinator.api.server import Server, listen
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
+from coordinator.server.server import Server, listen
 from tests.api.member import Running, until
 from tests.api.users import PASSWORD, Guarded
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard

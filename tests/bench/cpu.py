@@ -26,12 +26,12 @@ from msgspec import Struct
 from websockets.speedups import apply_mask  # type: ignore[import-not-found,unused-ignore]
 
 from coordinator.api.auth.caller import Caller
-from coordinator.api.http.protocol import HTTP2_PREFACE
-from coordinator.api.operations.grants import NewGrants
-from coordinator.api.websocket.connection import WebSocketConnection
+from coordinator.api.grants import NewGrants
 from coordinator.domains import DOMAINS, apis
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
+from coordinator.server.http.protocol import HTTP2_PREFACE
+from coordinator.server.websocket.connection import WebSocketConnection
 from coordinator.state.machine.machine import Machine
 from coordinator.storage import wal
 from coordinator.wire.command import FORMAT, Envelope

@@ -20,10 +20,10 @@ from typing import Any
 import pytest
 
 from coordinator import __version__
-from coordinator.api.http import pages
 from coordinator.cli import serve
 from coordinator.cli.serve import build_parser, main
 from coordinator.config import resolve, setting_fields
+from coordinator.server.http import pages
 from coordinator_sdk.testing import free_port
 
 pytestmark = pytest.mark.timeout(120)

@@ -11,8 +11,8 @@ import pytest
 
 from tests.api.member import running
 from tests.compat.etcd import etcd
-from tests.etcd.client import Grpc, Refused, connected
-from tests.etcd.starting import settled
+from tests.server.etcd.client import Grpc, Refused, connected
+from tests.server.etcd.starting import settled
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 

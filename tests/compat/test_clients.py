@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd.starting import cluster
+from tests.server.etcd.starting import cluster
 
 HERE = Path(__file__).parent / "clients"
 DRIVEN = {

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk.testing import free_port
-from tests.etcd.starting import cluster, started, stopped
 from tests.net.tls.test_cfssl import CONFIG, USAGES, made
+from tests.server.etcd.starting import cluster, started, stopped
 
 COORDCTL = (sys.executable, "-m", "coordinator.cli.coordctl")
 ETCDCTL = shutil.which("etcdctl") or ""

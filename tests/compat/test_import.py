@@ -24,8 +24,8 @@ from coordinator.storage.backup import BackupStatus
 from coordinator_sdk.testing import free_port
 from tests.api.member import running
 from tests.compat.etcd import etcd
-from tests.etcd.client import Grpc, connected
-from tests.etcd.starting import settled
+from tests.server.etcd.client import Grpc, connected
+from tests.server.etcd.starting import settled
 
 API = "/etcdserverpb."
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]

@@ -15,8 +15,8 @@ import pytest
 
 from tests.api.member import running
 from tests.compat.etcd import etcd
-from tests.etcd.client import Grpc, connected
-from tests.etcd.starting import settled
+from tests.server.etcd.client import Grpc, connected
+from tests.server.etcd.starting import settled
 
 ETCDCTL = shutil.which("etcdctl") or ""
 ETCD, MEMBER = "http://etcd1:2379", "http://coordinator1:2379"

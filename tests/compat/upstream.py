@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 
 from coordinator_sdk.testing import free_port
-from tests.etcd.starting import settled, started, stopped
+from tests.server.etcd.starting import settled, started, stopped
 
 PORT = 2379
 FLOOR = 0.95

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.operations import sessions
 from coordinator.api.registry import Operation
 from coordinator.domains import DOMAINS, apis
+from coordinator.operations import sessions
 from coordinator.state.machine.machine import Machine
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.requests import StreamRequest

@@ -21,14 +21,14 @@ from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.limits.settings import Limits
-from coordinator.api.operations import keyspace, sessions
-from coordinator.api.operations import watches as streams
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS, apis
 from coordinator.node.containment import Containment
 from coordinator.node.peers.relay import Relay
 from coordinator.node.serving.turns import Turns
+from coordinator.operations import keyspace, sessions
+from coordinator.operations import watches as streams
 from coordinator.replica.effects import Applied
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.keyspace.watch import WatchHub

@@ -10,8 +10,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 
 from tests.compat.etcd import EtcdServer, etcd_cluster, etcd_program
-from tests.etcd.client import Refused, connected
 from tests.net.peers.member import Proxy
+from tests.server.etcd.client import Refused, connected
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 

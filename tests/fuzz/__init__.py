@@ -26,29 +26,35 @@ _WEBSOCKETS = ("websockets.frames", "websockets.protocol")
 TARGETS: dict[str, tuple[str, ...]] = {
     "durations": (
         *("coordinator.config.values", "coordinator.cli.values", "coordinator.cli.past"),
-        *("coordinator.cli.domains.messages", "coordinator.etcd.http2.headers"),
+        *("coordinator.cli.domains.messages", "coordinator.server.etcd.http2.headers"),
         "coordinator_sdk._arguments",
     ),
-    "gateway_json": ("coordinator.etcd.messages.go_json", "coordinator.etcd.messages.message_json"),
+    "gateway_json": (
+        "coordinator.server.etcd.messages.go_json",
+        "coordinator.server.etcd.messages.message_json",
+    ),
     "hpack": ("coordinator.net.grpc.hpack_decoder", "hpack.hpack", "hpack.table"),
     "http2_client": (*_HTTP2, "coordinator.engines.etcd.grpc_client"),
     "http2_server": (
         *_HTTP2,
-        *("coordinator.etcd.http2.connection", "coordinator.etcd.http2.outgoing"),
-        *("coordinator.etcd.http2.headers", "coordinator.etcd.http2.compression"),
-        *("coordinator.etcd.http2.grpc_router", "coordinator.etcd.http2.grpc_stream"),
+        *("coordinator.server.etcd.http2.connection", "coordinator.server.etcd.http2.outgoing"),
+        *("coordinator.server.etcd.http2.headers", "coordinator.server.etcd.http2.compression"),
+        *("coordinator.server.etcd.http2.grpc_router", "coordinator.server.etcd.http2.grpc_stream"),
     ),
     "log_records": (
         *("coordinator.storage.record", "coordinator.storage.recovery"),
         *("coordinator.storage.segment", "coordinator.storage.tail"),
     ),
     "peer_frames": ("coordinator.net.peers.frames", "coordinator.wire.peer"),
-    "protobuf": ("coordinator.etcd.messages.translate", "coordinator.etcd.messages.message_json"),
+    "protobuf": (
+        "coordinator.server.etcd.messages.translate",
+        "coordinator.server.etcd.messages.message_json",
+    ),
     "websocket_sdk": (
         *(*_CODEC, *_WEBSOCKETS, "coordinator_sdk.errors"),
         *("coordinator_sdk._connection.websocket", "coordinator_sdk._connection.inbox"),
     ),
-    "websocket_server": (*_CODEC, *_WEBSOCKETS, "coordinator.api.websocket.connection"),
+    "websocket_server": (*_CODEC, *_WEBSOCKETS, "coordinator.server.websocket.connection"),
 }
 """The targets, each with the modules whose coverage guides the fuzzer."""
 

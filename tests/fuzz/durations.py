@@ -12,7 +12,7 @@ from coordinator.cli.errors import UsageError
 from coordinator.cli.past import moment_of
 from coordinator.cli.values import seconds
 from coordinator.config.values import duration_ms, with_unit
-from coordinator.etcd.http2.headers import TIMEOUT_SECONDS_MAX, parse_timeout
+from coordinator.server.etcd.http2.headers import TIMEOUT_SECONDS_MAX, parse_timeout
 from coordinator_sdk import _arguments
 from coordinator_sdk.errors import InvalidRequest
 from tests.fuzz import Parse

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
-from coordinator.api.serving import Serving
+from coordinator.server.serving import Serving
 from tests.fuzz import Parse
 
 

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 from websockets.utils import accept_key
 
-from coordinator.api.websocket.handshake import frame_head
+from coordinator.server.websocket.handshake import frame_head
 from coordinator_sdk import Client
 from coordinator_sdk._connection.calls import call_for
 from coordinator_sdk._connection.endpoints import parse_endpoint

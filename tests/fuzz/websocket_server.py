@@ -12,8 +12,8 @@ from typing import Any
 
 from msgspec import Struct
 
-from coordinator.api.websocket.connection import WebSocketConnection
-from coordinator.api.websocket.handshake import frame_head
+from coordinator.server.websocket.connection import WebSocketConnection
+from coordinator.server.websocket.handshake import frame_head
 from coordinator_sdk.protocol import cluster, kv, locks, topics
 from coordinator_sdk.protocol.codec import JSON, MSGPACK
 from tests.fuzz import Parse, harness

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from google.protobuf.json_format import MessageToDict
 
-from tests.etcd.client import Refused, connected
 from tests.releases.answers import ask
+from tests.server.etcd.client import Refused, connected
 
 RECORDS: Final = {"key": b"/skydns/example/svc/", "range_end": b"/skydns/example/svc0"}
 """Services as records of DNS."""

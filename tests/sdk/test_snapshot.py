@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.operations import maintenance
+from coordinator.operations import maintenance
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import DiskFull
 from coordinator_sdk import Client

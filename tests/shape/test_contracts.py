@@ -29,10 +29,10 @@ MODULES = [
         for domain in ("locks", "services")
         for module in ("__init__", "model", "commands", "api")
     ),
-    "coordinator/etcd/errors.py",
-    "coordinator/etcd/messages/__init__.py",
-    "coordinator/etcd/http2/__init__.py",
-    *(f"coordinator/etcd/http2/{module}.py" for module in ("grpc_responses", "headers")),
+    "coordinator/server/etcd/errors.py",
+    "coordinator/server/etcd/messages/__init__.py",
+    "coordinator/server/etcd/http2/__init__.py",
+    *(f"coordinator/server/etcd/http2/{module}.py" for module in ("grpc_responses", "headers")),
     "sdk/coordinator_sdk/errors.py",
     "sdk/coordinator_sdk/client.py",
     "sdk/coordinator_sdk/protocol/__init__.py",

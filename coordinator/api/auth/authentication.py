@@ -15,15 +15,15 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
+from coordinator.api.auth.credentials.credentials import LOGIN_MS_MAX, Credentials
+from coordinator.api.auth.credentials.jwt import TOKEN_BYTES_MAX
+from coordinator.api.auth.credentials.limiter import LoginLimiter
+from coordinator.api.auth.credentials.proof import CredentialRefused, CredentialTooLong, Proof
+from coordinator.api.auth.credentials.token_key import InvalidKey
 from coordinator.api.auth.logout_expiry import LogoutExpiry
 from coordinator.api.auth.origin_check import is_this_machine
 from coordinator.api.reading import fresh
 from coordinator.config import ConfigError
-from coordinator.credentials.credentials import LOGIN_MS_MAX, Credentials
-from coordinator.credentials.jwt import TOKEN_BYTES_MAX
-from coordinator.credentials.limiter import LoginLimiter
-from coordinator.credentials.proof import CredentialRefused, CredentialTooLong, Proof
-from coordinator.credentials.token_key import InvalidKey
 from coordinator.metrics import by_label
 from coordinator.net.tls.names import certificate_names
 from coordinator.state.access.logouts import LOGOUTS_FORMAT

@@ -9,7 +9,7 @@ import msgspec
 from fastapi import Response
 from pydantic import BaseModel
 
-from coordinator.api.auth.http_credentials import CHALLENGE
+from coordinator.api.http.credentials import CHALLENGE
 
 if TYPE_CHECKING:
     from coordinator_sdk.errors import CoordinatorError

@@ -32,11 +32,11 @@ from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 
-from coordinator.api.auth.http_credentials import caller_of, require_user
 from coordinator.api.connection import internal_error
 from coordinator.api.field_rules import invalid
 from coordinator.api.http import conversion, models
 from coordinator.api.http.conversion import to_json_in_turns
+from coordinator.api.http.credentials import caller_of, require_user
 from coordinator.api.http.errors import JSON_TYPE, NOSNIFF, ErrorBody, answer_error
 from coordinator.api.http.lazy_routes import LazyRouter
 from coordinator.api.http.streaming import StandsStill, StreamPosition, answer_stream

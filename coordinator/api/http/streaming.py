@@ -17,9 +17,9 @@ from msgspec import Struct
 from starlette.responses import StreamingResponse
 
 from coordinator.api.auth.caller import Caller
-from coordinator.api.auth.http_credentials import caller_of, request_credential, tls_of
 from coordinator.api.connection import Connection
 from coordinator.api.http.conversion import to_json_in_turns
+from coordinator.api.http.credentials import caller_of, request_credential, tls_of
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.settings import Limits
 from coordinator_sdk.errors import CoordinatorError, Exhausted, Stopping

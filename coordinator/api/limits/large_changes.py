@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any
 
-    from coordinator.api.websocket.connection import WebSocketConnection
+    from coordinator.server.websocket.connection import WebSocketConnection
     from coordinator_sdk.protocol.codec import Request
 
 SMALL_BYTES = 16_384

@@ -12,8 +12,8 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from coordinator.api.auth.authentication import address_of
+from coordinator.api.auth.credentials.limiter import network_of
 from coordinator.api.auth.origin_check import is_this_machine
-from coordinator.credentials.limiter import network_of
 from coordinator.state.access.rights import roles_of
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.auth import ROOT

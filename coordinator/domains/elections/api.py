@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
+from coordinator.api.changes import ChangeSource
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.grants import GrantApi
 from coordinator.api.http.routes import HISTORY_ERRORS, Route
 from coordinator.api.http.streaming import StreamPosition
-from coordinator.api.operations.changes import ChangeSource
-from coordinator.api.operations.grants import GrantApi
 from coordinator.api.registry import Live, View
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.elections import model

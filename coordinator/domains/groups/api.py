@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
+from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.http.routes import Route
-from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
-from coordinator.api.operations.states import follow_state
 from coordinator.api.reading import NowView
 from coordinator.api.registry import Change, KeyRange, Live, View
+from coordinator.api.states import follow_state
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.groups import model
 from coordinator.domains.groups.commands import DOMAIN

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_session, invalid
 from coordinator.api.http.routes import Route
-from coordinator.api.limits.session_quota import admit_record
-from coordinator.api.operations.states import follow_state
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View
+from coordinator.api.session_quota import admit_record
+from coordinator.api.states import follow_state
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.jobs import model
 from coordinator.domains.jobs.commands import DOMAIN

@@ -10,8 +10,8 @@ from functools import partial
 from coordinator.api.checks import check_between, refuse_controls
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_bytes, check_choice
+from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.http.routes import Route
-from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change, KeyRange, ListQuery, Query, View
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.schedules import model

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.http.routes import Route
-from coordinator.api.operations.grants import ACQUIRE_ERRORS, GrantApi, check_grant
 from coordinator.api.registry import Change
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.semaphores.commands import DOMAIN

@@ -8,6 +8,7 @@ from collections.abc import Callable
 import msgspec
 
 from coordinator.api.auth.caller import Caller
+from coordinator.api.changes import ChangeSource
 from coordinator.api.checks import NAMES, check_between
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
@@ -20,9 +21,8 @@ from coordinator.api.field_rules import (
 )
 from coordinator.api.http.routes import HISTORY_ERRORS, Route
 from coordinator.api.http.streaming import StreamPosition
-from coordinator.api.limits.session_quota import admit_record
-from coordinator.api.operations.changes import ChangeSource
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, chosen_id
+from coordinator.api.session_quota import admit_record
 from coordinator.domains.services import model, targets
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.events import EVENTS

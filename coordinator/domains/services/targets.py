@@ -16,9 +16,9 @@ from fastapi import Query as InQuery
 from fastapi import Request, Response
 
 from coordinator.api.auth.authorization import authorize
-from coordinator.api.auth.http_credentials import caller_of
 from coordinator.api.checks import check_struct
 from coordinator.api.field_rules import check_choice
+from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.errors import JSON_TYPE, NOSNIFF
 from coordinator.api.http.routes import (
     ALWAYS,

@@ -13,16 +13,16 @@ import pytest
 
 from coordinator.api.auth import authentication
 from coordinator.api.auth.authorization import authorize
-from coordinator.credentials.keys import private_key
+from coordinator.api.auth.credentials.keys import private_key
 from coordinator.wire.command import LogoutsExpire
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import Reauthenticate
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Put, Range, Watch
+from tests.api.credentials import keys
 from tests.api.member import until
 from tests.api.together import NAMES, guard, together
 from tests.api.users import COST, KEYS, Guarded, guarded
-from tests.credentials import keys
 
 HOUR_MS = 3_600_000
 

@@ -11,14 +11,14 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from coordinator.credentials.keys import private_key
+from coordinator.api.auth.credentials.keys import private_key
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, LoginResult, Reauthenticate
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Put, Range, Watch
+from tests.api.credentials.keys import private_pem, rsa_key, token, written
 from tests.api.member import until
 from tests.api.users import KEYS, PASSWORD, Guarded, guarded
-from tests.credentials.keys import private_pem, rsa_key, token, written
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -10,13 +10,13 @@ import msgspec
 import pytest
 
 from coordinator.api.auth import authentication
-from coordinator.credentials.keys import private_key
+from coordinator.api.auth.credentials.keys import private_key
 from coordinator_sdk.protocol.auth import Identity, Reauthenticate, WhoAmI
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Watch
+from tests.api.credentials import keys
 from tests.api.member import Answer
 from tests.api.users import KEYS, Guarded, guarded
-from tests.credentials import keys
 
 _PAGE = ("x-coordinator-csrf", "1")
 

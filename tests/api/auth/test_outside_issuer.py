@@ -12,14 +12,14 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from coordinator.credentials import key_ring
-from coordinator.credentials.jwt import TOKEN_BYTES_MAX
-from coordinator.credentials.keys import private_key
+from coordinator.api.auth.credentials import key_ring
+from coordinator.api.auth.credentials.jwt import TOKEN_BYTES_MAX
+from coordinator.api.auth.credentials.keys import private_key
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Reauthenticate
+from tests.api.credentials.keys import private_pem, rsa_key, token
 from tests.api.users import KEYS, Guarded, guarded
-from tests.credentials.keys import private_pem, rsa_key, token
-from tests.etcd.client import connected
+from tests.server.etcd.client import connected
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

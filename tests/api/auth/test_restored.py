@@ -16,10 +16,10 @@ from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory, restored_origin
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Put
+from tests.api.credentials.keys import private_pem, rsa_key, written
 from tests.api.member import few, running, until
 from tests.api.together import CLUSTER, NAMES, together
 from tests.api.users import COST, KEYS, PASSWORD, Guarded, guarded
-from tests.credentials.keys import private_pem, rsa_key, written
 
 
 @pytest.mark.parametrize("signed_by", ["the cluster", "a key of the settings"])

@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
 
-from coordinator.api.server import listen
 from coordinator.config import Config, ConfigError
+from coordinator.server.server import listen
 from coordinator_sdk.protocol.cluster import Ping
 from coordinator_sdk.protocol.codec import MSGPACK
 from tests.api.member import Raw, Socket, running

@@ -23,10 +23,10 @@ from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
 from coordinator_sdk.protocol.frames import Failure
 from tests.api.auth.test_permissions import body_of
+from tests.api.credentials.forgeries import forgeries
+from tests.api.credentials.keys import private_pem, rsa_key, written
 from tests.api.member import Raw
 from tests.api.users import Guarded, guarded
-from tests.credentials.forgeries import forgeries
-from tests.credentials.keys import private_pem, rsa_key, written
 from tests.shape.test_permissions import ANYBODY
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

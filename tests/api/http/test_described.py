@@ -8,8 +8,8 @@ import pytest
 import pytest_asyncio
 
 from coordinator.api.http.description import CORE_TAGS
-from coordinator.api.http.pages import page_folder
 from coordinator.domains.latches.api import API as LATCHES
+from coordinator.server.http.pages import page_folder
 from tests.api.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

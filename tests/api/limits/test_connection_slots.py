@@ -22,7 +22,7 @@ from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Range
 from tests.api.member import few, running, until
 from tests.api.users import KEYS, PASSWORD, guarded
-from tests.etcd.client import Refused, connected
+from tests.server.etcd.client import Refused, connected
 
 ROOT = Caller("root", "192.0.2.9:1")
 USER = Caller("hog", "192.0.2.9:1")

@@ -11,7 +11,7 @@ import pytest
 from coordinator.api.limits.large_changes import LargeChangeBudget, LargeSender
 from coordinator_sdk import Client
 from tests.api.member import few, running, until
-from tests.etcd.client import connected
+from tests.server.etcd.client import connected
 
 VALUE_BYTES = 100_000
 TOGETHER_BYTES = 300_000

@@ -17,7 +17,7 @@ from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen, SessionOpenResult
 from tests.api.member import Socket, few
 from tests.api.users import KEYS, PASSWORD, Guarded, guarded
-from tests.etcd.client import Refused, connected
+from tests.server.etcd.client import Refused, connected
 
 ACTIONS = ("session:open", "lock:acquire", "service:register")
 RIGHTS = [KEYS, *({"domain": {"action": action, "name": "*"}} for action in ACTIONS)]

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.api.grants import NewGrants
 from coordinator.api.limits.settings import Limits
-from coordinator.api.operations.grants import NewGrants
 from coordinator.domains.locks import model
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import Exhausted, InvalidRequest, NoLeader

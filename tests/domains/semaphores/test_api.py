@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.api.operations.grants import NewGrants
+from coordinator.api.grants import NewGrants
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,

@@ -24,38 +24,37 @@ ON_THE_PAGE: Final[dict[str, str]] = {
 """How docs/howto/shared-log.md tells each reason to operators."""
 
 DIFFERENCES: Final[dict[str, str]] = {
-    "tests/api/operations/test_backups.py::test_a_member_that_is_cut_off": NO_PEERS,
-    "tests/api/operations/test_cluster.py::"
+    "tests/operations/test_backups.py::test_a_member_that_is_cut_off": NO_PEERS,
+    "tests/operations/test_cluster.py::"
     "test_a_retried_member_removal_cannot_break_quorum": NO_MEMBERS,
-    "tests/api/operations/test_cluster.py::test_frames_signal_a_membership_change": NO_MEMBERS,
-    "tests/api/operations/test_cluster.py::test_members": NO_MEMBERS,
-    "tests/api/operations/test_cluster.py::test_the_last_voter_cannot_be_removed": NO_MEMBERS,
-    "tests/api/operations/test_defragment.py::test_defragmenting_releases_disk_space": SIZE,
+    "tests/operations/test_cluster.py::test_frames_signal_a_membership_change": NO_MEMBERS,
+    "tests/operations/test_cluster.py::test_members": NO_MEMBERS,
+    "tests/operations/test_cluster.py::test_the_last_voter_cannot_be_removed": NO_MEMBERS,
+    "tests/operations/test_defragment.py::test_defragmenting_releases_disk_space": SIZE,
     "tests/api/test_differing.py": BEGINS_ANEW,
-    "tests/api/http/test_health.py::test_a_leaderless_member_is_live_but_not_ready": NO_PEERS,
+    "tests/operations/test_health.py::test_a_leaderless_member_is_live_but_not_ready": NO_PEERS,
     "tests/api/test_no_leader.py": NO_PEERS,
     "tests/api/limits/test_large_changes.py::"
     "test_every_protocol_pauses_while_the_budget_is_full": SIZE,
-    "tests/api/http/test_protocol.py::test_a_client_that_never_reads_is_disconnected": SIZE,
+    "tests/server/http/test_protocol.py::test_a_client_that_never_reads_is_disconnected": SIZE,
     "tests/api/auth/test_restored.py": NO_LOG,
     "tests/api/limits/test_slow_clients.py::test_large_reads_pause_until_the_client_reads": SIZE,
-    "tests/api/operations/test_status_feed.py::"
+    "tests/operations/test_status_feed.py::"
     "test_a_follower_reports_the_status_of_all_members": NO_LEADER,
-    "tests/api/operations/test_status_feed.py::"
-    "test_a_leader_change_is_in_the_next_sample": NO_LEADER,
-    "tests/api/test_websocket.py::test_a_client_that_never_reads_is_paused": SIZE,
-    "tests/api/test_websocket.py::test_the_request_size_limit_is_exact": SIZE,
+    "tests/operations/test_status_feed.py::test_a_leader_change_is_in_the_next_sample": NO_LEADER,
+    "tests/server/websocket/test_websocket.py::test_a_client_that_never_reads_is_paused": SIZE,
+    "tests/server/websocket/test_websocket.py::test_the_request_size_limit_is_exact": SIZE,
     "tests/domains/services/test_targets.py::test_targets_are_served_without_a_leader": NO_PEERS,
     "tests/domains/topics/test_signals_together.py::"
     "test_signals_and_requests_survive_a_lost_member": NO_PEERS,
-    "tests/etcd/test_server_metrics.py::test_etcds_alerts_and_dashboards_have_data": NO_PEERS,
-    "tests/etcd/test_service_records.py::test_dns_records_are_served_without_a_leader": NO_PEERS,
-    "tests/etcd/test_services.py::test_a_learner_is_added_updated_and_removed": NO_MEMBERS,
-    "tests/etcd/test_gateway.py::test_large_responses_arrive_complete": SIZE,
-    "tests/etcd/http2/test_http2.py::test_a_client_that_never_reads_is_disconnected": SIZE,
-    "tests/etcd/http2/test_http2.py::test_a_reading_client_gets_responses_of_any_size": SIZE,
-    "tests/etcd/test_no_leader.py": NO_PEERS,
-    "tests/etcd/test_kv.py::test_large_requests_have_a_limit": SIZE,
+    "tests/server/etcd/test_server_metrics.py::test_etcds_alerts_and_dashboards_have_data": NO_PEERS,
+    "tests/server/etcd/test_service_records.py::test_dns_records_are_served_without_a_leader": NO_PEERS,
+    "tests/server/etcd/test_services.py::test_a_learner_is_added_updated_and_removed": NO_MEMBERS,
+    "tests/server/etcd/test_gateway.py::test_large_responses_arrive_complete": SIZE,
+    "tests/server/etcd/http2/test_http2.py::test_a_client_that_never_reads_is_disconnected": SIZE,
+    "tests/server/etcd/http2/test_http2.py::test_a_reading_client_gets_responses_of_any_size": SIZE,
+    "tests/server/etcd/test_no_leader.py": NO_PEERS,
+    "tests/server/etcd/test_kv.py::test_large_requests_have_a_limit": SIZE,
 }
 """By the beginning of a test's id."""
 

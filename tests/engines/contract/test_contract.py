@@ -16,12 +16,12 @@ CONTRACT = {
         *("tests/sdk/grants/test_grant_history.py", "tests/sdk/test_search.py"),
         *("tests/sdk/test_snapshot.py", "tests/sdk/grants/test_waits.py"),
     ),
-    "postgres": ("tests/api", "tests/etcd"),
+    "postgres": ("tests/api", "tests/operations", "tests/server"),
 }
 """All tests of domains and API that start members in their process, shared out among the systems:
 each of them passes all, which takes twice as long."""
 CHOICE = (
-    "tests/etcd/test_leases.py",
+    "tests/server/etcd/test_leases.py",
     "tests/api/limits/test_session_quota.py",
     "tests/api/test_retries.py",
 )

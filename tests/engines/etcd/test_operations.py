@@ -13,7 +13,7 @@ from tests.chaos.running import START_SECONDS, start
 from tests.compat.etcd import DEBIAN, PYPI, EtcdServer, etcd_program, running_etcd
 from tests.engines.etcd.test_members import log_on
 from tests.engines.etcd.test_rights import Administrator
-from tests.etcd.client import connected
+from tests.server.etcd.client import connected
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 

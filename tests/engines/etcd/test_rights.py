@@ -19,7 +19,7 @@ from coordinator.engines.shared.core.ports import (
     SnapshotManifest,
 )
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_program, running_etcd
-from tests.etcd.client import Grpc, connected
+from tests.server.etcd.client import Grpc, connected
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),

@@ -15,8 +15,8 @@ from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.shared.core.ports import LogRefused, LogUnreachable
 from tests.compat.etcd import EtcdServer, etcd_program, running_etcd
 from tests.engines.shared_core.batches import insist
-from tests.etcd.client import connected
 from tests.sdk.certificates import Authority
+from tests.server.etcd.client import connected
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 

@@ -26,7 +26,7 @@ from coordinator.engines.shared.core.ports import (
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_cluster, etcd_program, running_etcd
 from tests.engines.shared.replicas import until
 from tests.engines.shared_core.batches import fill, insist, read
-from tests.etcd.client import Refused, connected
+from tests.server.etcd.client import Refused, connected
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 

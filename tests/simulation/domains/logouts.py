@@ -6,8 +6,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from coordinator.credentials.proof import Proof
-from coordinator.credentials.revoked_tokens import is_logged_out
+from coordinator.api.auth.credentials.proof import Proof
+from coordinator.api.auth.credentials.revoked_tokens import is_logged_out
 from coordinator.state.access import logouts
 from coordinator.wire.command import LogoutsExpire, TokenRevoke
 from coordinator_sdk.protocol.auth import UserAdd

@@ -7,8 +7,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from coordinator.credentials.proof import Proof
-from coordinator.credentials.revoked_tokens import is_logged_out
+from coordinator.api.auth.credentials.proof import Proof
+from coordinator.api.auth.credentials.revoked_tokens import is_logged_out
 from coordinator.state.access.logouts import LOGOUTS_MAX
 from coordinator.state.access.records import TOKEN_SCOPE, encode_user
 from coordinator.state.access.store import AuthStore

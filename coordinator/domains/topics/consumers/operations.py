@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import check_bytes, check_count, check_session, invalid
 from coordinator.api.http.routes import Route
-from coordinator.api.limits.session_quota import admit_record
 from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Operation, Query, View
+from coordinator.api.session_quota import admit_record
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.commands import LETTERS_MAX

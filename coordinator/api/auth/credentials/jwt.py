@@ -1,0 +1,263 @@
+"""Issues and verifies JSON Web Tokens, with strict checks before python-jose sees one.
+
+python-jose accepts too much: any algorithm that the token names, any depth of JSON, tokens that
+never expire, unknown extensions. So this module checks a token's size, form and header first,
+allows only the algorithm of the named key, and then checks the required claims. Every failure
+raises `CredentialRefused`.
+
+python-jose is imported with the first token, so a member without users never loads it.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import secrets
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import msgspec
+
+from coordinator.api.auth.credentials.proof import DIGEST_BYTES, CredentialRefused
+from coordinator.api.auth.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
+
+TOKEN_BYTES_MAX: Final = 24_576
+"""Issuers put groups, certificates and more into tokens; all headers of a request have 32 KiB."""
+LIFE_SECONDS_MAX: Final = 31 * 86_400
+"""A token with a longer lifetime is refused, whoever signed it."""
+SKEW_SECONDS: Final = 60
+"""How far the issuer's clock may be ahead."""
+USER_BYTES_MAX: Final = 256
+_FORM: Final = re.compile(r"([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)\.([A-Za-z0-9_-]+)")
+_DIGEST: Final = re.compile(f"[0-9a-f]{{{2 * DIGEST_BYTES}}}")
+_claims: Final = msgspec.json.Decoder(dict[str, Any])
+_KNOWN_TYPES: Final = ("", "jwt", "at+jwt", "jose")
+"""Accepted values of ``typ``, lowercase and without ``application/``; see RFC 7515."""
+
+
+class _TokenHeader(msgspec.Struct):
+    """The header parameters that are used; others are ignored, as RFC 7515 requires."""
+
+    alg: str = ""
+    kid: str = ""
+    typ: str = ""
+    cty: str = ""
+    crit: Any = None
+    b64: bool = True
+
+
+_header: Final = msgspec.json.Decoder(_TokenHeader)
+
+
+@dataclass(frozen=True)
+class LoginClaims:
+    """What a renewed token inherits from its login.
+
+    Attributes:
+        digest: The digest of the login's first token, ``login``.
+        began_ms: Unix time of the login, ``began``.
+        until_ms: Unix time by which all of its tokens expire, ``until``.
+    """
+
+    digest: bytes
+    began_ms: int
+    until_ms: int
+
+
+@dataclass(frozen=True)
+class Claims:
+    """The claims of a verified token.
+
+    Attributes:
+        subject: The user's name.
+        expires_ms: Unix time at which the token expires.
+        revision: The revision of users and roles at which it was issued; 0 if it has no such claim.
+        began_ms: Unix time of the original login; never later than the time of issue.
+        issued_ms: Unix time at which it was issued.
+        login: The login that it was renewed from; None if it names none.
+    """
+
+    subject: str
+    expires_ms: int
+    revision: int = 0
+    began_ms: int = 0
+    issued_ms: int = 0
+    login: LoginClaims | None = None
+
+
+@dataclass(frozen=True)
+class Issuer:
+    """A trusted issuer of tokens.
+
+    Attributes:
+        name: Its name, ``iss``.
+        audience: The audience of its tokens, ``aud``.
+        keys: Its keys, by their names.
+        subject: The claim that names the user.
+    """
+
+    name: str
+    audience: str
+    keys: Mapping[str, TokenKey] = field(repr=False)
+    subject: str = "sub"
+
+
+def looks_like_jwt(text: str) -> bool:
+    """Return whether a credential has the form of a JSON Web Token."""
+    return text.count(".") == 2
+
+
+def kid_of(token: str) -> str:
+    """Return the key id in a token's header, without verifying the token.
+
+    Raises:
+        CredentialRefused: The token or its header is malformed.
+    """
+    return _header_of(token).kid
+
+
+def _header_of(token: str) -> _TokenHeader:
+    from jose.utils import base64url_decode
+
+    if len(token) > TOKEN_BYTES_MAX:
+        raise CredentialRefused(f"longer than {TOKEN_BYTES_MAX} bytes")
+    parts = _FORM.fullmatch(token)
+    if parts is None:
+        raise CredentialRefused("not of three parts in base64url")
+    try:
+        header = _header.decode(base64url_decode(parts[1].encode()))
+    except (ValueError, RecursionError):
+        raise CredentialRefused("its header is malformed") from None
+    if header.crit is not None or not header.b64:
+        raise CredentialRefused("its header asks for an extension that is not known")
+    if header.typ.lower().removeprefix("application/") not in _KNOWN_TYPES or header.cty:
+        raise CredentialRefused("its header names an unsupported type")
+    if not 0 < len(header.kid) <= KID_CHARACTERS_MAX:
+        raise CredentialRefused("its header names no key")
+    return header
+
+
+def verify(token: str, issuer: Issuer, now_seconds: float) -> Claims:
+    """Verify that a token comes from ``issuer`` and is valid at the Unix time ``now_seconds``.
+
+    Raises:
+        CredentialRefused: The token is not valid.
+    """
+    from jose import jws
+
+    header = _header_of(token)
+    key = issuer.keys.get(header.kid)
+    if key is None:
+        raise CredentialRefused("signed with a key that is not known")
+    if header.alg != key.algorithm:
+        raise CredentialRefused("signed with another algorithm than its key is for")
+    try:
+        payload = jws.verify(token, key.verifying, [key.algorithm])
+    except Exception as error:
+        # Untrusted bytes can cause any exception; they all mean the same.
+        raise CredentialRefused("its signature is wrong") from error
+    try:
+        claims = _claims.decode(payload)
+    except (ValueError, RecursionError):
+        raise CredentialRefused("its claims are not a JSON object") from None
+    return _check_claims(claims, issuer, now_seconds)
+
+
+def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) -> Claims:
+    if claims.get("iss") != issuer.name:
+        raise CredentialRefused("from another issuer")
+    audience = claims.get("aud")
+    audiences = audience if isinstance(audience, list) else [audience]
+    if issuer.audience not in audiences or len(audiences) > 16:
+        raise CredentialRefused("for another audience")
+    expires, issued = _time(claims, "exp"), _time(claims, "iat")
+    if expires <= now_seconds:
+        raise CredentialRefused("expired")
+    if issued > now_seconds + SKEW_SECONDS:
+        raise CredentialRefused("issued in the future")
+    if expires - issued > LIFE_SECONDS_MAX:
+        raise CredentialRefused("its lifetime is too long")
+    if "nbf" in claims and _time(claims, "nbf") > now_seconds + SKEW_SECONDS:
+        raise CredentialRefused("not valid yet")
+    subject, revision = claims.get(issuer.subject), claims.get("revision", 0)
+    if not isinstance(subject, str) or not 0 < len(subject.encode()) <= USER_BYTES_MAX:
+        raise CredentialRefused(f"without the claim {issuer.subject!r}")
+    if type(revision) is not int or not 0 <= revision < 1 << 63:
+        raise CredentialRefused("its revision is invalid")
+    began = min(issued, _time(claims, "began")) if "began" in claims else issued
+    began_ms = int(began * 1000)
+    login = _login_of(claims, began_ms)
+    return Claims(subject, int(expires * 1000), revision, began_ms, int(issued * 1000), login)
+
+
+def _login_of(claims: dict[str, Any], began_ms: int) -> LoginClaims | None:
+    # Other issuers may use the same names for something else, so another form is no error.
+    digest, until = claims.get("login"), claims.get("until")
+    if not isinstance(digest, str) or not _DIGEST.fullmatch(digest):
+        return None
+    if type(until) is not int or not 0 <= until < 1 << 40:
+        return None
+    return LoginClaims(bytes.fromhex(digest), began_ms, until * 1000)
+
+
+def _time(claims: dict[str, Any], name: str) -> float:
+    seconds = claims.get(name)
+    if (
+        isinstance(seconds, bool)
+        or not isinstance(seconds, int | float)
+        or not 0 <= seconds < 1 << 40
+    ):
+        raise CredentialRefused(f"without the time {name!r}")
+    return float(seconds)
+
+
+def issue(
+    issuer: Issuer,
+    key: TokenKey,
+    user: str,
+    revision: int,
+    now_seconds: float,
+    life_seconds: float,
+    login: LoginClaims | None = None,
+) -> tuple[str, int]:
+    """Issue a token.
+
+    Args:
+        issuer: The issuer.
+        key: The signing key.
+        user: The user's name.
+        revision: The revision of users and roles at which the user was authenticated.
+        now_seconds: Unix time.
+        life_seconds: The token's lifetime.
+        login: The login that the token continues; None for a new one.
+
+    Returns:
+        The token, and the Unix time in ms at which it expires.
+
+    Raises:
+        InvalidKey: The key only verifies.
+    """
+    from jose import jws
+
+    if key.signing is None:
+        raise InvalidKey("the key only verifies")
+    # The issue time is rounded down and the expiry up, which must not exceed the longest lifetime.
+    expires = min(math.ceil(now_seconds + life_seconds), int(now_seconds) + LIFE_SECONDS_MAX)
+    if login is not None:
+        expires = min(expires, login.until_ms // 1000)
+    claims = {
+        "iss": issuer.name,
+        "aud": issuer.audience,
+        "sub": user,
+        "iat": int(now_seconds),
+        "exp": expires,
+        "jti": secrets.token_urlsafe(9),
+        "revision": revision,
+    }
+    if login is not None:
+        claims["login"] = login.digest.hex()
+        claims["began"] = login.began_ms // 1000
+        claims["until"] = login.until_ms // 1000
+    token = jws.sign(claims, key.signing, {"kid": key.kid}, key.algorithm)
+    return str(token), expires * 1000

@@ -1,0 +1,351 @@
+"""The operations that all kinds of grants share: acquire, release, show, follow a ticket.
+
+A waiter costs the hub one watch on its ticket's key, which changes only when the ticket is granted
+or ends. A holder that follows its grant watches the holder's key instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from coordinator.api.auth.authorization import authorize
+from coordinator.api.auth.caller import Caller
+from coordinator.api.checks import check_between, check_name
+from coordinator.api.field_rules import invalid
+from coordinator.api.http.routes import Route
+from coordinator.api.reading import NowView
+from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View, chosen_id
+from coordinator.api.session_quota import admit_record
+from coordinator.api.states import RecordFollower
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.sessions import records
+from coordinator_sdk import errors
+from coordinator_sdk.errors import CoordinatorError
+from coordinator_sdk.protocol.kv import Watch
+from coordinator_sdk.protocol.locks import check_set
+from coordinator_sdk.protocol.tickets import (
+    EXPIRED,
+    GRANTED,
+    HELD_KINDS,
+    HOLDS_MAX,
+    QUEUED,
+    RELEASED,
+    TicketState,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    from coordinator.api.connection import Connection
+    from coordinator.state.grants.grant_views import GrantView
+    from coordinator.state.grants.queue import GrantQueue
+    from coordinator_sdk.protocol.kv import Guard
+
+SESSION_ENDED = "the session has ended"
+FOLLOW_AFTER_SECONDS = 0.05
+"""A grant that is held for longer gets a stream, which reports its end to the client."""
+VALUE_BYTES_MAX = 65_536
+"""The largest value of a grant, which is what a leader proclaims."""
+WITHIN_MS_MAX = 3_600_000
+"""The longest time that a hand-over may give the holder to leave."""
+ACQUIRE_ERRORS = (errors.SessionNotFound, errors.WouldDeadlock, errors.AlreadyExists)
+TICKET_DESCRIPTIONS = {
+    "ticket": "Repeating a request with the same ticket returns its state. Default: a new one.",
+    "timeout_ms": "How long to wait; 0 does not wait. Default: no limit.",
+    "holds": "Grants that the caller holds while it waits; a wait that would deadlock is refused.",
+}
+
+
+@dataclass(eq=False)
+class TicketFollower(RecordFollower):
+    """A stream of the states of one ticket.
+
+    Attributes:
+        queue: The queue that the ticket is for.
+        request: The request that names the ticket.
+        state: The state last sent to the client.
+        token: The fencing token last sent, if the ticket was granted.
+        reason: The reason last sent.
+        open_states: The states in which the stream stays open.
+    """
+
+    queue: GrantQueue
+    request: Any
+    state: str
+    token: int = 0
+    reason: str = ""
+    open_states: tuple[str, ...] = (QUEUED, GRANTED)
+    _session: int = 0
+
+    def open(self) -> None:
+        """Watch the one key that changes next: the ticket's while it waits, then the holder's."""
+        node, queue, request = self.connection.node, self.queue, self.request
+        if not self._session:
+            self._session = queue.sessions(NowView(node.keyspace), request)[0]
+        if self.state == QUEUED:
+            key = queue.ticket_key(request.namespace, request.name, request.ticket)
+        else:
+            key = queue.followed_key(NowView(node.keyspace), request)
+        start_revision = node.keyspace.revision + 1
+        node.hub.watch(self, 0, Watch(key, start_revision=start_revision, space=SYSTEM))
+
+    def send_state(self) -> None:
+        """Send the state if it has changed, and end the stream after the last one."""
+        connection, state = self.connection, self.now()
+        last_sent = self.state, self.token, self.reason
+        if (state.state, state.token, state.reason) == last_sent or connection.is_closed:
+            return
+        self.state, self.token, self.reason = state.state, state.token, state.reason
+        connection.send([self.id], state)
+        self.cancel()
+        if state.state in self.open_states:
+            self.open()
+            return
+        connection.close_stream(self.id)
+        if state.state == GRANTED and connection.grants is not None:
+            connection.grants.add(state.token, self.queue, self.id, self.request)
+
+    def now(self) -> TicketState:
+        """Read the current state of the ticket."""
+        view, request = NowView(self.connection.node.keyspace), self.request
+        state = self.queue.ticket(view, request.namespace, request.name, request.ticket)
+        if state.state == RELEASED and not state.reason:
+            if view.get(records.key(self._session)) is None:
+                state.reason = SESSION_ENDED
+                if self.state == QUEUED:
+                    state.state = EXPIRED
+        return state
+
+
+class NewGrants:
+    """A client's recent grants, whose end has to be reported to it.
+
+    Most grants are released within moments, so only those held for longer get a watch.
+    """
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._grants: dict[tuple[bytes, int, str], tuple[int, GrantQueue, int, Any]] = {}
+        self._is_scheduled = False
+
+    def add(self, token: int, queue: GrantQueue, id: int, request: Any) -> None:
+        """Reopen the stream of request ``id`` soon, unless the grant is released first."""
+        key = queue.grant_key(request), request.session, request.owner
+        if key in self._grants and self._grants[key][0] != token:
+            self.follow()  # The client did not release the previous grant: report its end.
+        self._grants[key] = token, queue, id, request
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_later(FOLLOW_AFTER_SECONDS, self.follow)
+
+    def discard(self, queue: GrantQueue, claim: Any) -> None:
+        """Forget a grant that the client has released."""
+        self._grants.pop((queue.grant_key(claim), claim.session, claim.owner), None)
+
+    def follow(self) -> None:
+        """Open the streams of all grants that have not been released."""
+        connection = self._connection
+        grants, self._grants, self._is_scheduled = self._grants, {}, False
+        if connection.is_closed:
+            return
+        for token, queue, id, request in grants.values():
+            follower = TicketFollower(connection, id, queue, request, GRANTED, token)
+            try:
+                authorize(connection.node, connection.caller, request)
+                connection.open_stream(id, follower, request)
+            except CoordinatorError as error:
+                connection.in_flight += 1  # It was answered, and `fail` counts as an answer.
+                connection.fail(id, error)
+                continue
+            connection.opening.discard(id)
+            follower.open()
+            follower.send_state()
+
+
+class GrantApi:
+    """Builds the operations, with their routes, that all domains of grants share.
+
+    Args:
+        view: Shows the grants of the domain.
+        owner: The owner to use in the documentation's examples.
+    """
+
+    def __init__(self, view: GrantView[Any, Any], owner: str = "worker-1") -> None:
+        self._view = view
+        self._queue = view.queue
+        self._path = f"/{view.queue.domain}/{{name:path}}"
+        self._example_owner = {"session": "0000000000000a1b", "owner": owner}
+
+    def acquire(
+        self,
+        summary: str,
+        *,
+        verb: str = "acquire",
+        check: Callable[[Any], None] | None = None,
+        raises: Sequence[type[CoordinatorError]] = ACQUIRE_ERRORS,
+        example: Mapping[str, Any] | None = None,
+        descriptions: Mapping[str, str] | None = None,
+    ) -> Change:
+        """Declare the operation that acquires or queues; ``check`` must call `check_grant`."""
+        route = Route(
+            f"POST {self._path}/{verb}",
+            summary,
+            raises=raises,
+            example=self._example_owner | dict(example or {}),
+            descriptions=TICKET_DESCRIPTIONS | dict(descriptions or {}),
+        )
+        return Change(
+            check or check_grant, _name_ticket, admit=_admit, after=self._follow, route=route
+        )
+
+    def release(self, summary: str, *, verb: str = "release", **details: Any) -> Change:
+        """Declare the operation that releases a grant; ``details`` are as for `change`."""
+        return replace(self.change(verb, summary, **details), after=self._released)
+
+    def change(
+        self,
+        verb: str,
+        summary: str,
+        *,
+        check: Callable[[Any], None] | None = None,
+        raises: Sequence[type[CoordinatorError]] = (errors.NotHeld,),
+        example: Mapping[str, Any] | None = None,
+        descriptions: Mapping[str, str] | None = None,
+    ) -> Change:
+        """Declare an operation on a held grant, which the caller proves with its fencing token."""
+        route = Route(
+            f"POST {self._path}/{verb}",
+            summary,
+            raises=raises,
+            example=self._example_owner | {"token": 42} | dict(example or {}),
+            descriptions=descriptions or {},
+        )
+        return Change(check or check_grant, route=route)
+
+    def hand_over(self, summary: str) -> Change:
+        """Declare the operation that asks a holder to leave for a successor."""
+        route = Route(
+            f"POST {self._path}/hand-over",
+            summary,
+            raises=(errors.NotFound, errors.NotHeld, errors.Conflict),
+            example={"to": "host-7", "within_ms": 30_000, "reason": "deploy"},
+        )
+        return Change(_check_hand_over, route=route)
+
+    def cancel(self, summary: str, **example: Any) -> Change:
+        """Declare the operation that withdraws a ticket."""
+        ticket = {"ticket": "3f2a.7"}
+        return Change(route=Route(f"POST {self._path}/cancel", summary, example=ticket | example))
+
+    def ticket(self, summary: str = "Read the state of a ticket") -> Live:
+        """Declare the operation that reads, and optionally follows, the state of a ticket."""
+        route = Route(f"GET {self._path}/tickets/{{ticket}}", summary)
+        return Live(self._serve_ticket, fresh=True, route=route)
+
+    def list_held(self, summary: str) -> ListQuery:
+        """Declare the operation that lists the held grants."""
+        route = Route(f"GET /{self._queue.domain}", summary)
+        return ListQuery(self._held, ranges=self._ranges_of_all, route=route)
+
+    def get(self, summary: str) -> Query:
+        """Declare the operation that shows one grant and its queue."""
+        return Query(
+            self._get, ranges=self._ranges_of_one, route=Route(f"GET {self._path}", summary)
+        )
+
+    def _follow(self, connection: Connection, id: int, request: Any, state: TicketState) -> None:
+        if not request.follow:
+            return
+        if state.state == GRANTED:
+            if connection.grants is not None:
+                connection.grants.add(state.token, self._queue, id, request)
+        elif state.state == QUEUED:
+            follower = TicketFollower(
+                connection, id, self._queue, request, QUEUED, open_states=(QUEUED,)
+            )
+            connection.open_stream(id, follower, request, is_admitted=True)
+            follower.open()
+            if follower.now().state != QUEUED:
+                # A retry gets the first attempt's outcome, but the ticket has left the queue since.
+                asyncio.get_running_loop().call_soon(follower.send_state)
+
+    def _released(self, connection: Connection, id: int, request: Any, result: object) -> None:
+        """Open no stream for a grant that the client itself has released."""
+        if connection.grants is not None:
+            connection.grants.discard(self._queue, request)
+
+    def _serve_ticket(self, connection: Connection, id: int, request: Any) -> None:
+        view = NowView(connection.node.keyspace)
+        state = self._queue.ticket(view, request.namespace, request.name, request.ticket)
+        if request.follow and state.state in (QUEUED, GRANTED):
+            follower = TicketFollower(
+                connection, id, self._queue, request, state.state, state.token, state.reason
+            )
+            connection.open_stream(id, follower, request)
+            follower.open()
+        connection.answer(id, view.revision, state)
+
+    def _get(self, view: View, request: Any) -> Any:
+        return self._view.show(view, request.namespace, request.name)
+
+    def _ranges_of_one(self, request: Any) -> list[KeyRange]:
+        return self._view.ranges(request.namespace, request.name)
+
+    def _held(self, view: View, request: Any) -> Iterator[list[Any]]:
+        return self._view.held(view, request.namespace, request.prefix, request.page)
+
+    def _ranges_of_all(self, request: Any) -> list[KeyRange]:
+        kinds = (self._view.listed, "waiter")
+        return [self._queue.all_of(kind, request.namespace, request.prefix) for kind in kinds]
+
+
+def check_grant(request: Any) -> None:
+    """Validate a request's session, token, value, ``holds`` and ``also``, if it has them."""
+    if not request.session:
+        raise invalid("session", "must name a session")
+    if not getattr(request, "token", True):
+        raise invalid("token", "must be the fencing token of the grant")
+    if len(getattr(request, "value", b"")) > VALUE_BYTES_MAX:
+        raise invalid("value", f"at most {VALUE_BYTES_MAX} bytes")
+    if getattr(request, "holds", False):
+        _check_holds(request.holds)
+    if getattr(request, "also", False):
+        for index, name in enumerate(request.also):
+            check_name(f"also[{index}]", name)
+        check_set([request.name, *request.also])
+
+
+def _check_holds(holds: list[Guard]) -> None:
+    if len(holds) > HOLDS_MAX:
+        raise invalid("holds", f"at most {HOLDS_MAX} of them")
+    for number, held in enumerate(holds):
+        at = f"holds[{number}]"
+        if held.kind not in HELD_KINDS:
+            raise invalid(f"{at}.kind", f"one of {', '.join(HELD_KINDS)}")
+        for name in ("namespace", "name", "owner"):
+            check_name(f"{at}.{name}", getattr(held, name))
+
+
+def _check_hand_over(request: Any) -> None:
+    check_between("within_ms", request.within_ms, 1, WITHIN_MS_MAX)
+
+
+def _name_ticket(request: Any, caller: Caller, id: int) -> None:
+    """Derive a ticket's id from the request, so that a retry finds the same ticket."""
+    if not request.ticket:
+        named = f"{caller.client:x}.{id:x}" if caller.client else f"{chosen_id(caller, id):016x}"
+        request.ticket = named
+
+
+def _admit(connection: Connection, id: int, request: Any) -> None:
+    """Check session quota and stream limits before a ticket is created.
+
+    Raises:
+        Exhausted: The user has too many records, or a stream limit is reached.
+        InvalidRequest: The id names an open stream already.
+    """
+    if request.follow:
+        connection.admit_stream(id)
+    admit_record(connection, id, request)

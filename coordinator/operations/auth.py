@@ -1,0 +1,376 @@
+"""The operations of users, roles and API keys."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from msgspec import Struct
+
+from coordinator.api.auth.authentication import Authenticator, now_ms
+from coordinator.api.auth.caller import Caller
+from coordinator.api.auth.credentials.credentials import api_key_text, new_api_secret
+from coordinator.api.auth.credentials.passwords import check_password
+from coordinator.api.checks import refuse_controls
+from coordinator.api.connection import Connection
+from coordinator.api.field_rules import check_count, invalid
+from coordinator.api.http.routes import Route
+from coordinator.api.registry import Change, Live, Operation, chosen_id
+from coordinator.node.node import Node
+from coordinator.operations import login
+from coordinator.state.access.commands import check_action, check_lengths, check_names
+from coordinator.state.access.rights import check_not_logged_out, restriction_of, roles_of
+from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, NotFound
+from coordinator_sdk.protocol import auth
+from coordinator_sdk.protocol.auth import (
+    ROOT,
+    Access,
+    ApiKeyCreateResult,
+    ApiKeyInfo,
+    ApiKeyListResult,
+    AuthStatusResult,
+    Identity,
+    KeyPermission,
+    RoleInfo,
+    RoleListResult,
+    UserInfo,
+    UserListResult,
+)
+
+CERTIFICATE_NAMES_MAX = 64
+SECRET = re.compile(r"[A-Za-z0-9_-]{43,128}")
+"""The form of an API key's secret, if the client chooses it."""
+
+
+_EXAMPLE_PERMISSION = {
+    "domain": {"action": "lock:acquire", "namespace": "default", "name": "jobs/*"}
+}
+_MISSING = (NotFound,)
+_REFUSED = (NotFound, Conflict)
+
+
+def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
+    """Return the operations of users, roles and API keys by request type."""
+    return {
+        **_auth_operations(authenticator),
+        **_user_operations(authenticator),
+        **_role_operations(),
+        **_key_operations(),
+    }
+
+
+def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
+    return {
+        auth.AuthEnable: Change(
+            admit=_admit_enable,
+            prepare_secrets=partial(_ensure_token_keys, authenticator),
+            route=Route("POST /auth/enable", "Enable authentication"),
+        ),
+        auth.AuthDisable: Change(route=Route("POST /auth/disable", "Disable authentication")),
+        auth.AuthStatus: _read_operation(
+            _status, Route("GET /auth/status", "Authentication status")
+        ),
+        auth.AuthInit: Change(
+            _check_secret,
+            prepare_secrets=partial(_hash_password, authenticator),
+            route=Route(
+                "POST /auth/init", "Add root and enable authentication", raises=(Conflict,)
+            ),
+        ),
+        auth.WhoAmI: _read_operation(_identity, Route("GET /auth/whoami", "Identify the caller")),
+        auth.Login: Live(
+            partial(login.serve_login, authenticator),
+            authorizes_itself=True,
+            route=login.LOGIN_ROUTE,
+        ),
+        auth.Reauthenticate: Live(
+            partial(login.serve_reauthenticate, authenticator),
+            authorizes_itself=True,
+            checks_fields=True,
+        ),
+    }
+
+
+def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
+    hashes = partial(_hash_password, authenticator)
+    return {
+        auth.UserAdd: Change(
+            _check_secret,
+            prepare_secrets=hashes,
+            route=Route(
+                "POST /users",
+                "Add a user",
+                status=201,
+                raises=(AlreadyExists,),
+                example={"user": "deployer", "no_password": True},
+            ),
+        ),
+        auth.UserList: _read_operation(_user_list, Route("GET /users", "List the users")),
+        auth.UserGet: _read_operation(
+            _user_info, Route("GET /users/{user}", "Read a user", raises=_MISSING)
+        ),
+        auth.UserDelete: Change(
+            check_names, route=Route("DELETE /users/{user}", "Delete a user", raises=_REFUSED)
+        ),
+        auth.UserChangePassword: Change(
+            _check_secret,
+            prepare_secrets=hashes,
+            route=Route("PUT /users/{user}/password", "Change a password", raises=_REFUSED),
+        ),
+        auth.UserSetCertificates: Change(
+            _check_certificates,
+            route=Route(
+                "PUT /users/{user}/certificates",
+                "Set the certificate names that identify a user",
+                raises=_REFUSED,
+            ),
+        ),
+        auth.UserGrantRole: Change(
+            check_names,
+            route=Route("PUT /users/{user}/roles/{role}", "Grant a user a role", raises=_REFUSED),
+        ),
+        auth.UserRevokeRole: Change(
+            check_names,
+            route=Route(
+                "DELETE /users/{user}/roles/{role}", "Revoke a role from a user", raises=_REFUSED
+            ),
+        ),
+    }
+
+
+def _role_operations() -> dict[type[Any], Operation]:
+    return {
+        auth.RoleAdd: Change(
+            _check_role,
+            route=Route(
+                "POST /roles",
+                "Add a role",
+                status=201,
+                raises=(AlreadyExists,),
+                example={"role": "deploying"},
+            ),
+        ),
+        auth.RoleList: _read_operation(_role_list, Route("GET /roles", "List the roles")),
+        auth.RoleGet: _read_operation(
+            _role_info, Route("GET /roles/{role}", "Read a role", raises=_MISSING)
+        ),
+        auth.RoleDelete: Change(
+            check_names, route=Route("DELETE /roles/{role}", "Delete a role", raises=_MISSING)
+        ),
+        auth.RoleGrant: Change(
+            _check_permission,
+            route=Route(
+                "POST /roles/{role}/grant",
+                "Grant a permission to a role",
+                raises=_REFUSED,
+                example=_EXAMPLE_PERMISSION,
+            ),
+        ),
+        auth.RoleRevoke: Change(
+            _check_permission,
+            route=Route(
+                "POST /roles/{role}/revoke",
+                "Revoke a permission from a role",
+                raises=_REFUSED,
+                example=_EXAMPLE_PERMISSION,
+            ),
+        ),
+    }
+
+
+def _key_operations() -> dict[type[Any], Operation]:
+    return {
+        auth.ApiKeyCreate: Change(
+            _check_secret,
+            _choose_key,
+            prepare_secrets=_make_secret,
+            route=Route(
+                "POST /api-keys",
+                "Create an API key",
+                status=201,
+                raises=_REFUSED,
+                example={"user": "deployer", "label": "pipeline"},
+            ),
+        ),
+        auth.ApiKeyList: _read_operation(_key_list, Route("GET /api-keys", "List API keys")),
+        auth.ApiKeyRevoke: Change(
+            route=Route("DELETE /api-keys/{key}", "Revoke an API key", raises=_MISSING)
+        ),
+    }
+
+
+# ---------------------------------------------------------------- checks
+
+
+def _admit_enable(connection: Connection, id: int, op: auth.AuthEnable) -> None:
+    """Refuse to turn authentication on while root has no way to log in."""
+    state = connection.node.machine.auth
+    root = state.users.get(ROOT)
+    if state.enabled or root is None or ROOT not in root.roles:
+        return  # The state machine answers these cases.
+    can_log_in = (
+        root.password_hash
+        or root.certificate_names
+        or connection.node.config.client_cert_auth
+        or any(key.user == ROOT for key in state.api_keys.values())
+    )
+    if not can_log_in:
+        raise Conflict(
+            "authentication can't be turned on while nobody could log in as root: give root a "
+            "password, a certificate name or an API key"
+        )
+
+
+def _check_secret(op: Any) -> None:
+    """Check a password or secret, and that the client has not sent a hash in its place.
+
+    Raises:
+        InvalidRequest: There is a hash, or the password or secret is malformed.
+    """
+    for field in ("password_hash", "secret_hash"):
+        if getattr(op, field, None):
+            raise invalid(field, "is set by the server")
+    if type(op) is auth.ApiKeyCreate:
+        if op.secret and not SECRET.fullmatch(op.secret):
+            raise invalid("secret", "43 to 128 letters, digits, dashes and underscores")
+    elif not getattr(op, "no_password", False):
+        check_password(op.password)
+    if type(op) is auth.UserAdd:
+        refuse_controls("user", op.user)
+        _check_certificates(op)
+    check_lengths(op)
+
+
+async def _hash_password(
+    authenticator: Authenticator, connection: Connection, id: int, op: Any
+) -> None:
+    """Replace the password in a request by its hash."""
+    password, op.password = op.password, ""
+    if not getattr(op, "no_password", False):
+        client = connection.caller.client
+        op.password_hash = await authenticator.credentials.passwords.hashed(password, client, id)
+    if type(op) is auth.AuthInit:
+        await authenticator.credentials.keys.ensure_shared_secret()
+
+
+async def _ensure_token_keys(
+    authenticator: Authenticator, connection: Connection, id: int, op: auth.AuthEnable
+) -> None:
+    """Create the key that signs tokens before authentication is turned on."""
+    await authenticator.credentials.keys.ensure_shared_secret()
+
+
+async def _make_secret(
+    connection: Connection, id: int, op: auth.ApiKeyCreate
+) -> Callable[[ApiKeyCreateResult], ApiKeyCreateResult]:
+    """Create the secret of an API key: the log stores its hash, and only this answer has it."""
+    secret, op.secret = op.secret or new_api_secret(), ""
+    op.secret_hash = hashlib.sha256(secret.encode()).digest()
+
+    def with_secret(result: ApiKeyCreateResult) -> ApiKeyCreateResult:
+        text = api_key_text(result.key, secret)
+        return ApiKeyCreateResult(result.key, text, result.auth_revision)
+
+    return with_secret
+
+
+def _check_certificates(op: auth.UserAdd | auth.UserSetCertificates) -> None:
+    check_count("certificate_names", op.certificate_names, CERTIFICATE_NAMES_MAX, "of them")
+    for index, name in enumerate(op.certificate_names):
+        if not name:
+            raise invalid(f"certificate_names[{index}]", "must not be empty")
+
+
+def _check_role(op: auth.RoleAdd) -> None:
+    refuse_controls("role", op.role)
+    check_names(op)
+
+
+def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
+    check_names(op)
+    if (op.key is None) == (op.domain is None):
+        raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
+    if op.key is not None and op.key.access not in (0, 1, 2):
+        raise invalid("key.access", "0 reads, 1 writes, 2 does both")
+    if op.domain is not None:
+        check_action(op.domain.action)
+        for field in ("namespace", "name"):
+            if "*" in getattr(op.domain, field)[:-1]:
+                raise invalid(f"domain.{field}", "`*` is only allowed at the end")
+
+
+def _choose_key(op: auth.ApiKeyCreate, caller: Caller, id: int) -> None:
+    if not op.key:
+        op.key = chosen_id(caller, id)
+
+
+# ---------------------------------------------------------------- reading
+
+
+def _status(node: Node, caller: Caller, op: auth.AuthStatus) -> AuthStatusResult:
+    store = node.machine.auth
+    return AuthStatusResult(store.enabled, store.revision)
+
+
+def _user_info(node: Node, caller: Caller, op: auth.UserGet) -> UserInfo:
+    user = node.machine.auth.user(op.user)
+    return UserInfo(user.user, list(user.roles), user.no_password, list(user.certificate_names))
+
+
+def _user_list(node: Node, caller: Caller, op: auth.UserList) -> UserListResult:
+    return UserListResult(sorted(node.machine.auth.users))
+
+
+def _role_info(node: Node, caller: Caller, op: auth.RoleGet) -> RoleInfo:
+    """Describe a role; root's is shown with every key, as in etcd."""
+    role = node.machine.auth.role(op.role)
+    if op.role == ROOT:
+        return RoleInfo(ROOT, [KeyPermission(Access.READWRITE, b"", b"\0")])
+    return RoleInfo(op.role, list(role.keys), list(role.domains))
+
+
+def _role_list(node: Node, caller: Caller, op: auth.RoleList) -> RoleListResult:
+    return RoleListResult(sorted(node.machine.auth.roles))
+
+
+def _key_list(node: Node, caller: Caller, op: auth.ApiKeyList) -> ApiKeyListResult:
+    infos = [
+        ApiKeyInfo(id, key.user, key.role, key.expires_ms, key.label, key.created_ms)
+        for id, key in sorted(node.machine.auth.api_keys.items())
+        if op.user in ("", key.user)
+    ]
+    return ApiKeyListResult(infos)
+
+
+def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
+    """Describe a caller: its user, roles, permissions and the expiry of its token."""
+    store = node.machine.auth
+    user = store.users.get(caller.actor)
+    if user is not None:
+        check_not_logged_out(user, caller.scope)
+    roles = [] if user is None else roles_of(store, user, caller.scope)
+    held_roles = [store.roles[role] for role in roles if role in store.roles]
+    return Identity(
+        caller.actor,
+        roles,
+        restriction_of(caller.scope),
+        caller.expires_ms,
+        now_ms(),
+        store.enabled,
+        [permission for role in held_roles for permission in role.keys],
+        [permission for role in held_roles for permission in role.domains],
+        node.config.insecure_open,
+    )
+
+
+def _read_operation(find: Callable[[Node, Caller, Any], Struct], route: Route) -> Live:
+    """Declare a linearizable read of users or roles, whose result ``find`` computes."""
+
+    def serve(connection: Connection, id: int, op: Any) -> None:
+        node = connection.node
+        connection.answer(id, node.revision, find(node, connection.caller, op))
+
+    return Live(serve, fresh=True, route=route)

@@ -1,0 +1,44 @@
+"""Prometheus metrics of each domain's largest objects, for callers who may read the cluster.
+
+They are not part of ``/metrics``, which is public and so must not contain names that users stored.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import Query, Request, Response
+
+from coordinator.api.auth.authorization import authorize
+from coordinator.api.checks import check_between
+from coordinator.api.http.credentials import caller_of
+from coordinator.api.http.models import Int64
+from coordinator.api.http.routes import ALWAYS, documented, new_router
+from coordinator.api.totals.metrics import render_largest
+from coordinator.metrics import CONTENT_TYPE
+from coordinator_sdk.protocol.cluster import ClusterStatus
+
+COUNT_MAX = 100
+"""Objects per domain; bounded, because each name becomes a Prometheus time series."""
+
+router = new_router("Cluster")
+
+
+@router.get(
+    "/cluster/largest",
+    summary="Largest objects of each domain, for Prometheus",
+    operation_id="cluster_largest",
+    responses=documented({"text/plain": {"schema": {"type": "string"}}}, 200, ALWAYS),
+)
+async def largest(
+    request: Request,
+    count: Annotated[Int64, Query(strict=False, description="Number of objects per domain.")] = 10,
+) -> Response:
+    """Report the longest queues, busiest topics, largest backlogs and most degraded services."""
+    check_between("count", count, 1, COUNT_MAX)
+    # It takes the same permission as reading the cluster's status.
+    authorize(request.app.state.node, await caller_of(request), ClusterStatus())
+    totals = request.app.state.totals
+    await totals.catch_up()
+    text = render_largest(totals.tallies, count)
+    return Response(text, 200, {"cache-control": "no-store"}, CONTENT_TYPE)

@@ -1,0 +1,152 @@
+"""Serve logins and logouts: on a WebSocket, over HTTP, and by cookie for the dashboard."""
+
+from __future__ import annotations
+
+import msgspec
+from fastapi import Request, Response
+
+from coordinator.api.auth.authentication import Authenticator, now_ms
+from coordinator.api.auth.reauthorization import end_unauthorized_streams
+from coordinator.api.connection import Connection
+from coordinator.api.field_rules import invalid
+from coordinator.api.http.credentials import cookie_header, origin_of, request_credential
+from coordinator.api.http.errors import JSON_TYPE, answer_error
+from coordinator.api.http.routes import Route, answer_json, documented, new_router
+from coordinator.state.access.rights import restriction_of
+from coordinator_sdk.errors import (
+    Conflict,
+    CoordinatorError,
+    Exhausted,
+    PermissionDenied,
+    Unauthenticated,
+)
+from coordinator_sdk.protocol import auth
+from coordinator_sdk.protocol.auth import INVALID_TOKEN, Login, LoginResult, Reauthenticate
+
+router = new_router("Auth")
+
+# ---------------------------------------------------------------- on a connection
+
+
+async def serve_login(
+    authenticator: Authenticator, connection: Connection, id: int, op: Login
+) -> None:
+    """Log in on a connection, with a password."""
+    if op.cookie:
+        raise invalid("cookie", "only over HTTP")
+    result = await authenticator.login(op.user, op.password, connection.caller.origin)
+    connection.authenticate(authenticator, result.token)
+    end_unauthorized_streams(connection)
+    connection.answer(id, connection.node.revision, result)
+
+
+async def serve_reauthenticate(
+    authenticator: Authenticator, connection: Connection, id: int, op: Reauthenticate
+) -> None:
+    """Re-authenticate a connection with a token or an API key."""
+    if not op.token:
+        raise invalid("token", INVALID_TOKEN)
+    await authenticator.identify_linearizable(op.token, connection.caller.origin)
+    connection.authenticate(authenticator, op.token)
+    end_unauthorized_streams(connection)
+    caller, store = connection.caller, connection.node.machine.auth
+    user = store.users.get(caller.actor)
+    roles = [] if user is None else list(user.roles)
+    identity_result = auth.Identity(
+        caller.actor,
+        roles,
+        restriction_of(caller.scope),
+        caller.expires_ms,
+        now_ms(),
+        store.enabled,
+    )
+    connection.answer(id, connection.node.revision, identity_result)
+
+
+# ---------------------------------------------------------------- over HTTP
+
+
+async def _login_over_http(request: Request, op: Login) -> Response:
+    authenticator: Authenticator = request.app.state.serving.authenticator
+    result = await authenticator.login(op.user, op.password, origin_of(request.scope))
+    return _answer_login(request, result, as_cookie=op.cookie)
+
+
+def _answer_login(request: Request, result: LoginResult, *, as_cookie: bool) -> Response:
+    """Answer with the token in the body, or in a cookie that scripts can't read."""
+    shown = msgspec.structs.replace(result, token="") if as_cookie else result
+    answer = answer_json(request, shown, request.app.state.node.revision)
+    if as_cookie:
+        life_s = max(1, (result.expires_ms - result.clock_ms) // 1000)
+        answer.headers["set-cookie"] = cookie_header(request, result.token, life_s)
+    answer.headers["cache-control"] = "no-store"
+    return answer
+
+
+LOGIN_ROUTE = Route(
+    "POST /auth/login",
+    "Log in with a password",
+    raises=(Conflict, Exhausted),
+    example={"user": "root", "password": "correct horse battery staple"},
+    serve=_login_over_http,
+)
+
+
+@router.post(
+    "/auth/renew",
+    summary="Renew the dashboard's cookie",
+    operation_id="auth_renew",
+    responses=documented(LoginResult, 200, (Conflict, Unauthenticated, PermissionDenied)),
+)
+async def _renew(request: Request) -> Response:
+    """Replace the dashboard's cookie by one that expires later.
+
+    An open page calls this before the cookie expires. Twelve hours after the login, the password is
+    required again.
+    """
+    authenticator: Authenticator = request.app.state.serving.authenticator
+    headers = request.scope["headers"]
+    credential = request_credential(request.scope, request.app.state.serving.origin_check)
+    if any(name == b"authorization" for name, _ in headers):
+        raise PermissionDenied("authorization: only a cookie is renewed", field="authorization")
+    result = await authenticator.renew(credential, origin_of(request.scope))
+    return _answer_login(request, result, as_cookie=True)
+
+
+@router.post(
+    "/auth/logout",
+    summary="Log out: revoke the token and delete the dashboard's cookie",
+    operation_id="auth_logout",
+    status_code=204,
+)
+async def _logout(request: Request) -> Response:
+    """End the login of the request's token on every member, and delete the browser's cookie.
+
+    Tokens from before and after a renewal are revoked too, and their streams end. An API key is not
+    affected: revoke it instead.
+    After an error, other members may still accept the token: repeat the request.
+    """
+    serving = request.app.state.serving
+    credential = request_credential(request.scope, serving.origin_check)
+    answer = Response(None, 204)
+    if credential:
+        try:
+            await serving.authenticator.log_out(credential, origin_of(request.scope))
+        except CoordinatorError as error:
+            answer = answer_error(error)  # The browser must lose its cookie all the same.
+    answer.headers["set-cookie"] = cookie_header(request, "", 0)
+    answer.headers["cache-control"] = "no-store"
+    return answer
+
+
+@router.get(
+    "/auth/jwks",
+    summary="List the public keys that verify tokens",
+    operation_id="auth_jwks",
+)
+async def _key_set(request: Request) -> Response:
+    """Return the public keys as a JSON Web Key Set; it is empty for tokens with a shared secret."""
+    authenticator: Authenticator = request.app.state.serving.authenticator
+    key_set = authenticator.credentials.keys.public_keys()
+    headers = {"cache-control": "max-age=60"}
+    return Response(msgspec.json.encode(key_set), 200, headers, JSON_TYPE)

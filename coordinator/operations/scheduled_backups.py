@@ -1,0 +1,202 @@
+"""Scheduled backups: the leader writes them to a folder and deletes the old ones."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import shutil
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from coordinator.operations.maintenance import fresh_within_timeout
+from coordinator.storage.backup_folder import (
+    BackupRetention,
+    ScheduledBackup,
+    backup_name,
+    expired_backups,
+    list_backups,
+    remove_abandoned,
+)
+from coordinator.storage.errors import ArchiveDamaged, StorageError
+from coordinator.storage.files import DIRECTORY_MODE
+from coordinator_sdk.errors import CoordinatorError, NoSpace
+from coordinator_sdk.protocol.cluster import BackupReport
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from coordinator.metrics import Metrics, Sample
+    from coordinator.node.node import Node
+
+CHECK_SECONDS: Final = 10.0
+"""How often the leader lists the folder, to which another member may have written."""
+RETRY_SECONDS: Final = 60.0
+"""Delay after a failure, unless the backup interval is shorter."""
+STOP_SECONDS: Final = 0.2
+"""How often a running backup checks whether the member is stopping."""
+SPARE_BYTES: Final = 64 << 20
+"""Space that a backup must leave free on its disk, which the member may need."""
+
+_log = logging.getLogger("coordinator.backups")
+
+
+class BackupSchedule:
+    """Makes backups while this member leads; does nothing without ``--backup-dir``.
+
+    The leader lists the folder first. If the members share one, a new leader continues the previous
+    leader's schedule. If each has its own, a new leader makes a backup at once, unless its last one
+    is recent enough.
+
+    Attributes:
+        report: The backup status as this member knows it; None without ``--backup-dir``.
+    """
+
+    def __init__(self, node: Node) -> None:
+        config = node.config
+        self._node = node
+        self._folder = Path(config.backup_dir)
+        self._interval_ms = config.backup_interval
+        self._retention = BackupRetention(config.backups_kept, config.backup_age_ms)
+        self._clock = asyncio.get_running_loop().time
+        self._began_ms = _now_ms()
+        self._check_at = 0.0
+        self._task: asyncio.Task[None] | None = None
+        self.report = BackupReport(self._interval_ms) if config.backup_dir else None
+        if config.backup_dir:
+            node.on_tick.append(self.tick)
+
+    def tick(self) -> None:
+        """Start a check of the folder if one is due and this member leads."""
+        node = self._node
+        if self._task is not None or not node.replica.is_leader or node.refusal is not None:
+            return
+        if self._clock() >= self._check_at:
+            self._task = asyncio.create_task(self._run())
+
+    async def _run(self) -> None:
+        pause = min(CHECK_SECONDS, self._interval_ms / 1000)
+        try:
+            await self._unless_stopping(asyncio.ensure_future(self._back_up_if_due()))
+        except (CoordinatorError, StorageError, OSError) as error:
+            pause = min(RETRY_SECONDS, self._interval_ms / 1000)
+            self._report_failure(error)
+        finally:
+            self._check_at = self._clock() + pause
+            self._task = None
+
+    async def _unless_stopping(self, work: asyncio.Future[None]) -> None:
+        """Wait for a backup, and cancel it if the member stops or fails."""
+        while not work.done():
+            await asyncio.wait([work], timeout=STOP_SECONDS)
+            if self._node.is_stopping or self._node.failure is not None:
+                work.cancel()
+                with contextlib.suppress(asyncio.CancelledError, Exception):
+                    await work
+                return
+        await work
+
+    def _report_failure(self, error: Exception) -> None:
+        assert self.report is not None
+        reason = f"{self._folder}: {error.strerror}" if isinstance(error, OSError) else str(error)
+        if reason != self.report.error:
+            _log.warning("a scheduled backup failed, and will be retried: %s", reason)
+        self.report.error, self.report.failed_ms = reason, _now_ms()
+
+    async def _back_up_if_due(self) -> None:
+        node, folder = self._node, self._folder
+        backups = await asyncio.to_thread(self._list)
+        now_ms = _now_ms()
+        # Ignore backups dated in the future: they were made with a wrong clock.
+        times = [backup.saved_ms for backup in backups if backup.saved_ms <= now_ms]
+        self._update_report(backups)
+        if times and now_ms < max(times) + self._interval_ms:
+            return
+        await fresh_within_timeout(node)
+        await asyncio.to_thread(_require_space, folder, Path(node.config.data_dir))
+        target = folder / backup_name(node.cluster_id, now_ms, node.revision)
+        try:
+            status = await node.save_backup(target)
+        except ArchiveDamaged:
+            await asyncio.to_thread(target.unlink, missing_ok=True)
+            raise
+        _log.info("backup %s: revision %d, %d bytes", target, status.revision, status.size_bytes)
+        self._update_report(await asyncio.to_thread(self._prune, now_ms))
+        assert self.report is not None
+        self.report.error, self.report.failed_ms = "", 0
+
+    def _list(self) -> list[ScheduledBackup]:
+        self._folder.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
+        return list_backups(self._folder, self._node.cluster_id)
+
+    def _prune(self, now_ms: int) -> list[ScheduledBackup]:
+        """Delete the backups that the retention no longer keeps, and return the rest."""
+        cluster_id = self._node.cluster_id
+        remove_abandoned(self._folder, cluster_id, now_ms / 1000)
+        for backup in expired_backups(
+            list_backups(self._folder, cluster_id), self._retention, now_ms
+        ):
+            backup.path.unlink(missing_ok=True)
+        return list_backups(self._folder, cluster_id)
+
+    def _update_report(self, backups: list[ScheduledBackup]) -> None:
+        report = self.report
+        assert report is not None
+        report.kept = len(backups)
+        if backups:
+            newest = backups[-1]
+            report.saved_ms, report.revision = newest.saved_ms, newest.revision
+            report.file, report.size_bytes = newest.path.name, newest.size_bytes
+        else:
+            report.saved_ms = report.revision = report.size_bytes = 0
+            report.file = ""
+
+    # ------------------------------------------------------------ metrics
+
+    def register(self, metrics: Metrics) -> None:
+        """Register the backup metrics; only the leader has samples."""
+        metrics.group = "Backups"
+        metrics.gauge(
+            "coordinator_backup_age_seconds",
+            "Age of the newest scheduled backup; only the leader reports it.",
+            self._of_leader(self._age_seconds),
+        )
+        metrics.gauge(
+            "coordinator_backup_failed",
+            "Whether the last scheduled backup failed; only the leader reports it.",
+            self._of_leader(lambda report: float(bool(report.error))),
+        )
+
+    def _age_seconds(self, report: BackupReport) -> float:
+        """Return the age of the newest backup, or the member's uptime if there is none."""
+        return max(0, _now_ms() - (report.saved_ms or self._began_ms)) / 1000
+
+    def _of_leader(self, read: Callable[[BackupReport], float]) -> Callable[[], list[Sample]]:
+        def samples() -> list[Sample]:
+            if self.report is None or not self._node.replica.is_leader:
+                return []
+            return [((), read(self.report))]
+
+        return samples
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def _require_space(folder: Path, data_dir: Path) -> None:
+    """Refuse to start a backup that would fill the disk.
+
+    Raises:
+        NoSpace: There is no room for another copy of the state.
+    """
+    size = os.path.getsize(data_dir / "state.db")
+    free = shutil.disk_usage(folder).free
+    if free < size + SPARE_BYTES:
+        raise NoSpace(
+            f"{folder} has {free >> 20} MiB free, and a backup may take {size >> 20} MiB; "
+            f"{SPARE_BYTES >> 20} MiB have to stay free",
+            limit="disk",
+        )

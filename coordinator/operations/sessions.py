@@ -1,0 +1,130 @@
+"""The operations of sessions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Any, Final
+
+from coordinator.api.auth.caller import Caller
+from coordinator.api.connection import Connection
+from coordinator.api.domain_api import DomainApi, Titles, titles_of
+from coordinator.api.http.routes import Route
+from coordinator.api.listing import id_of
+from coordinator.api.reading import joined, lease_times, read_long
+from coordinator.api.registry import Change, ListQuery, Live, Operation, View, chosen_id
+from coordinator.api.session_quota import admit_lease
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.sessions import records
+from coordinator.wire import systemkey
+from coordinator_sdk.errors import AlreadyExists, SessionNotFound
+from coordinator_sdk.protocol.kv import KeyValue
+from coordinator_sdk.protocol.sessions import (
+    SessionClose,
+    SessionGet,
+    SessionInfo,
+    SessionList,
+    SessionOpen,
+)
+
+KEYS_AT_ONCE: Final = 250
+"""How many records of one session are processed in one step."""
+
+
+def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
+    """Return the operations of sessions by request type.
+
+    Args:
+        domains: The domains whose records may be attached to a session.
+    """
+    titles = titles_of(domains)
+    return {
+        SessionOpen: Change(
+            prepare=_choose_session,
+            admit=admit_lease,
+            route=Route(
+                "POST /sessions",
+                "Open a session",
+                status=201,
+                raises=(AlreadyExists,),
+                example={"ttl_ms": 10_000, "application": "orders", "host": "web-1", "pid": 4711},
+                descriptions={"session": "Its id; by default the server chooses one."},
+            ),
+        ),
+        SessionList: ListQuery(
+            partial(_items, titles),
+            route=Route("GET /sessions", "List the sessions"),
+            named_by="session",
+            leased_by="session",
+        ),
+        SessionGet: Live(
+            partial(_get, titles),
+            fresh=True,
+            route=Route("GET /sessions/{session}", "Read a session", raises=(SessionNotFound,)),
+        ),
+        SessionClose: Change(
+            route=Route("DELETE /sessions/{session}", "Close a session", raises=(SessionNotFound,))
+        ),
+    }
+
+
+def _choose_session(op: SessionOpen, caller: Caller, id: int) -> None:
+    if not op.session:
+        op.session = chosen_id(caller, id)
+
+
+async def _get(titles: Titles, connection: Connection, id: int, op: SessionGet) -> None:
+    node = connection.node
+    record = node.keyspace.get(SYSTEM, records.key(op.session))
+    if record is None:
+        raise SessionNotFound(
+            f"session {op.session:016x} does not exist or has ended",
+            session=f"{op.session:016x}",
+        )
+    (info,) = await read_long(node, lambda view: joined(_infos(titles, view, [record])))
+    (info.remaining_ms,) = await lease_times(node, [op.session])
+    connection.answer(id, node.revision, info)
+
+
+def _items(titles: Titles, view: View, op: SessionList) -> Iterator[list[SessionInfo]]:
+    _, end = records.every()
+    for chunk in view.chunks(records.key(id_of(op.page)) + b"\0", end):
+        yield from _infos(titles, view, chunk)
+
+
+def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[list[SessionInfo]]:
+    """Describe sessions; a session with many records yields empty batches as pause points."""
+    infos = []
+    for stored in chunk:
+        record = records.decode(stored.value)
+        names: dict[str, None] = {}
+        keys = view.lease_keys(record.session)
+        for start in range(0, len(keys), KEYS_AT_ONCE):
+            if start:
+                yield []
+            batch = keys[start : start + KEYS_AT_ONCE]
+            view.records_read += len(batch)
+            names.update(dict.fromkeys(_held(titles, batch)))
+        infos.append(
+            SessionInfo(
+                record.session,
+                record.ttl_ms,
+                0,
+                record.application,
+                record.host,
+                record.pid,
+                record.actor,
+                record.opened_ms,
+                record.metadata,
+                list(names),
+            )
+        )
+    yield infos
+
+
+def _held(titles: Titles, keys: Iterable[bytes]) -> Iterator[str]:
+    """Name the objects that a session's records belong to, as ``domain/namespace/name``."""
+    for key in keys:
+        namespace, domain, kind, name, *_ = map(str, systemkey.unpack(key))
+        if namespace and domain != records.DOMAIN:
+            yield f"{titles.get((domain, kind), domain)}/{namespace}/{name}"

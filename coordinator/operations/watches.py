@@ -1,0 +1,103 @@
+"""Serve watches, and the requests that control any stream: credit, cancel, progress."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from coordinator.api.changes import ChangeStream
+from coordinator.api.connection import Connection
+from coordinator.api.field_rules import invalid
+from coordinator.api.registry import Live, Operation
+from coordinator.state.keyspace import check, refusals
+from coordinator_sdk.errors import Unavailable
+from coordinator_sdk.protocol.kv import Cancel, Credit, Progress, Watch
+
+if TYPE_CHECKING:
+    from coordinator.state.keyspace.watch import WatchHub
+
+
+def operations() -> dict[type[Any], Operation]:
+    """Return the operations of streams by request type."""
+    return {
+        Watch: Live(_watch, check.check_watch, at_once=True),
+        Credit: Live(_credit, _check_credit, authorizes_itself=True),
+        Cancel: Live(_cancel, authorizes_itself=True),
+        Progress: Live(_progress, authorizes_itself=True),
+    }
+
+
+@dataclass(eq=False, slots=True)
+class WatchStream:
+    """One watch of a connection."""
+
+    connection: Connection
+    hub: WatchHub
+    id: int
+
+    def cancel(self) -> None:
+        """End the watch, as the client has cancelled it or is gone."""
+        self.hub.cancel(self.connection.watches, self.id)
+
+    def credit(self, amount: int) -> None:
+        """Allow that many more events to be sent."""
+        self.hub.credit(self.connection.watches, self.id, amount)
+        self.connection.node.catch_up()
+
+    def progress(self) -> int:
+        """Send a progress item, and return the revision up to which the watch is complete."""
+        return self.hub.request_progress(self.connection.watches, self.id)
+
+
+def _watch(connection: Connection, id: int, op: Watch) -> None:
+    node = connection.node
+    if gap_end := node.keyspace.log.lost_until(op.start_revision):
+        raise refusals.lost_in_failover(max(gap_end, node.keyspace.compact_revision))
+    if 0 < op.start_revision < node.keyspace.compact_revision:
+        raise refusals.compacted(node.keyspace.compact_revision)
+    hub = node.hub
+    connection.open_stream(id, WatchStream(connection, hub, id), op)
+    connection.answer(id, hub.latest, None)
+    hub.watch(connection.watches, id, op)
+    if hub.is_lagging:
+        node.catch_up()
+
+
+def _check_credit(op: Credit) -> None:
+    if op.amount <= 0:
+        raise invalid("amount", "must be positive")
+
+
+def _credit(connection: Connection, id: int, op: Credit) -> None:
+    connection.unanswered()
+    stream = connection.streams.get(op.stream)
+    if stream is not None:
+        stream.credit(op.amount)
+
+
+def _cancel(connection: Connection, id: int, op: Cancel) -> None:
+    stream = connection.close_stream(op.stream)
+    if stream is not None:
+        stream.cancel()
+    connection.answer(id, connection.node.revision, None)
+
+
+def _progress(connection: Connection, id: int, op: Progress) -> None:
+    if op.max_staleness_ms:
+        done = partial(connection.after_read, id, partial(_send_progress, connection, id, op))
+        connection.node.read(done, serializable=True, max_staleness_ms=op.max_staleness_ms)
+    else:
+        _send_progress(connection, id, op)
+
+
+def _send_progress(connection: Connection, id: int, op: Progress) -> None:
+    stream = connection.streams.get(op.stream)
+    if not isinstance(stream, WatchStream) and not (
+        isinstance(stream, ChangeStream) and stream.source.sends_progress
+    ):
+        raise invalid("stream", "no watch of this connection")
+    revision = stream.progress()
+    if op.max_staleness_ms and revision < connection.node.hub.revision:
+        raise Unavailable("the watch has yet to catch up")
+    connection.answer(id, connection.node.revision, None)

@@ -1,0 +1,137 @@
+"""Authorize the calls of etcd's clients, and re-authorize their open streams.
+
+The rules are in `coordinator.state.access.core_rules`. The dispatcher authorizes calls that translate to
+one of our operations; all other calls, and open streams, are authorized here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from coordinator.api.auth.authentication import now_ms
+from coordinator.api.auth.authorization import authorize
+from coordinator.api.auth.reauthorization import CONNECTION_STREAMS, EXPIRY_GRACE_SECONDS
+from coordinator.api.connection import EXPIRY_TIMER_MAX_SECONDS
+from coordinator.api.limits.quotas import QuotaUse
+from coordinator.server.etcd.calls import CallHandler
+from coordinator_sdk.errors import CoordinatorError
+from coordinator_sdk.protocol.cluster import LeaderMove
+
+if TYPE_CHECKING:
+    from coordinator.api.auth.caller import Caller
+    from coordinator.node.node import Node
+    from coordinator.server.etcd.calls import Call
+    from coordinator.server.serving import Serving
+
+UNAUTHENTICATED_METHODS: Final = frozenset(
+    (
+        "/etcdserverpb.Auth/Authenticate",
+        "/etcdserverpb.Cluster/MemberList",
+        "/etcdserverpb.Maintenance/Status",
+        "/grpc.health.v1.Health/Check",
+        "/grpc.health.v1.Health/List",
+        "/grpc.health.v1.Health/Watch",
+    )
+)
+"""Methods that need no authentication; an invalid token is ignored."""
+REFUSED_IN_STREAM: Final = frozenset(("/etcdserverpb.Watch/Watch",))
+"""Methods that report an invalid token in a stream message instead of the call's status."""
+
+
+def require_operator(node: Node, caller: Caller) -> None:
+    """Check that the caller is an operator, that is, may transfer leadership.
+
+    Raises:
+        CoordinatorError: The caller is not an operator.
+    """
+    authorize(node, caller, LeaderMove())
+
+
+class AuthorizedCall(CallHandler):
+    """An open stream or a waiting call, which ends when its caller loses the permission for it.
+
+    `Reauthorizer` calls `reauthorize` after users or roles change and after a logout; a timer calls
+    it when an API key or an external issuer's token expires. As with etcd, a login token is needed
+    only to start a call, because gRPC clients can't send a new one on an open call. Once it has
+    expired, the call is authorized by its user's permissions.
+
+    Args:
+        serving: Provides the quotas and the reauthorizer.
+        call: The call.
+        is_counted: Whether the call takes one of its user's stream quota; else the subclass counts.
+
+    Raises:
+        Exhausted: The user has too many streams.
+    """
+
+    def __init__(self, serving: Serving, call: Call, *, is_counted: bool = True) -> None:
+        self.call = call
+        self.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, call.caller)
+        self._calls = serving.reauthorizer.calls
+        self._timer: asyncio.TimerHandle | None = None
+        if is_counted:
+            self.quota_use.check(call.caller)
+            self.quota_use.hold(1)
+        self._calls[self] = None
+        self._schedule_expiry()
+
+    def authorize_again(self) -> int:
+        """Re-check the permissions that the stream needs; return the number of checks made.
+
+        Raises:
+            CoordinatorError: The caller has lost one of them.
+        """
+        raise NotImplementedError
+
+    def end(self, error: CoordinatorError) -> None:
+        """End the stream because the caller's credential is no longer valid."""
+        self.call.fail(0, error)
+
+    def cancelled(self) -> None:
+        """Unregister the stream, and release its quota and its timer."""
+        self._calls.pop(self, None)
+        self.quota_use.hold(0)
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def reauthorize(self) -> int:
+        """Identify and authorize the caller again; return the work done, counted in checks."""
+        call = self.call
+        if self not in self._calls or call.token_error is not None:
+            return 0  # The call has ended, or its token was refused from the start.
+        work = 0
+        try:
+            if not (call.caller.is_login and 0 < call.caller.expires_ms <= now_ms()):
+                work = CONNECTION_STREAMS
+                call.caller = call.identify_again()
+                self._schedule_expiry()
+        except CoordinatorError as error:
+            self.end(error)
+            return work
+        try:
+            return work + self.authorize_again()
+        except CoordinatorError as error:
+            call.fail(0, error)
+            return work + 1
+
+    def _schedule_expiry(self) -> None:
+        """Set a timer that re-authorizes the stream when its caller's credential expires."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        caller = self.call.caller
+        if caller.expires_ms and not caller.is_login:
+            left_s = max(0.0, (caller.expires_ms - now_ms()) / 1000) + EXPIRY_GRACE_SECONDS
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(min(left_s, EXPIRY_TIMER_MAX_SECONDS), self.reauthorize)
+
+
+def require_unexpired(call: Call) -> None:
+    """Check that an open call's credential has not expired, before starting more work on it.
+
+    Raises:
+        CoordinatorError: The credential is no longer valid.
+    """
+    if 0 < call.caller.expires_ms <= now_ms():
+        call.caller = call.identify_again()

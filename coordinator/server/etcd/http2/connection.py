@@ -1,0 +1,478 @@
+"""An HTTP/2 server connection: frames, flow control and limits.
+
+All responses to one read leave in one write, as do all responses from one turn of the node.
+Everything that a client can make us store or do is bounded: streams, headers, frames that carry no
+request, resets, bytes of partial messages, and unread bytes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.frames import ConnectionBroken, H2Error, StreamBroken
+from coordinator.net.grpc.hpack_decoder import TABLE_BYTES_MAX
+from coordinator.server.etcd.caller_cache import CallerCache, CallerLookup
+from coordinator.server.etcd.http2.headers import RequestHead, RequestHeadDecoder, check_trailers
+from coordinator.server.etcd.http2.outgoing import (
+    FRAME_BUDGET,
+    RESET_BUDGET,
+    WRITE_HIGH_BYTES,
+    Http2Sender,
+    Http2Stream,
+)
+from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, HTTP2_PREFACE, close_gracefully
+
+if TYPE_CHECKING:
+    from coordinator.api.limits.connection_slots import ConnectionSlot
+    from coordinator.server.etcd.call_metrics import ClientBytes
+    from coordinator.server.serving import Serving
+    from coordinator_sdk.errors import Exhausted
+
+CONNECTION_WINDOW: Final = 8 << 20
+"""Our receive window for the whole connection."""
+CONTINUATIONS_MAX: Final = 16
+_PING = b"coordctr"
+
+
+MakeStream = Callable[["Http2Connection", int, RequestHead], Http2Stream]
+
+
+class Http2Connection(Http2Sender):
+    """The HTTP/2 connection of one client.
+
+    Args:
+        serving: The state that all connections share.
+        make_stream: Makes the stream for a request, given its id and headers.
+        client_bytes: Counts the bytes received and sent.
+        connections: uvicorn's set of all connections; this one adds and removes itself.
+        client: The client's host and port, which the transport no longer reports after a reset.
+        slot: This connection's place under the connection limit.
+    """
+
+    def __init__(
+        self,
+        serving: Serving,
+        make_stream: MakeStream,
+        client_bytes: ClientBytes,
+        connections: set[Any],
+        client: tuple[str, int],
+        slot: ConnectionSlot,
+    ) -> None:
+        super().__init__(serving.node, serving.limits, client_bytes)
+        self._serving = serving
+        self._accounts = serving.dispatcher.accounts
+        self._make_stream = make_stream
+        self.large_change_budget = serving.large_change_budget
+        self.leader_wait = serving.leader_wait
+        self._connections = connections
+        self._host = client[0]
+        self._slot = slot
+        self.address = f"{client[0]}:{client[1]}"
+        self._loop = asyncio.get_running_loop()
+        self._reader = RequestHeadDecoder(self.limits.header_bytes)
+        self._unparsed = b""
+        self._last_stream = 0
+        self._block: tuple[int, int, list[bytes]] | None = None
+        """Flags, stream and parts of a header block that waits for its CONTINUATION frames."""
+        self._block_bytes = 0
+        self._receive_window = frames.DEFAULT_WINDOW
+        self._has_preface = self._has_partial_request = self._is_read_paused = False
+        self._has_settings = False
+        self._silence_s = 0.0
+        self._stalled_s = 0.0
+        self._unsent_at_last_tick = 0
+        self._timer: asyncio.TimerHandle | None = None
+
+    # ------------------------------------------------------------- opening and closing
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Take over a connection that has a slot, and send our settings."""
+        self.transport = cast("asyncio.Transport", transport)
+        self.transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
+        self._connections.add(self)
+        tls = transport.get_extra_info("ssl_object")
+        lookup = CallerLookup(self.node, self._serving.authenticator, self.address, tls)
+        self.caller_cache = CallerCache(lookup, self._slot)
+        self._timer = self._loop.call_later(self.limits.header_s, self._check_settings_arrived)
+        self._receive_window = CONNECTION_WINDOW
+        self.transport.write(
+            frames.settings_frame(
+                {
+                    frames.MAX_CONCURRENT_STREAMS: self.limits.streams_per_connection,
+                    frames.INITIAL_WINDOW_SIZE: frames.STREAM_WINDOW,
+                    frames.MAX_HEADER_LIST_SIZE: self.limits.header_bytes,
+                }
+            )
+            + frames.window_update(0, CONNECTION_WINDOW - frames.DEFAULT_WINDOW)
+        )
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Free the slot, and end all streams and timers."""
+        self._connections.discard(self)
+        self._slot.leave()
+        self._end()
+
+    def _end(self) -> None:
+        if self._is_closed:
+            return
+        self._is_closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+        streams, self._streams = self._streams, {}
+        for stream in streams.values():
+            stream.release()
+        self._unparsed, self._block = b"", None
+        self.count_held()
+        self._blocked.clear()
+        self._deferred.clear()
+
+    def shutdown(self) -> None:
+        """Refuse new calls, end the streams, and close after the last answer."""
+        if self._is_closed or self._is_shutting_down:
+            return
+        self._is_shutting_down = True
+        self.write(frames.goaway(self._last_stream, H2Error.NO_ERROR, "the member is stopping"))
+        for stream in list(self._streams.values()):
+            stream.stop()
+        self._close_if_idle()
+
+    def _close_with_error(self, error: ConnectionBroken) -> None:
+        """Send GOAWAY with the reason for a connection error, and close."""
+        if self._is_closed:
+            return
+        self.resume_requests()  # Closing with unread data would reset the connection.
+        self._out.append(frames.goaway(self._last_stream, error.code, error.reason))
+        self.flush()
+        self._end()
+        close_gracefully(self.transport, self._loop)
+
+    def allows(self, origin: bytes) -> bool:
+        """Whether a web page of this origin may make calls, which it does through a gRPC proxy."""
+        return self._serving.origin_check.allows(origin.decode("latin-1"))
+
+    # ------------------------------------------------------------- liveness
+
+    def _check_settings_arrived(self) -> None:
+        self._timer = None
+        if not self._has_settings:
+            self.transport.abort()
+            return
+        self._tick()
+
+    def _tick(self) -> None:
+        """Ping, and close the connection if the client is silent or does not read."""
+        limits = self.limits
+        self._timer = self._loop.call_later(limits.ping_s, self._tick)
+        self._frame_budget = max(self._frame_budget, FRAME_BUDGET)
+        self._reset_budget = max(self._reset_budget, RESET_BUDGET)
+        unsent = self.transport.get_write_buffer_size() + self.queued_bytes
+        self._stalled_s = self._stalled_s + limits.ping_s if self._is_stuck(unsent) else 0.0
+        self._unsent_at_last_tick = unsent
+        self._silence_s += 0.0 if self._is_read_paused else limits.ping_s
+        if max(self._silence_s, self._stalled_s) > limits.silence_s:
+            self.transport.abort()
+            return
+        self.write(frames.frame(frames.PING, 0, 0, _PING))
+
+    def _is_stuck(self, unsent: int) -> bool:
+        return self.is_full and unsent > WRITE_HIGH_BYTES and unsent >= self._unsent_at_last_tick
+
+    def _charge_useless_frame(self) -> None:
+        """Charge a frame that does no useful work to the connection's budget.
+
+        Raises:
+            ConnectionBroken: The budget is used up.
+        """
+        self._frame_budget -= 1
+        if self._frame_budget < 0:
+            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many useless frames")
+
+    # ------------------------------------------------------------- reading
+
+    def data_received(self, data: bytes) -> None:
+        """Receive bytes, and serve all complete frames."""
+        if self._is_closed:
+            return
+        self._silence_s = 0.0
+        self._client_bytes.received += len(data)
+        if self._unparsed:
+            data = self._unparsed + data
+        if not self._has_preface:
+            length = len(HTTP2_PREFACE)
+            if not data.startswith(HTTP2_PREFACE[: len(data)]):
+                self.transport.abort()
+                return
+            if len(data) < length:
+                self._unparsed = data
+                return
+            self._has_preface = True
+            data = data[length:]
+        self._is_reading = True
+        try:
+            self._unparsed = data[self._handle_frames(data) :]
+        except ConnectionBroken as error:
+            self._close_with_error(error)
+        finally:
+            self._is_reading = False
+        if not self._is_closed:
+            self.count_held()
+            self._replenish()
+            self.flush()
+
+    def count_held(self) -> None:
+        """Report the bytes buffered for partial frames, header blocks and messages."""
+        held = self.held_bytes + len(self._unparsed) + (self._block_bytes if self._block else 0)
+        if held or self._has_partial_request:
+            self._has_partial_request = held > 0
+            self._serving.partial_requests.hold(self, self._host, held)
+
+    def pause_requests(self) -> None:
+        """Pause reading because the large changes of all clients use too much memory."""
+        if not self._is_closed:
+            self._is_read_paused = True
+            self.transport.pause_reading()
+
+    def resume_requests(self) -> None:
+        """Resume reading."""
+        if self._is_read_paused and not self.transport.is_closing():
+            self.transport.resume_reading()
+        self._is_read_paused = False
+
+    def give_up(self, error: Exhausted) -> None:
+        """Close the connection because partial requests use too much memory."""
+        text = f"{error.message} ({error.details['limit']})"
+        self._close_with_error(ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, text))
+
+    def _handle_frames(self, data: bytes) -> int:
+        """Handle every complete frame; return the number of bytes consumed."""
+        at, end = 0, len(data)
+        while end - at >= 9:  # A frame header: length (3 bytes), type, flags, stream id (4 bytes).
+            length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
+            if length > frames.FRAME_BYTES_MIN:
+                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "a frame is too large")
+            body = at + 9
+            stop = body + length
+            if stop > end:
+                break
+            kind, flags = data[at + 3], data[at + 4]
+            stream = int.from_bytes(data[at + 5 : body], "big") & frames.WINDOW_MAX
+            if self._block is not None and kind != frames.CONTINUATION:
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a header block is interrupted")
+            if kind == frames.DATA:
+                self._data(flags, stream, data[body:stop])
+            elif kind == frames.HEADERS:
+                self._headers(flags, stream, data[body:stop])
+            else:
+                self._control_frame(kind, flags, stream, data[body:stop])
+            at = stop
+            if self._is_closed:
+                return end
+        return at
+
+    def _control_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+        if not self._has_settings and kind != frames.SETTINGS:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "the first frame is not SETTINGS")
+        if kind == frames.WINDOW_UPDATE:
+            self._window_update(stream, payload)
+        elif kind == frames.CONTINUATION:
+            self._continuation(flags, stream, payload)
+        elif kind == frames.SETTINGS:
+            self._settings(flags, stream, payload)
+        elif kind == frames.PING:
+            self._ping(flags, stream, payload)
+        elif kind == frames.RST_STREAM:
+            self._reset(stream, payload)
+        elif kind == frames.PRIORITY:
+            if stream == 0:
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PRIORITY on stream 0")
+            if len(payload) != 5:
+                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PRIORITY has a wrong size")
+            self._charge_useless_frame()
+        elif kind == frames.PUSH_PROMISE:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a client must not push")
+        elif kind == frames.GOAWAY:
+            if stream or len(payload) < 8:
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "GOAWAY is malformed")
+            # GOAWAY restricts only its receiver: the client's next call may still arrive.
+            self._charge_useless_frame()
+            self._has_client_goaway = True
+            self._loop.call_later(CLOSE_GRACE_SECONDS, self._close_if_idle)
+        else:
+            self._charge_useless_frame()  # Unknown frame types must be ignored.
+
+    # ------------------------------------------------------------- requests
+
+    def _headers(self, flags: int, stream: int, payload: bytes) -> None:
+        if not self._has_settings:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "the first frame is not SETTINGS")
+        if stream % 2 == 0:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a client's stream id must be odd")
+        if flags & (frames.PADDED | frames.HAS_PRIORITY):
+            payload = frames.header_block(flags, stream, payload)
+        if flags & frames.END_HEADERS:
+            self._request(flags, stream, payload)
+        else:
+            self._block = (flags, stream, [payload])
+            self._block_bytes = len(payload)
+
+    def _continuation(self, flags: int, stream: int, payload: bytes) -> None:
+        if self._block is None or self._block[1] != stream:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "CONTINUATION without HEADERS")
+        first_flags, _, parts = self._block
+        parts.append(payload)
+        self._block_bytes += len(payload)
+        if self._block_bytes > self.limits.header_bytes or len(parts) > CONTINUATIONS_MAX:
+            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "the headers are too large")
+        if flags & frames.END_HEADERS:
+            self._block = None
+            self._request(first_flags, stream, b"".join(parts))
+
+    def _request(self, flags: int, stream: int, block: bytes) -> None:
+        if len(block) > self.limits.header_bytes:
+            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "the headers are too large")
+        is_last = bool(flags & frames.END_STREAM)
+        if stream <= self._last_stream:
+            self._trailers(stream, block, is_last)
+            return
+        self._last_stream = stream
+        try:
+            head = self._reader.read(block)
+        except StreamBroken as error:
+            self.write(frames.reset(stream, error.code))
+            self._charge_useless_frame()
+            return
+        if self._is_shutting_down:
+            return
+        if len(self._streams) + self._orphaned_calls >= self.limits.streams_per_connection:
+            self.write(frames.reset(stream, H2Error.REFUSED_STREAM))
+            self._charge_useless_frame()
+            return
+        # Clients send window updates for every call, some as soon as they start it.
+        self.credit_useful_frames(2)
+        new_stream = self._make_stream(self, stream, head)
+        if new_stream.is_closed:
+            return
+        self._streams[stream] = new_stream
+        self._accounts.count(self.address)
+        if is_last:
+            new_stream.receive_data(b"", True)
+
+    def _trailers(self, stream: int, block: bytes, is_last: bool) -> None:
+        headers = self._reader.decode(block)
+        open_stream = self._streams.get(stream)
+        if open_stream is None:
+            self._charge_useless_frame()  # The client may not know yet that the call has ended.
+            return
+        try:
+            check_trailers(headers)
+            if not is_last:
+                raise StreamBroken(H2Error.PROTOCOL_ERROR, "trailers without END_STREAM")
+        except StreamBroken as error:
+            self.reset_stream(open_stream, error.code)
+            return
+        open_stream.receive_data(b"", True)
+
+    def _data(self, flags: int, stream: int, payload: bytes) -> None:
+        self._receive_window -= len(payload)
+        if self._receive_window < 0:
+            raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "more data than the window allows")
+        open_stream = self._streams.get(stream)
+        if open_stream is None:
+            if stream == 0 or stream > self._last_stream or stream % 2 == 0:
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "DATA on an unopened stream")
+            self._charge_useless_frame()
+            return
+        if flags & frames.PADDED:
+            whole = len(payload)
+            payload = frames.without_padding(flags, payload)
+            open_stream.charge_padding(whole - len(payload))
+        is_last = bool(flags & frames.END_STREAM)
+        if not payload and not is_last:
+            self._charge_useless_frame()
+        open_stream.receive_data(payload, is_last)
+
+    def _replenish(self) -> None:
+        """Send a window update once the client has used half of its window."""
+        if self._receive_window < CONNECTION_WINDOW // 2:
+            self._out.append(frames.window_update(0, CONNECTION_WINDOW - self._receive_window))
+            self._receive_window = CONNECTION_WINDOW
+
+    def _reset(self, stream: int, payload: bytes) -> None:
+        if len(payload) != 4:
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "RST_STREAM has a wrong size")
+        if stream == 0 or stream > self._last_stream:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "RST_STREAM on an unopened stream")
+        open_stream = self._streams.pop(stream, None)
+        if open_stream is None:
+            self._charge_useless_frame()
+            return
+        self._reset_budget -= 1
+        if self._reset_budget < 0:
+            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many calls are reset")
+        if open_stream.is_in_flight:
+            self._orphaned_calls += 1
+        open_stream.release()
+        self._close_if_idle()
+
+    # ------------------------------------------------------------- settings, pings, windows
+
+    def _settings(self, flags: int, stream: int, payload: bytes) -> None:
+        if stream:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "SETTINGS must be on stream 0")
+        if flags & frames.ACK:
+            if payload:
+                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS ACK with a payload")
+            return
+        settings = frames.read_settings(payload)
+        if self._has_settings:
+            self._charge_useless_frame()
+        self._has_settings = True
+        if frames.INITIAL_WINDOW_SIZE in settings:
+            change = settings[frames.INITIAL_WINDOW_SIZE] - self.initial_window
+            self.initial_window += change
+            for open_stream in self._streams.values():
+                open_stream.send_window += change
+                if open_stream.send_window > frames.WINDOW_MAX:
+                    raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "a window is too large")
+        if settings.get(frames.HEADER_TABLE_SIZE, TABLE_BYTES_MAX) < TABLE_BYTES_MAX:
+            self.owes_table_size = True
+        self.frame_max = min(settings.get(frames.MAX_FRAME_SIZE, self.frame_max), 1 << 16)
+        self.write(frames.frame(frames.SETTINGS, frames.ACK, 0))
+        self._pump()
+
+    def _ping(self, flags: int, stream: int, payload: bytes) -> None:
+        if stream:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PING must be on stream 0")
+        if len(payload) != 8:
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PING has a wrong size")
+        self._charge_useless_frame()
+        if not flags & frames.ACK:
+            self.write(frames.frame(frames.PING, frames.ACK, 0, payload))
+
+    def _window_update(self, stream: int, payload: bytes) -> None:
+        if len(payload) != 4:
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "WINDOW_UPDATE has a wrong size")
+        amount = int.from_bytes(payload, "big") & frames.WINDOW_MAX
+        self._charge_useless_frame()
+        if stream == 0:
+            self.send_window += amount
+            if not amount:
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE of 0 bytes")
+            if self.send_window > frames.WINDOW_MAX:
+                raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "a window is too large")
+            self._pump()
+            return
+        open_stream = self._streams.get(stream)
+        if open_stream is None:
+            if stream > self._last_stream or stream % 2 == 0:
+                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE on unopened stream")
+            return
+        open_stream.send_window += amount
+        if not amount or open_stream.send_window > frames.WINDOW_MAX:
+            code = H2Error.FLOW_CONTROL_ERROR if amount else H2Error.PROTOCOL_ERROR
+            self.reset_stream(open_stream, code)
+            return
+        self._pump()

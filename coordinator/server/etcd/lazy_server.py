@@ -1,0 +1,123 @@
+"""Load the etcd API when its first client connects, which saves start-up time and memory.
+
+Message tables, Protocol Buffers and header compression are a large part of a member's imports, and
+a member without etcd clients needs none of them.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from coordinator.server.etcd import call_metrics, server_metrics
+from coordinator.server.etcd.call_metrics import ClientBytes
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable, Mapping
+
+    from starlette.types import Receive, Scope, Send
+
+    from coordinator.api.limits.connection_slots import ConnectionSlot
+    from coordinator.metrics import Metrics
+    from coordinator.operations.maintenance import Backups
+    from coordinator.server.etcd.call_metrics import CallMetrics
+    from coordinator.server.etcd.calls import Served
+    from coordinator.server.etcd.gateway import Gateway
+    from coordinator.server.serving import MakeHttp2, Serving
+
+Metric = TypeVar("Metric")
+_CALL_LABELS = ("grpc_type", "grpc_service", "grpc_method")
+
+
+class LazyEtcdServer:
+    """Serves gRPC, and the JSON gateway as an ASGI application; loads both when needed.
+
+    Args:
+        serving: The state that all connections share.
+        backups: Makes the files that the Snapshot call sends.
+    """
+
+    def __init__(self, serving: Serving, backups: Backups) -> None:
+        self._serving = serving
+        self._backups = backups
+        self._client_bytes = ClientBytes()
+
+    @staticmethod
+    def covers(path: str) -> bool:
+        """Whether a path belongs to the gateway."""
+        return path.startswith("/v3") and path.split("/", 2)[1] in ("v3", "v3beta")
+
+    @cached_property
+    def served(self) -> Mapping[str, Served]:
+        """The served methods by path."""
+        from coordinator.server.etcd.server import services
+
+        return services(self._serving, self._backups)
+
+    def register(self, metrics: Metrics) -> None:
+        """Register the metrics of calls; they have no samples before the first client."""
+        metrics.group = "Clients of etcd"
+        metrics.counter(
+            "grpc_server_started_total",
+            "Calls started by etcd clients, over gRPC or the JSON gateway.",
+            lambda: self._read(call_metrics.started),
+            _CALL_LABELS,
+        )
+        metrics.counter(
+            "grpc_server_handled_total",
+            "Calls that have ended, with any status.",
+            lambda: self._read(call_metrics.handled),
+            (*_CALL_LABELS, "grpc_code"),
+        )
+        metrics.histograms(
+            "grpc_server_handling_seconds",
+            "Duration of calls; a whole stream counts as one call.",
+            lambda: self._read(call_metrics.times),
+            _CALL_LABELS,
+        )
+
+        client_bytes = self._client_bytes
+        metrics.counter(
+            "etcd_network_client_grpc_received_bytes_total",
+            "Bytes received from clients over gRPC.",
+            lambda: client_bytes.received,
+        )
+        metrics.counter(
+            "etcd_network_client_grpc_sent_bytes_total",
+            "Bytes sent to clients over gRPC.",
+            lambda: client_bytes.sent,
+        )
+        server_metrics.register(metrics, self._serving)
+
+    def _read(self, read: Callable[[list[CallMetrics]], list[Metric]]) -> list[Metric]:
+        served: Mapping[str, Served] = self.__dict__.get("served", {})
+        return read([served[path].metrics for path in sorted(served)])
+
+    def http2(
+        self, connections: set[Any], client: tuple[str, int], slot: ConnectionSlot
+    ) -> asyncio.Protocol:
+        """Make the protocol object for an HTTP/2 connection.
+
+        Args:
+            connections: uvicorn's set of all connections.
+            client: The client's host and port.
+            slot: The connection's place under the connection limit.
+        """
+        return self._http2(connections, client, slot)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve a request to the gateway."""
+        await self._gateway(scope, receive, send)
+
+    @cached_property
+    def _http2(self) -> MakeHttp2:
+        from coordinator.server.etcd.server import http2
+
+        return http2(self._serving, dict(self.served), self._client_bytes)
+
+    @cached_property
+    def _gateway(self) -> Gateway:
+        from coordinator.server.etcd.gateway import Gateway
+
+        return Gateway(self._serving, self.served)

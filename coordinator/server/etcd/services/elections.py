@@ -1,0 +1,125 @@
+"""The v3election service: elections among etcd's clients, on user keys.
+
+These elections are independent of Coordinator's own, even under the same name.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from coordinator.net.grpc.classes import encoded
+from coordinator.server.etcd.authorization import AuthorizedCall
+from coordinator.server.etcd.calls import Served
+from coordinator.server.etcd.errors import (
+    LEADER_MISSING,
+    NO_ELECTION_LEADER,
+    NOT_ELECTED,
+    etcd_error,
+)
+from coordinator.server.etcd.messages import translate
+from coordinator.server.etcd.services.recipes import Recipe, created_at
+from coordinator.server.etcd.services.service import EtcdService
+from coordinator_sdk.protocol.kv import Delete, KeyValue, Put, Txn, TxnResult, Watch
+
+if TYPE_CHECKING:
+    from coordinator.net.grpc.classes import Message
+    from coordinator.server.etcd.calls import Call
+
+
+class ElectionService(EtcdService):
+    """Serves etcd's election calls on user keys."""
+
+    NAME = "v3electionpb.Election"
+
+    def methods(self) -> list[Served]:
+        """Return the methods of the service."""
+        return [
+            self.task("Campaign", self._campaign),
+            self.task("Proclaim", self._proclaim),
+            self.task("Resign", self._resign),
+            self.task("Leader", self._leader),
+            Served(self.method("Observe"), open_handler=partial(_Observation, self)),
+        ]
+
+    async def _campaign(self, call: Call, m: Message) -> bytes:
+        recipe = Recipe(self.shared, call, m.name)
+        key, created, lease, revision = await recipe.acquire(m.lease, m.value)
+        answer = self.method("Campaign").response()
+        leader = answer.leader
+        leader.name, leader.key, leader.rev, leader.lease = m.name, key, created, lease
+        return self.headers.at(revision) + encoded(answer)
+
+    async def _proclaim(self, call: Call, m: Message) -> bytes:
+        result = await self._as_leader(call, m, Put(m.leader.key, m.value, m.leader.lease))
+        if not result.succeeded:
+            raise etcd_error(NOT_ELECTED)
+        return self.headers.at(result.revision)
+
+    async def _resign(self, call: Call, m: Message) -> bytes:
+        result = await self._as_leader(call, m, Delete(m.leader.key))
+        return self.headers.at(result.revision)
+
+    async def _as_leader(self, call: Call, m: Message, op: Put | Delete) -> TxnResult:
+        """Change the key of the request's leader, if it is still the one its campaign created."""
+        if not m.HasField("leader"):
+            raise etcd_error(LEADER_MISSING)
+        txn = Txn([created_at(m.leader.key, m.leader.rev)], [op])
+        result: TxnResult = await Recipe(self.shared, call, m.leader.name).change(txn)
+        return result
+
+    async def _leader(self, call: Call, m: Message) -> bytes:
+        leader, revision = await Recipe(self.shared, call, m.name).owner()
+        if leader is None:
+            raise etcd_error(NO_ELECTION_LEADER)
+        return self.leader_payload(leader, revision)
+
+    def leader_payload(self, kv: KeyValue, revision: int) -> bytes:
+        """Encode a response that names the leader."""
+        answer = self.method("Leader").response(kv=translate.key_value(kv))
+        return self.headers.at(revision) + encoded(answer)
+
+
+class _Observation(AuthorizedCall):
+    """A stream of the leaders and the values that they proclaim."""
+
+    def __init__(self, elections: ElectionService, call: Call) -> None:
+        super().__init__(elections.shared.serving, call)
+        self._elections = elections
+        self._recipe: Recipe | None = None
+
+    def received(self, message: Message) -> None:
+        """Start to observe."""
+        if self._recipe is None:
+            self._recipe = Recipe(self._elections.shared, self.call, message.name)
+            self.call.spawn(0, self._observe(self._recipe))
+
+    def authorize_again(self) -> int:
+        """Check that the caller may read the keys."""
+        return 1 if self._recipe is None else self._recipe.authorize()
+
+    async def _observe(self, recipe: Recipe) -> None:
+        """Send each leader and each value that it proclaims, until the call ends."""
+        elections, call = self._elections, self.call
+        sent_revision = 0
+        while True:
+            leader, revision = await recipe.owner()
+            if leader is None:
+                await recipe.next_events(
+                    Watch(recipe.prefix, recipe.end, revision + 1, no_delete=True)
+                )
+                continue
+            if leader.mod_revision > sent_revision:
+                call.send(elections.leader_payload(leader, revision))
+                sent_revision = leader.mod_revision
+            at = revision + 1
+            is_gone = False
+            while not is_gone:
+                events = await recipe.next_events(Watch(leader.key, start_revision=at))
+                is_gone = not events or any(event.type for event in events)
+                for event in events:
+                    at = event.kv.mod_revision + 1
+                    if event.type:  # A deletion; a put is 0.
+                        break
+                    call.send(elections.leader_payload(event.kv, event.kv.mod_revision))
+                    sent_revision = event.kv.mod_revision

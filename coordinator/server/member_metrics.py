@@ -1,0 +1,176 @@
+"""The Prometheus metrics of a member, under etcd's names where they mean the same."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from coordinator.metrics import Metrics, by_label, register_process
+from coordinator.net.peers.traffic import register as register_links
+from coordinator.net.tls.metrics import register as register_tls
+
+if TYPE_CHECKING:
+    from coordinator.node.node import Node
+    from coordinator.server.serving import Serving
+
+
+def register(metrics: Metrics, serving: Serving) -> None:
+    """Register the metrics of the process, the member and its clients."""
+    register_process(metrics)
+    node = serving.node
+    peer = node.peer_credentials
+    register_tls(metrics, lambda: [*serving.credentials, *([peer] if peer else [])])
+    register_links(metrics, node.member_id, node.group.links)
+    metrics.group = "This member"
+    metrics.histogram(
+        "etcd_disk_wal_fsync_duration_seconds",
+        "Time to write and sync a batch of the log; the 99th percentile should be below 64 ms.",
+        node.group.sync_times,
+    )
+    gauge, counter = metrics.gauge, metrics.counter
+    gauge(
+        "etcd_server_has_leader",
+        "Whether a leader is known.",
+        lambda: float(node.status().leader != 0),
+    )
+    gauge(
+        "etcd_server_is_leader",
+        "Whether this member leads.",
+        lambda: float(node.status().leader == node.member_id),
+    )
+    counter(
+        "etcd_server_proposals_applied_total",
+        "Index of the last applied entry.",
+        lambda: node.status().applied_index,
+    )
+    counter(
+        "etcd_server_proposals_committed_total",
+        "Index of the last committed entry.",
+        lambda: node.status().commit_index,
+    )
+    _register_log(metrics, node)
+    gauge("etcd_debugging_mvcc_keys_total", "Live keys.", lambda: node.status().live_keys)
+    gauge("etcd_debugging_mvcc_current_revision", "Published revision.", lambda: node.revision)
+    gauge(
+        "etcd_debugging_mvcc_compact_revision",
+        "Compact revision.",
+        lambda: node.status().compact_revision,
+    )
+    gauge(
+        "etcd_mvcc_db_total_size_in_bytes",
+        "Bytes that count against the quota.",
+        lambda: node.status().bytes_used,
+    )
+    gauge("etcd_server_quota_backend_bytes", "Quota in bytes.", lambda: node.status().bytes_quota)
+    gauge("etcd_debugging_mvcc_watcher_total", "Open watches.", lambda: node.status().watches)
+    _register_states(metrics, node)
+    gauge("coordinator_leases", "Leases and sessions.", lambda: node.status().leases)
+    gauge("coordinator_raft_term", "Current term; every election raises it.", lambda: node.term)
+    gauge(
+        "coordinator_alarms",
+        "Whether an alarm is raised: NOSPACE, or CORRUPT if the members' states differ.",
+        lambda: by_label("alarm", {name: name in node.alarms() for name in ("CORRUPT", "NOSPACE")}),
+        ("alarm",),
+    )
+    _register_clients(metrics, serving)
+
+
+def _register_log(metrics: Metrics, node: Node) -> None:
+    metrics.gauge(
+        "coordinator_log_behind",
+        "Committed entries that are not applied yet; with a shared log, batches.",
+        lambda: node.group.behind,
+    )
+    metrics.gauge(
+        "coordinator_engine",
+        "Engine that stores the log: Raft among the members, or a system that they share.",
+        lambda: by_label("engine", {node.group.engine: 1}),
+        ("engine",),
+    )
+    metrics.gauge(
+        "coordinator_members_reached",
+        "Members that this one can reach, itself included.",
+        lambda: 1 + len(node.group.reachable_members()),
+    )
+
+
+def _register_states(metrics: Metrics, node: Node) -> None:
+    metrics.gauge(
+        "coordinator_states_compared_index",
+        "Latest log index at which this member's state matched the majority's.",
+        lambda: node.group.comparison.index,
+    )
+    metrics.gauge(
+        "coordinator_states_differing",
+        "Members whose state differs from the majority's; all voters if no state has a majority.",
+        lambda: node.group.comparison.differing,
+    )
+    metrics.counter(
+        "coordinator_states_rebuilt_total",
+        "Times this member left service to be rebuilt because its state had diverged.",
+        lambda: node.group.comparison.times_diverged,
+    )
+
+
+def _register_clients(metrics: Metrics, serving: Serving) -> None:
+    metrics.group = "Clients"
+    gauge, counter = metrics.gauge, metrics.counter
+    slots, quotas = serving.connection_slots, serving.quotas
+    gauge("coordinator_connections", "Open connections.", lambda: slots.connections)
+    counter(
+        "coordinator_connections_refused_total",
+        "Connections refused because of a connection limit.",
+        lambda: slots.refused,
+    )
+    gauge(
+        "coordinator_unfinished_request_bytes",
+        "Bytes of partly received requests.",
+        lambda: serving.partial_requests.held_bytes,
+    )
+    counter(
+        "coordinator_unfinished_requests_dropped_total",
+        "Connections ended because their unfinished requests took too much memory.",
+        lambda: serving.partial_requests.dropped,
+    )
+    gauge("coordinator_streams", "Open streams, such as watches.", lambda: quotas.streams.total)
+    gauge(
+        "coordinator_http_streams",
+        "Streams over plain HTTP.",
+        lambda: quotas.http_streams.total,
+    )
+    counter(
+        "coordinator_over_share_total",
+        "Connections and streams refused because of a per-user or total limit.",
+        lambda: by_label("what", quotas.refused()),
+        ("what",),
+    )
+    gauge(
+        "coordinator_limit",
+        "Configured limits of connections, streams and leases.",
+        lambda: by_label(
+            "what",
+            {
+                "connections": serving.limits.connections,
+                "streams": serving.limits.streams,
+                "leases": serving.limits.leases,
+            },
+        ),
+        ("what",),
+    )
+    gauge("coordinator_websockets", "Open WebSockets.", lambda: len(serving.websockets))
+    gauge(
+        "coordinator_requests_in_flight",
+        "Unanswered WebSocket requests.",
+        lambda: sum(websocket.in_flight for websocket in serving.websockets),
+    )
+    counter(
+        "coordinator_requests_total",
+        "Requests by operation.",
+        lambda: by_label("operation", serving.dispatcher.served),
+        ("operation",),
+    )
+    metrics.histograms(
+        "coordinator_request_duration_seconds",
+        "Time to answer a request; of a batch of puts, only the first is timed.",
+        serving.dispatcher.times.read,
+        ("operation",),
+    )

@@ -1,0 +1,623 @@
+"""The WebSocket at ``/v1/ws``.
+
+uvicorn hands an upgraded connection to this class. Nearly all messages are a single masked frame,
+and are parsed straight from the buffer. Everything else goes to the sans-I/O core of
+``websockets``, one whole frame at a time, so that its parser is always at a frame boundary.
+
+Requests that can't start yet wait in a backlog, and reading is paused meanwhile. That happens until
+the greeting is answered, while too many requests are in flight, while the client does not read its
+answers, and between the turns in which a frame of many requests is served.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, cast
+
+from msgspec import Raw, Struct
+from websockets.frames import DATA_OPCODES, CloseCode, Frame, Opcode
+from websockets.http11 import Request as Upgrade
+from websockets.protocol import OPEN
+from websockets.speedups import apply_mask  # type: ignore[import-not-found,unused-ignore]
+
+from coordinator.api.auth.caller import Caller
+from coordinator.api.connection import Connection
+from coordinator.api.limits.large_changes import SMALL_BYTES, ConnectionLargeChanges
+from coordinator.api.limits.quotas import QuotaUse
+from coordinator.api.long_answers import encoded_in_turns
+from coordinator.api.operation_times import stop
+from coordinator.api.retries import retry_error
+from coordinator.node.status import client_urls
+from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
+from coordinator.server.websocket.greeting import Greeting, greet, record_departure
+from coordinator.server.websocket.handshake import (
+    admit_upgrade,
+    frame_head,
+    frame_of,
+    new_core,
+    refusal_response,
+)
+from coordinator.server.websocket.parts import LARGE_BYTES, Parts
+from coordinator.server.websocket.run_proposals import propose_run
+from coordinator_sdk.errors import (
+    CoordinatorError,
+    Exhausted,
+    InvalidRequest,
+    Stopping,
+    Unauthenticated,
+)
+from coordinator_sdk.protocol.auth import Login, Reauthenticate
+from coordinator_sdk.protocol.cluster import HelloResult
+from coordinator_sdk.protocol.codec import CODECS, JSON, Request
+
+if TYPE_CHECKING:
+    from coordinator.api.limits.connection_slots import ConnectionSlot
+    from coordinator.server.serving import Serving
+
+WRITE_HIGH_BYTES = 262_144
+"""A client with this many unsent bytes counts as slow."""
+REQUESTS_PER_TURN = 64
+"""How many requests of a frame are served in one turn; a run of plain changes is never split."""
+BEFORE_HELLO = (Login, Reauthenticate)
+_CONTROL = 0x08  # Set in the opcodes of control frames.
+_frame_start = struct.Struct(">BBH").unpack_from
+"""Opcode and length, and the two bytes after them, which may hold a longer length."""
+
+
+class WebSocketConnection(asyncio.Protocol, Connection):
+    """The WebSocket of one client.
+
+    Args:
+        serving: The state that all connections share.
+        client: Host and port of the client; the transport no longer knows them after a reset.
+        slot: Its connection slot.
+    """
+
+    transport: asyncio.Transport
+    slot: ConnectionSlot
+    encodes_answers = True
+
+    def __init__(self, serving: Serving, client: tuple[str, int], slot: ConnectionSlot) -> None:
+        caller = Caller(origin=f"{client[0]}:{client[1]}")
+        Connection.__init__(self, serving.node, caller, JSON, serving.limits)
+        self.quota_use = QuotaUse(serving.quotas, serving.quotas.streams, caller)
+        self.slot = slot
+        self._serving = serving
+        self._address = client[0]
+        self._table, self._plain = serving.dispatcher.table, serving.dispatcher.plain
+        self.clocks = {}
+        self._accounts = serving.dispatcher.accounts
+        self._loop = asyncio.get_running_loop()
+        self._core = new_core(self.limits.text_bytes)
+        self._is_open = self._is_closing = self._is_greeted = False
+        self.greeting: Greeting | None = None
+        self.parts = Parts(self)
+        self.large = ConnectionLargeChanges(self, serving.large_change_budget)
+        self._first_byte = self._message_max = 0
+        self._decode = serving.decoders[JSON.name].decode_timed
+        self._buffer = bytearray()
+        self._fragments: list[bytes] | None = None
+        self._silence_s = self._stalled_s = 0.0
+        self._stalled_bytes = self._queued_bytes = self._control_frames = 0
+        self._sent_members_version = 0
+        """The membership version last sent to the client; -1 forces a frame."""
+        self._timer: asyncio.TimerHandle | None = None
+        self._backlog: deque[tuple[Request[Any], int]] = deque()
+        self._waits_for_turn = False
+        self._is_paused = self._has_partial_message = self._is_held = False
+        self._deferred: deque[Callable[[], None]] = deque()
+        self._items: list[bytes] = []
+
+    # ------------------------------------------------------------- opening and closing
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Take over the transport; the handshake follows as data."""
+        self.transport = cast("asyncio.Transport", transport)  # uvloop's are no subclass
+        self.transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
+        self.tls = transport.get_extra_info("ssl_object")
+        self._serving.websockets[self] = None
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Free the slot, and cancel all streams and timers."""
+        self._serving.websockets.pop(self, None)
+        self.slot.leave()
+        record_departure(self, self._core)
+        self._drop_partial_message()
+        if self._timer is not None:
+            self._timer.cancel()
+        for queued in (self._backlog, self._deferred, self._items):
+            queued.clear()
+        self.large.end()
+        self.end()
+
+    def eof_received(self) -> bool:
+        """Close the connection when the client closes its side."""
+        return False
+
+    def shutdown(self) -> None:
+        """Close the connection because the server stops."""
+        self.send_away(Stopping("the member is shutting down"), "shutting down")
+        if not self._is_open:
+            self.transport.abort()
+
+    def send_away(self, error: CoordinatorError, reason: str) -> None:
+        """Close, and give the client the URLs of the other members to connect to."""
+        if self._is_open and not self._is_closing:
+            others = client_urls(self.node, others_only=True)
+            self._items.append(self.codec.encode_closing(error, others))
+            self.close(CloseCode.SERVICE_RESTART, reason)
+
+    def close(self, code: int, reason: str) -> None:
+        """Send what is queued and a close frame, and wait a moment for the client's."""
+        if self._is_closing:
+            return
+        self._is_closing = True  # Set first: the write below may call `cut_off`.
+        items, self._items = self._items, []
+        if items:
+            self._write_frame(frame_of(self, items))
+        if self._core.state is OPEN:
+            self._core.send_close(code, reason[:120])
+        self._send_core()
+        self._backlog.clear()
+        self.end()
+        if not self.transport.is_closing():
+            self._set_paused(False)
+            self._loop.call_later(CLOSE_GRACE_SECONDS, self.transport.abort)
+
+    def _fail_core(self, code: int, reason: str) -> None:
+        """Close after a violation of the protocol, without waiting for the client."""
+        self._flush()
+        self._core.fail(code, reason[:120])
+        self._send_core()
+
+    def _send_core(self) -> None:
+        """Send the bytes that the core has produced, and close if it has ended."""
+        for data in self._core.data_to_send():
+            if self.transport.is_closing():
+                return
+            if data:
+                self.transport.write(data)
+                continue
+            self._is_closing = True  # Empty data asks for the end of the stream.
+            self.end()
+            close_gracefully(self.transport, self._loop)
+
+    # ------------------------------------------------------------- the handshake
+
+    def _handshake(self, data: bytes) -> None:
+        self._core.receive_data(data)
+        for event in self._core.events_received():
+            if isinstance(event, Upgrade):
+                self._answer_upgrade(event)
+        self._end_handshake()
+
+    def _end_handshake(self) -> None:
+        self._send_core()
+        if self._core.handshake_exc is not None or self._core.parser_exc is not None:
+            self.transport.close()
+
+    async def _retry_upgrade(self, request: Upgrade) -> None:
+        """Retry an upgrade whose credential was rejected, once this member has caught up."""
+        await self._serving.authenticator.learn("".join(request.headers.get_all("Authorization")))
+        self._answer_upgrade(request, is_final=True)
+        self._end_handshake()
+
+    def _answer_upgrade(self, request: Upgrade, *, is_final: bool = False) -> None:
+        core = self._core
+        try:
+            admit_upgrade(self._serving, self, request)
+        except CoordinatorError as error:
+            if isinstance(error, Unauthenticated) and not is_final:
+                self._run(self._retry_upgrade(request))
+            else:
+                core.send_response(refusal_response(core, error))
+            return
+        core.send_response(core.accept(request))
+        if core.state is not OPEN:
+            return
+        self.codec = CODECS.get(core.subprotocol or JSON.name, JSON)
+        self._decode = self._serving.decoders[self.codec.name].decode_timed
+        self._first_byte = 0x82 if self.codec.binary else 0x81  # FIN, and the opcode.
+        limits = self.limits
+        self._message_max = limits.message_bytes if self.codec.binary else limits.text_bytes
+        core.max_message_size = self._message_max
+        self._is_open = True
+        self._timer = self._loop.call_later(min(limits.greeting_s, limits.ping_s), self._tick)
+
+    def refuse(self, error: CoordinatorError) -> None:
+        """Close, as this caller may not be served at all."""
+        self._items.append(self.codec.encode_closing(error))
+        self.close(CloseCode.POLICY_VIOLATION, error.message)
+
+    # ------------------------------------------------------------- liveness
+
+    def _tick(self) -> None:
+        """Ping, and close the connection if the client is silent or does not read."""
+        limits = self.limits
+        if self._is_closing:
+            return
+        if not self._is_greeted:
+            self.close(CloseCode.POLICY_VIOLATION, "no hello")
+            return
+        self._timer = self._loop.call_later(limits.ping_s, self._tick)
+        self._control_frames = 0
+        if self.is_full:
+            size = self.transport.get_write_buffer_size()
+            self._stalled_s = (
+                self._stalled_s + limits.ping_s if size >= self._stalled_bytes else 0.0
+            )
+            self._stalled_bytes = size
+            if self._stalled_s >= limits.silence_s:
+                self.transport.abort()
+            return
+        self._stalled_s = 0.0
+        if not self._is_paused:
+            self._silence_s += limits.ping_s
+            if self._silence_s >= limits.silence_s:
+                self._fail_core(CloseCode.POLICY_VIOLATION, "silent for too long")
+                return
+        self._flush()  # So that an idle client also learns of membership changes.
+        self._core.send_ping(b"")
+        self._send_core()
+
+    # ------------------------------------------------------------- reading
+
+    def data_received(self, data: bytes) -> None:
+        """Receive bytes, and serve all complete messages."""
+        self._silence_s = 0.0
+        if not self._is_open:
+            self._handshake(data)
+            return
+        if self._is_closing:
+            # Only the client's own close frame matters now.
+            self._core.receive_data(bytes(self._buffer) + data)
+            self._buffer.clear()
+            self._core.events_received()
+            self._send_core()
+            return
+        chunk: bytes | bytearray = data
+        if self._buffer:
+            self._buffer += data
+            chunk = self._buffer
+        used = self._take_frames(chunk)
+        if chunk is self._buffer:
+            del self._buffer[:used]
+        elif used < len(data):
+            self._buffer += data[used:]
+        if self._buffer or self._fragments or self._has_partial_message:
+            held = len(self._buffer) + sum(map(len, self._fragments or ()))
+            self._has_partial_message = held > 0
+            self._serving.partial_requests.hold(self, self._address, held)
+
+    def give_up(self, error: Exhausted) -> None:
+        """Close, as partial requests use too much memory."""
+        self._drop_partial_message()
+        self._items.append(self.codec.encode_closing(error))
+        self._fail_core(CloseCode.TRY_AGAIN_LATER, error.message)
+
+    def pause_requests(self) -> None:
+        """Pause reading, as large changes in flight use too much memory."""
+        self._is_held = True
+        self.pump()
+
+    def resume_requests(self) -> None:
+        """Resume reading at the end of this turn."""
+        self._is_held = False
+        self.node.soon(self.pump)
+
+    def _drop_partial_message(self) -> None:
+        self._buffer.clear()
+        self._fragments = None
+        self._serving.partial_requests.hold(self, self._address, 0)
+
+    def _take_frames(self, data: bytes | bytearray) -> int:
+        """Process all complete frames; return the number of bytes consumed."""
+        at, end, whole_message = 0, len(data), self._first_byte
+        while end - at >= 6 and not self._is_closing:
+            first_byte, length, longer = _frame_start(data, at)
+            length -= 0x80  # Removes the mask bit; negative if the frame is not masked.
+            body = at + 6  # Two bytes of header and four of the mask.
+            if length >= 126:
+                body = at + 8 if length == 126 else at + 14
+                if body > end:
+                    break
+                length = longer if length == 126 else int.from_bytes(data[at + 2 : at + 10], "big")
+            if not 0 <= length <= self._message_max or (first_byte & _CONTROL and length > 125):
+                # Not masked, or too long: let the core report the protocol error.
+                self._feed_core(data[at:body], None)
+                return end
+            stop = body + length
+            if stop > end:
+                break
+            if first_byte == whole_message and self._fragments is None:
+                self._message(apply_mask(data[body:stop], data[body - 4 : body]))
+            else:
+                self._feed_core(data[at:stop], first_byte)
+            at = stop
+        if 2 <= end - at < 6 and data[at + 1] < 0x80:  # A short frame that is not masked.
+            self._feed_core(data[at:], None)
+            return end
+        return at
+
+    def _feed_core(self, frame: bytes | bytearray, first_byte: int | None) -> None:
+        """Feed the core a whole frame or, without ``first_byte``, the start of an invalid one."""
+        if first_byte is not None and first_byte & _CONTROL:
+            self._control_frames += 1
+            if self._control_frames > self.limits.control_frames:
+                self._fail_core(CloseCode.POLICY_VIOLATION, "too many control frames")
+                return
+        core = self._core
+        core.receive_data(frame)
+        events = core.events_received()
+        self._send_core()
+        if core.parser_exc is not None:
+            return
+        if first_byte is None:
+            self._fail_core(CloseCode.PROTOCOL_ERROR, "a control frame is too long")
+            return
+        for event in events:
+            if isinstance(event, Frame) and event.opcode in DATA_OPCODES:
+                self._data_frame(event)
+
+    def _data_frame(self, frame: Frame) -> None:
+        if frame.opcode is not Opcode.CONT:
+            if (frame.opcode is Opcode.BINARY) != self.codec.binary:
+                kind = "binary" if self.codec.binary else "text"
+                self._fail_core(CloseCode.UNSUPPORTED_DATA, f"{self.codec.name} is {kind}")
+                return
+            self._fragments = []
+        assert self._fragments is not None
+        self._fragments.append(bytes(frame.data))
+        if frame.fin:
+            payload = b"".join(self._fragments)
+            self._fragments = None
+            self._message(payload)
+        elif len(self._fragments) >= self.limits.fragments:
+            self._fail_core(CloseCode.POLICY_VIOLATION, "too many fragments")
+
+    def _message(self, payload: bytes | bytearray) -> None:
+        """Serve one message: a batch of requests."""
+        try:
+            data: Any = payload if self.codec.binary else payload.decode()
+            floor, requests, failures, sent_ms = self._decode(data)
+        except UnicodeDecodeError:
+            self._fail_core(CloseCode.INVALID_DATA, "text must be UTF-8")
+            return
+        except InvalidRequest as error:
+            self._items.append(self.codec.encode_closing(error))
+            self._fail_core(CloseCode.INVALID_DATA, error.message)
+            return
+        if floor > self.floor:
+            self.floor = floor
+        self._accounts.count(self.caller.origin, len(requests))
+        self._serving.dispatcher.check_sizes(len(payload), requests, failures)
+        for id, failed in failures:
+            self.in_flight += 1
+            self.fail(id, retry_error(self, id, failed))
+        if len(payload) > SMALL_BYTES:
+            self.large.take(requests, len(payload))
+        count = len(requests)
+        if (
+            self._is_greeted
+            and not self._backlog
+            and not self.is_full
+            and self.in_flight + count <= self.limits.in_flight
+        ):
+            self.in_flight += count
+            self.sent_ms = sent_ms
+            table, plain, position = self._table, self._plain, 0
+            while position < count:
+                request = requests[position]
+                kind = type(request.body)
+                if kind in plain:
+                    proposed = propose_run(self, requests, position, plain[kind])
+                    if proposed:
+                        dispatcher = self._serving.dispatcher
+                        dispatcher.count(kind, proposed)
+                        dispatcher.times.start_first(self, kind, request.id, request.body)
+                        position += proposed
+                        continue
+                    if proposed is None:
+                        plain = {}
+                position += 1
+                try:
+                    table[kind](self, request.id, request.body)
+                except Exception as error:
+                    self.fail(request.id, error)
+                if REQUESTS_PER_TURN <= position < count:
+                    self.in_flight -= count - position
+                    self._backlog.extend([(each, sent_ms) for each in requests[position:]])
+                    self._wait_for_turn()
+                    break
+        else:
+            self._backlog.extend([(request, sent_ms) for request in requests])
+            self.pump()
+
+    def pump(self) -> None:
+        """Serve waiting requests as far as the limits allow, and pause reading while any wait."""
+        backlog, limit, served = self._backlog, self.limits.in_flight, 0
+        while backlog and not self._is_closing and not self._waits_for_turn:
+            if served == REQUESTS_PER_TURN:
+                self._wait_for_turn()
+                break
+            if not self._is_greeted:
+                if self.in_flight:
+                    break
+                self._greet(backlog.popleft()[0])
+                continue
+            if self.in_flight >= limit or self.is_full:
+                break
+            self.in_flight += 1
+            request, self.sent_ms = backlog.popleft()
+            self._serve(request)
+            served += 1
+        self._set_paused(bool(backlog) or self.is_full or self._is_held)
+
+    def _wait_for_turn(self) -> None:
+        """Yield to other clients before serving the rest of the backlog, and pause reading."""
+        self._waits_for_turn = True
+        self.node.turns.soon(self._take_turn)
+        self._set_paused(True)
+
+    def _take_turn(self) -> None:
+        self._waits_for_turn = False
+        self.pump()
+
+    def _serve(self, request: Request[Any]) -> None:
+        try:
+            self._table[type(request.body)](self, request.id, request.body)
+        except Exception as error:
+            self.fail(request.id, error)
+
+    def _set_paused(self, wanted: bool) -> None:
+        if wanted != self._is_paused and not self.transport.is_closing():
+            self._is_paused = wanted
+            if wanted:
+                self.transport.pause_reading()
+            else:
+                self.transport.resume_reading()
+
+    # ------------------------------------------------------------- the greeting
+
+    def _greet(self, request: Request[Any]) -> None:
+        self.in_flight += 1
+        if type(request.body) in BEFORE_HELLO:
+            self._serve(request)
+        else:
+            greet(self, request)
+
+    def greeted(self, id: int, revision: int, result: HelloResult) -> None:
+        """Answer the greeting, and serve the requests that waited for it."""
+        self.caller = self.caller.greeted(0 if result.leaderless_ms else result.client)
+        self._is_greeted = True
+        self.answer(id, revision, result)
+
+    # ------------------------------------------------------------- writing
+
+    def answer(self, id: int, revision: int, result: Struct | Raw | None) -> None:
+        """Answer request ``id``."""
+        self.in_flight -= 1
+        if self.clocks:
+            stop(self.clocks, id)
+        if self.opening:
+            self.large.answered(id)
+        self.put(self.codec.encode_result(id, revision, result))
+
+    async def answer_long(self, id: int, revision: int, result: Struct) -> None:
+        """Answer request ``id`` with a struct whose list may be too long to encode in one turn."""
+        self.answer(id, revision, await encoded_in_turns(self.node, self.codec, result))
+
+    def answer_run(self, answers: list[tuple[int, int, Any]]) -> None:
+        """Answer several plain changes, given by their ids, revisions and results."""
+        encode = self.codec.encode_result
+        try:
+            items = [encode(id, revision, result) for id, revision, result in answers]
+        except Exception as error:
+            for id, _, _ in answers:
+                self.fail(id, error)
+            return
+        self.in_flight -= len(answers)
+        if self.clocks:
+            for id, _, _ in answers:
+                stop(self.clocks, id)
+        if self.opening:
+            for id in self.opening.intersection([id for id, _, _ in answers]):
+                self.large.answered(id)
+        self.put(items[0])
+        if self._items and not self.parts.waiting:
+            self._items += items[1:]
+            self._queued_bytes += sum(map(len, items[1:]))
+        else:
+            for item in items[1:]:
+                self.put(item)
+
+    def _fail(self, id: int, error: CoordinatorError) -> None:
+        if self.clocks:
+            stop(self.clocks, id)
+        stream = self.close_stream(id)
+        if stream is None or id in self.opening:
+            self.in_flight -= 1
+            self.large.answered(id)
+        if stream is not None:
+            stream.cancel()
+        self.put(self.codec.encode_failure(id, error))
+
+    def deliver(self, ids: Sequence[int], revision: int, batch: bytes) -> None:
+        """Send an encoded item to the streams ``ids``."""
+        self.put(self.codec.encode_stream(ids, batch))
+
+    def defer(self, work: Callable[[], None]) -> bool:
+        """Call ``work`` once the client has caught up; False, without a call, if it already has."""
+        if not self.is_full and self._queued_bytes < WRITE_HIGH_BYTES:
+            return False
+        self._deferred.append(work)
+        return True
+
+    def put(self, item: bytes) -> None:
+        """Queue an encoded item, to be sent at the end of this turn."""
+        if self._is_closing or self.is_closed:
+            return
+        if (len(item) > LARGE_BYTES or self.parts.waiting) and self.parts.take(item):
+            return
+        items = self._items
+        if not items:
+            self.node.soon(self._flush)
+        items.append(item)
+        self._queued_bytes += len(item)
+        if self._queued_bytes > self.limits.output_bytes and len(items) > 1:
+            self.cut_off()
+
+    def announce(self) -> None:
+        """Send a frame now, even an empty one, so that its header updates the member's status."""
+        self._sent_members_version = -1
+        self._flush()
+
+    def _flush(self) -> None:
+        """Send everything that was queued in this turn as one message."""
+        items, members = self._items, self.node.machine.members_version
+        members_changed = self._is_greeted and members != self._sent_members_version
+        if (items or members_changed) and not (self._is_closing or self.transport.is_closing()):
+            self._items, self._queued_bytes, self._sent_members_version = [], 0, members
+            self._write_frame(frame_of(self, items))
+        if self._deferred or self._backlog:
+            self._resume()
+
+    def _write_frame(self, body: bytes) -> None:
+        transport, size = self.transport, len(body)
+        head = frame_head(self._first_byte, size)
+        if size <= SMALL_BYTES:
+            transport.write(head + body)
+        else:
+            transport.writelines((head, body))
+        if self.is_full and transport.get_write_buffer_size() > self.limits.output_bytes + size:
+            self.cut_off()
+
+    def cut_off(self) -> None:
+        """Close the connection of a client that reads too slowly."""
+        self._items.clear()
+        self._queued_bytes = 0
+        error = Exhausted("the client reads too slowly", limit="output_bytes")
+        self._items.append(self.codec.encode_closing(error))
+        self.close(CloseCode.POLICY_VIOLATION, "slow client")
+
+    def pause_writing(self) -> None:
+        """Stop reading from the client and pause its streams, as it reads too slowly."""
+        self.is_full = True
+        self._stalled_bytes = self.transport.get_write_buffer_size()
+        self._set_paused(True)
+
+    def resume_writing(self) -> None:
+        """Resume reading and the streams, as the client has caught up."""
+        self.is_full = False
+        self._resume()
+        if self.node.hub.is_lagging:
+            self.node.catch_up()
+
+    def _resume(self) -> None:
+        while self._deferred and not self.is_full and self._queued_bytes < WRITE_HIGH_BYTES:
+            self._deferred.popleft()()
+        if not self._is_closing:
+            self.pump()

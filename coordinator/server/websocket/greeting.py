@@ -1,0 +1,239 @@
+"""Answer a client's first request, which registers it with the cluster.
+
+The client is registered through the log. If there is no leader and the client supports it, the
+member answers without registering: the client can then read, and is registered on its next
+connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from typing import TYPE_CHECKING, Any
+
+from websockets.frames import CloseCode
+
+from coordinator import __version__
+from coordinator.api.dispatch import refusal
+from coordinator.api.field_rules import invalid
+from coordinator.api.grants import NewGrants
+from coordinator.node.status import client_urls
+from coordinator_sdk.errors import (
+    ClusterMismatch,
+    CoordinatorError,
+    InvalidRequest,
+    NoSpace,
+    OutcomeUnknown,
+)
+from coordinator_sdk.protocol.cluster import (
+    ALONE,
+    CLIENT_FEATURES,
+    GRANTS,
+    PROTOCOL_VERSION,
+    ClientRegister,
+    Hello,
+    HelloResult,
+)
+from coordinator_sdk.protocol.locks import SHARED_LOCKS
+from coordinator_sdk.protocol.services import ONE_INSTANCE, PROBING, PROGRESS
+from coordinator_sdk.protocol.topics import SELECTING
+
+if TYPE_CHECKING:
+    from websockets.server import ServerProtocol
+
+    from coordinator.server.websocket.connection import WebSocketConnection
+    from coordinator.state.machine.requests import Outcome
+    from coordinator_sdk.protocol.codec import Request
+
+LEADER_POLL_SECONDS = 0.02
+"""Interval of the checks for a reachable leader during a greeting, and of registration retries."""
+NO_SPACE_RETRY_SECONDS = 1.0
+"""Delay before a registration that failed for lack of space is retried."""
+FEATURES = [
+    *("batch", "credit", "guard", "ticket"),
+    *(ONE_INSTANCE, PROBING, PROGRESS, SELECTING, SHARED_LOCKS),
+    *CLIENT_FEATURES,
+]
+"""The features that this member announces to clients."""
+_GOODBYES = (CloseCode.NORMAL_CLOSURE, CloseCode.GOING_AWAY)
+
+
+def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
+    """Answer the first request of a connection, which has to be a greeting."""
+    try:
+        if type(request.body) is not Hello:
+            raise InvalidRequest("the first request must be a hello", field="operation")
+        _check(connection, request.body)
+    except CoordinatorError as error:
+        connection.fail(request.id, error)
+        return
+    connection.first_id = request.id if request.body.client else 0
+    connection.greeting = greeting = Greeting(connection, request.id, request.body)
+    if GRANTS in greeting.features:
+        connection.grants = NewGrants(connection)
+    if not (connection.node.group.leader_watch.is_leaderless and greeting.stay()):
+        greeting.register()
+
+
+def record_departure(connection: WebSocketConnection, core: ServerProtocol) -> None:
+    """Record that a connection has ended, and whether the client closed it on purpose.
+
+    It was on purpose if the client closed first, with a normal close code and no request pending. A
+    browser that fails over to another member sends no such code.
+    """
+    close = core.close_rcvd if core.close_rcvd_then_sent else None
+    is_goodbye = close is not None and close.code in _GOODBYES and not connection.in_flight
+    connection.node.connected_clients.disconnected(connection, is_goodbye=is_goodbye)
+
+
+def _new_client_id() -> int:
+    return secrets.randbelow((1 << 63) - 1) + 1
+
+
+def _check(connection: WebSocketConnection, hello: Hello) -> None:
+    """Check the fields of a greeting.
+
+    Raises:
+        ClusterMismatch: The client belongs to another cluster.
+        Exhausted: The connection's slot is reserved for root.
+        InvalidRequest: The version, the client id or the agent is invalid.
+    """
+    node = connection.node
+    connection.slot.check_reserved(connection.caller)
+    if hello.version < 1:
+        raise invalid("version", "counts from 1")
+    if hello.client < 0:
+        raise invalid("client", "ids are positive")
+    if len(hello.agent) > 256:
+        raise invalid("agent", "at most 256 characters")
+    if hello.cluster and hello.cluster != node.cluster_id:
+        raise ClusterMismatch(
+            f"this member belongs to cluster {node.cluster_id:016x}, "
+            f"the client to {hello.cluster:016x}",
+            cluster=f"{node.cluster_id:016x}",
+        )
+
+
+class Greeting:
+    """The greeting of one connection; it is answered once.
+
+    Args:
+        connection: The connection.
+        id: The id of the request.
+        hello: The request.
+
+    Attributes:
+        features: The optional features that the client supports.
+        is_early: Whether the greeting was answered early, with the registration still pending. The
+            client is notified when it completes.
+    """
+
+    def __init__(self, connection: WebSocketConnection, id: int, hello: Hello) -> None:
+        self._connection = connection
+        self._id = id
+        self._hello = hello
+        self.features = frozenset(hello.features)
+        self._is_answered = self.is_early = False
+
+    def register(self) -> None:
+        """Register the client through the log, which gives a new client its id."""
+        caller, hello = self._connection.caller, self._hello
+        self._connection.node.propose(
+            ClientRegister(hello.client or _new_client_id(), hello.agent),
+            done=self._registered,
+            actor=caller.actor,
+            origin=caller.origin,
+            auth_revision=caller.auth_revision,
+            scope=caller.scope,
+        )
+        self._schedule_leader_check()
+
+    def _schedule_leader_check(self) -> None:
+        if ALONE in self.features:
+            asyncio.get_running_loop().call_later(LEADER_POLL_SECONDS, self._check_leader)
+
+    def _check_leader(self) -> None:
+        """Answer without registration if no leader can be reached, so that the client may read."""
+        if self._is_answered or self._connection.is_closed:
+            return
+        if self._connection.node.group.reaches_leader():
+            self._schedule_leader_check()
+        else:
+            self.is_early = True
+            self.stay()
+
+    def stay(self) -> bool:
+        """Let the client stay although there is no leader; False if it does not support that."""
+        connection, hello = self._connection, self._hello
+        if ALONE not in self.features:
+            return False
+        if self._is_answered:
+            connection.announce()
+        else:
+            group = connection.node.group
+            # The client takes a leaderless time of 0 to mean that it is registered.
+            alone = max(1, group.leader_watch.leaderless_ms), group.reachable_members()
+            self._answer(connection.node.revision, hello.client, is_known=False, alone=alone)
+        return True
+
+    def _registered(self, outcome: Outcome) -> None:
+        if outcome.error is not None and outcome.error[0] == OutcomeUnknown.code:
+            # The leader was lost with the proposal in flight. Registering twice is harmless.
+            if not self._connection.is_closed:
+                asyncio.get_running_loop().call_later(LEADER_POLL_SECONDS, self.register)
+            return
+        if (
+            outcome.error is not None
+            and outcome.error[0] == NoSpace.code
+            and self._stay_without_space()
+        ):
+            return
+        if self._is_answered:  # The leader was lost meanwhile.
+            if self.is_early:
+                self.is_early = False
+                self._connection.announce()
+            return
+        if outcome.error is not None:
+            self._is_answered = True
+            self._connection.fail(self._id, refusal(outcome.error))
+            return
+        client: ClientRegister = outcome.result
+        # In the result, ``agent`` is "known" if the cluster still had this client, else "new".
+        is_known = bool(self._hello.client) and client.agent == "known"
+        self._answer(outcome.revision, client.client, is_known=is_known)
+
+    def _stay_without_space(self) -> bool:
+        """Let a client read although there is no space to register it; False if unsupported.
+
+        The registration is retried, and the client is notified when it succeeds.
+        """
+        if self._connection.is_closed:
+            return True
+        self.is_early = ALONE in self.features
+        if self.is_early:
+            if not self._is_answered:
+                self.stay()
+            asyncio.get_running_loop().call_later(NO_SPACE_RETRY_SECONDS, self.register)
+        return self.is_early
+
+    def _answer(
+        self, revision: int, client: int, *, is_known: bool, alone: tuple[int, list[int]] = (0, [])
+    ) -> None:
+        self._is_answered = True
+        node, limits = self._connection.node, self._connection.limits
+        result = HelloResult(
+            PROTOCOL_VERSION,
+            client,
+            is_known,
+            node.cluster_id,
+            node.member_id,
+            node.name,
+            f"coordinator/{__version__}",
+            FEATURES,
+            client_urls(node),
+            limits.request_bytes,
+            limits.in_flight,
+            *alone,  # ``leaderless_ms`` and ``reached``
+        )
+        node.connected_clients.connected(self._connection, client)
+        self._connection.greeted(self._id, revision, result)

@@ -1,0 +1,111 @@
+"""The WebSocket handshake, and the headers of its frames."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from websockets import http11
+from websockets.exceptions import NegotiationError
+from websockets.http11 import Request as Upgrade
+from websockets.http11 import Response
+from websockets.server import ServerProtocol
+
+from coordinator.api.http.credentials import CHALLENGE, credential_of
+from coordinator.api.http.targets import check_parameters
+from coordinator_sdk.errors import CoordinatorError, NotFound
+from coordinator_sdk.protocol.codec import CODECS
+from coordinator_sdk.protocol.frames import WEBSOCKET_PATH, Header
+
+if TYPE_CHECKING:
+    from coordinator.api.connection import Connection
+    from coordinator.server.serving import Serving
+    from coordinator.server.websocket.connection import WebSocketConnection
+
+
+def new_core(message_bytes: int) -> ServerProtocol:
+    """Make the sans-I/O protocol object of one connection."""
+    return ServerProtocol(
+        subprotocols=list(CODECS),  # type: ignore[arg-type]
+        select_subprotocol=_select_subprotocol,  # type: ignore[arg-type]
+        max_size=message_bytes,
+        logger=_QUIET,
+    )
+
+
+def refusal_response(core: ServerProtocol, error: CoordinatorError) -> Response:
+    """Build the HTTP response that refuses an upgrade."""
+    answer = core.reject(error.http_status, f"{error.message}\n")
+    if error.http_status == 401:
+        answer.headers[CHALLENGE[0]] = CHALLENGE[1]
+    return answer
+
+
+def admit_upgrade(serving: Serving, connection: Connection, request: Upgrade) -> None:
+    """Check the path, host and origin of an upgrade request, and authenticate the connection.
+
+    Raises:
+        CoordinatorError: The upgrade is refused.
+    """
+    path, _, query = request.path.partition("?")
+    if path != WEBSOCKET_PATH:
+        raise NotFound(f"The WebSocket is at {WEBSOCKET_PATH}.")
+    headers, origin_check = request.headers, serving.origin_check
+    origins, is_tls = headers.get_all("Origin"), connection.tls is not None
+    refusal = origin_check.refusal(headers.get_all("Host"), origins, is_tls=is_tls)
+    if refusal is not None:
+        raise refusal
+    check_parameters(query.encode("ascii", "surrogateescape"), ())
+    raw = [
+        (name.lower().encode(), text.encode("utf-8", "surrogateescape"))
+        for name, text in headers.raw_items()
+    ]
+    # A dashboard served by another member may fail over to this one, with its cookie.
+    is_member_page = bool(origins) and all(map(origin_check.is_member, origins))
+    method = "GET" if is_member_page else "WEBSOCKET"  # GET skips the CSRF check.
+    credential = credential_of(raw, method, origin_check, is_tls=is_tls)
+    connection.authenticate(serving.authenticator, credential)
+
+
+def frame_head(first_byte: int, size: int) -> bytes:
+    """Build the frame header of a message of ``size`` bytes."""
+    if size < 126:
+        return bytes((first_byte, size))
+    if size < 65_536:
+        return bytes((first_byte, 126)) + size.to_bytes(2, "big")
+    return bytes((first_byte, 127)) + size.to_bytes(8, "big")
+
+
+def frame_of(connection: WebSocketConnection, items: Sequence[bytes]) -> bytes:
+    """Join encoded items into one message, after a header with the member's status."""
+    node, greeting = connection.node, connection.greeting
+    machine, replica = node.machine, node.replica
+    header = Header(
+        node.cluster_id,
+        node.member_id,
+        replica.standing.term,
+        machine.keyspace.revision,
+        machine.members_version,
+        replica.now_ms,
+        # At least 1 while the client's registration is pending.
+        node.group.leader_watch.leaderless_ms or int(greeting is not None and greeting.is_early),
+    )
+    return connection.codec.join_frame(header, items)
+
+
+def _select_subprotocol(core: ServerProtocol, offered: Sequence[str]) -> str | None:
+    """Choose MessagePack if the client offers it; without an offer it is JSON."""
+    for name in CODECS:
+        if name in offered:
+            return name
+    if offered:
+        raise NegotiationError(f"the subprotocols are {' and '.join(CODECS)}")
+    return None
+
+
+http11.MAX_LINE_LENGTH = max(http11.MAX_LINE_LENGTH, 1 << 15)
+"""A token may exceed the library's line limit; the HTTP protocol has already bounded the
+headers."""
+_QUIET = logging.getLogger("coordinator.websockets")
+_QUIET.setLevel(logging.ERROR)

@@ -1,0 +1,69 @@
+"""Propose the plain changes of a frame as one batch; they are most of a busy client's traffic."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from coordinator.api.dispatch import applied
+from coordinator.replica.effects import VALID_MS, Proposal
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from coordinator.server.websocket.connection import WebSocketConnection
+    from coordinator_sdk.protocol.codec import Request
+
+
+def propose_run(
+    connection: WebSocketConnection,
+    requests: list[Request[Any]],
+    start: int,
+    is_plain: Callable[[Any], bool],
+) -> int | None:
+    """Propose a run of consecutive plain requests of the same type.
+
+    Args:
+        connection: The connection that received them.
+        requests: All requests of the frame.
+        start: The index of the first request of the run.
+        is_plain: The `Change.is_plain` of that request's type.
+
+    Returns:
+        How many were proposed. The next request must be served individually: it has another type,
+        is not plain, or may be a retry. None if all requests of the frame must be served
+        individually.
+    """
+    node, caller = connection.node, connection.caller
+    client, actor, first_id = caller.client, caller.actor, max(connection.first_id, 1)
+    if not client or not node.has_fast_path or (not actor and node.machine.auth.enabled):
+        return None
+    now_ms, sent_ms = node.replica.now_ms, connection.sent_ms
+    until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
+    floor, origin, answer_run = connection.floor, caller.origin, connection.answer_run
+    auth_revision, scope = (caller.auth_revision, caller.scope) if actor else (0, "")
+    kind = type(requests[start].body)
+    proposals: list[Proposal] = []
+    for request in requests[start:] if start else requests:
+        id, body = request.id, request.body
+        if type(body) is not kind or id < first_id or not is_plain(body):
+            break
+        proposals.append(
+            Proposal(
+                body,
+                partial(applied, connection, id),
+                client,
+                id,
+                floor,
+                actor,
+                origin,
+                since_ms=now_ms,
+                auth_revision=auth_revision,
+                scope=scope,
+                until_ms=until_ms,
+                answer_all=answer_run,
+            )
+        )
+    if proposals and not node.propose_all(proposals):
+        return None
+    return len(proposals)
