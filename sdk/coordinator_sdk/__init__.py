@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from ._connection.endpoints import RetryPolicy
     from ._connection.events import ClientEvent
     from ._connection.leader_search import Leaderless
-    from ._key_events import Event
-    from ._publishing import NewMessage
+    from ._streaming.key_events import Event
+    from ._topics.publishing import NewMessage
     from .cache import Cache
     from .client import Client
     from .config import ConfigVersion, LiveConfig

@@ -6,8 +6,8 @@ import secrets
 import time
 from typing import TYPE_CHECKING
 
-from ._arguments import key_range, to_str_list
-from ._part import ClientPart
+from ._base.arguments import key_range, to_str_list
+from ._base.part import ClientPart
 from .errors import Conflict, InvalidRequest
 from .protocol.auth import (
     AUTH_NOT_ENABLED,
@@ -47,7 +47,7 @@ from .protocol.auth import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from ._arguments import Bytes
+    from ._base.arguments import Bytes
     from .protocol.auth import AuthResult
     from .protocol.requests import ChangeRequest
 

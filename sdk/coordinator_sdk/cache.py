@@ -10,11 +10,11 @@ import random
 import time
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
 
-from ._arguments import key_range, to_bytes, to_milliseconds, to_str_list
+from ._base.arguments import key_range, to_bytes, to_milliseconds, to_str_list
+from ._base.unused_warnings import WarnsIfUnused
+from ._cache.copy import CopyScope, LocalCopy
+from ._cache.copy_file import CopyFile, StoredCopy, boot_id
 from ._connection.clock import now
-from ._copy import CopyScope, LocalCopy
-from ._copy_file import CopyFile, StoredCopy, boot_id
-from ._unused_warnings import WarnsIfUnused
 from .errors import (
     ClientClosed,
     ClusterMismatch,
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     import os
     from collections.abc import Sequence
 
-    from ._arguments import Bytes
+    from ._base.arguments import Bytes
     from ._connection.connection import ClusterConnection
     from .client import Client
 

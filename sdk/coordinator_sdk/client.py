@@ -10,14 +10,14 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from ._arguments import check_seconds, to_milliseconds
+from ._base.arguments import check_seconds, to_milliseconds
+from ._base.part import ClientPart, lazy_part
+from ._base.unused_warnings import warn_if_unused
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import Journal
 from ._connection.identity import Prover
 from ._connection.tls import Trust
-from ._part import ClientPart, lazy_part
-from ._unused_warnings import warn_if_unused
 from .credentials import TLS, Credential, credential_of, tls_of
 from .errors import ClientClosed, InvalidRequest
 from .kv import KV
@@ -27,7 +27,7 @@ from .sessions import Sessions
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from ._arguments import Bytes
+    from ._base.arguments import Bytes
     from ._connection.events import ClientEvent, Telemetry
     from ._connection.leader_search import Leaderless
     from .auth import Auth

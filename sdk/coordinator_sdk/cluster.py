@@ -6,10 +6,10 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ._arguments import to_str_list
+from ._backup.download import Download, Progress, SnapshotInfo
+from ._base.arguments import to_str_list
+from ._base.part import ClientPart
 from ._connection.connection import now
-from ._download import Download, Progress, SnapshotInfo
-from ._part import ClientPart
 from .protocol.audit import (
     Blame,
     BlameLine,

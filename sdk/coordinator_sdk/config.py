@@ -6,12 +6,20 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from . import ops
-from ._arguments import check_non_negative_int, to_str_list
+from ._base.arguments import check_non_negative_int, to_str_list
+from ._base.part import ClientPart
+from ._base.unused_warnings import warn_if_unused
+from ._config.document import (
+    ConfigVersion,
+    body_of,
+    change_of,
+    documents_of,
+    folder_of,
+    keys_of,
+    one_line,
+)
+from ._config.document_type import DocumentType
 from ._connection.process import process_facts
-from ._document import ConfigVersion, body_of, change_of, documents_of, folder_of, keys_of, one_line
-from ._document_type import DocumentType
-from ._part import ClientPart
-from ._unused_warnings import warn_if_unused
 from .errors import Compacted, Conflict, InvalidRequest, NotFound, PermissionDenied
 from .live_config import LiveConfig, unreadable
 from .sessions import Opening
@@ -20,7 +28,7 @@ if TYPE_CHECKING:
     import os
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
-    from ._document import DocumentKeys
+    from ._config.document import DocumentKeys
     from .client import Client
     from .protocol.audit import BlameLine
 

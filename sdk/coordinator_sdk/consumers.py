@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from ._arguments import (
+from ._base.arguments import (
     check_non_negative_int,
     check_ttl,
     since_ms,
@@ -12,10 +12,10 @@ from ._arguments import (
     to_str_dict,
     to_str_list,
 )
-from ._consumer import Consumer
+from ._base.pages import fetch_all_pages
 from ._grants.queries import Grants
-from ._pages import fetch_all_pages
-from ._received import ReceivedMessage
+from ._topics.consumer import Consumer
+from ._topics.received import ReceivedMessage
 from .errors import InvalidRequest
 from .protocol.consumers import (
     ConsumerGroupGet,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Self
 
-from ._arguments import Bytes, to_bytes
+from ._base.arguments import Bytes, to_bytes
+from ._base.unused_warnings import warn_if_unused
 from ._grants.handover import HandsOver, Replaceable
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
-from ._reader import Reader
-from ._streams import LeaderStream
-from ._unused_warnings import warn_if_unused
+from ._streaming.reader import Reader
+from ._streaming.streams import LeaderStream
 from .errors import LeadershipLost, NotHeld
 from .protocol.elections import (
     ElectionCampaign,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ._base.unused_warnings import warn_if_unused
 from ._grants.member import GroupMember
 from ._grants.queries import Grants
-from ._unused_warnings import warn_if_unused
 from .errors import NotFound
 from .latches import Latch
 from .protocol.groups import (

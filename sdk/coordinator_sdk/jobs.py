@@ -8,13 +8,13 @@ import json
 import random
 from typing import TYPE_CHECKING, Any
 
-from ._arguments import check_timeout, check_ttl
-from ._callback_stream import wait_for_item
+from ._base.arguments import check_timeout, check_ttl
+from ._base.timeouts import NO_TIMEOUT, deadline_after, seconds_until
+from ._base.work import Work, enclosing_jobs, error_text
 from ._connection.calls import note_failure
 from ._grants.grants import Held
 from ._grants.queries import Grants
-from ._timeouts import NO_TIMEOUT, deadline_after, seconds_until
-from ._work import Work, enclosing_jobs, error_text
+from ._streaming.callback_stream import wait_for_item
 from .errors import (
     AcquireTimeout,
     CoordinatorError,

@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
-from ._arguments import (
+from ._base.arguments import (
     Bytes,
     Guarding,
     Identified,
@@ -17,11 +17,11 @@ from ._arguments import (
     to_guard,
     to_milliseconds,
 )
+from ._base.part import ClientPart
+from ._base.unused_warnings import warn_if_unused
 from ._connection.client_stream import CREDIT_ITEMS
-from ._key_events import Event, EventStream, SyntheticEvent
-from ._part import ClientPart
-from ._reader import Reader
-from ._unused_warnings import warn_if_unused
+from ._streaming.key_events import Event, EventStream, SyntheticEvent
+from ._streaming.reader import Reader
 from .errors import ClientClosed, Compacted, FutureRevision, InvalidRequest
 from .protocol.kv import (
     Compact,

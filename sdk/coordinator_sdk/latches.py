@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from ._arguments import check_timeout, to_str_list
-from ._callback_stream import wait_for_item
+from ._base.arguments import check_timeout, to_str_list
 from ._connection.process import process_facts
 from ._grants.queries import Grants
+from ._streaming.callback_stream import wait_for_item
 from .errors import AcquireTimeout
 from .protocol.latches import (
     LatchArrive,
@@ -26,7 +26,7 @@ from .protocol.latches import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from ._part import ClientPart
+    from ._base.part import ClientPart
 
 __all__ = ["Latch", "Latches"]
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from ._arguments import check_ttl, to_milliseconds
+from ._base.arguments import check_ttl, to_milliseconds
+from ._base.pages import fetch_all_pages
+from ._base.part import ClientPart
+from ._base.unused_warnings import warn_if_unused
 from ._connection.calls import LEAVE_SECONDS
 from ._connection.renewal import LOST, Renewal
-from ._pages import fetch_all_pages
-from ._part import ClientPart
-from ._unused_warnings import warn_if_unused
 from .errors import CoordinatorError, LeaseNotFound
 from .protocol.kv import (
     LeaseGrant,

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 from weakref import WeakValueDictionary
 
-from ._arguments import check_seconds, check_timeout, to_milliseconds
-from ._decorators import wrap_in_async_with
+from ._base.arguments import check_seconds, check_timeout, to_milliseconds
+from ._base.decorators import wrap_in_async_with
+from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
 from ._grants.limit_batches import BatchPool, LimitRate
 from ._grants.queries import Grants
-from ._unused_warnings import WarnsIfUnused, warn_if_unused
 from .errors import InvalidRequest
 from .protocol.limits import (
     UNITS_MAX,

@@ -7,8 +7,8 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypeVar
 
-from ._document import ConfigVersion, changed_fields
-from ._work import call_function
+from ._base.work import call_function
+from ._config.document import ConfigVersion, changed_fields
 from .cache import Cache
 from .errors import CoordinatorError, NotFound, UnreadableConfig
 
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     import os
     from collections.abc import AsyncIterator, Callable, Iterator
 
-    from ._document import DocumentKeys
-    from ._document_type import DocumentType
+    from ._config.document import DocumentKeys
+    from ._config.document_type import DocumentType
     from .client import Client
     from .protocol.kv import KeyValue
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 
 from msgspec.structs import replace
 
-from ._decorators import remembers_factory, wrap_in_async_with
+from ._base.decorators import remembers_factory, wrap_in_async_with
+from ._base.unused_warnings import warn_if_unused
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
-from ._unused_warnings import warn_if_unused
 from .errors import (
     AcquireTimeout,
     Conflict,

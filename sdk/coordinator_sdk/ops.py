@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
-from ._arguments import Bytes, Guarding, Identified, key_range, lease_id, to_bytes, to_guard
+from ._base.arguments import Bytes, Guarding, Identified, key_range, lease_id, to_bytes, to_guard
 from .protocol.kv import Compare, CompareResult, CompareTarget, Delete, Guard, Put, Range, Txn
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from threading import RLock
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from ._arguments import to_str_list
+from ._base.arguments import to_str_list
 from ._connection.clock import now as _now
 from .errors import InvalidRequest, NoInstance
 from .protocol.services import PASSING, WARNING, Instance

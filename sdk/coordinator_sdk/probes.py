@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._arguments import check_seconds, to_milliseconds
+from ._base.arguments import check_seconds, to_milliseconds
 from .errors import InvalidRequest
 from .protocol.services import GRPC, HTTP, TCP, Probe
 

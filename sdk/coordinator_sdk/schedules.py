@@ -9,11 +9,11 @@ from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._arguments import check_ttl, to_milliseconds
+from ._base.arguments import check_ttl, to_milliseconds
+from ._base.part import ServingPart
+from ._base.work import Work, error_text
 from ._grants.grants import Grant
 from ._grants.queries import Grants
-from ._part import ServingPart
-from ._work import Work, error_text
 from .errors import (
     ClientClosed,
     CoordinatorError,

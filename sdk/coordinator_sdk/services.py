@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ._arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
+from ._base.arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
+from ._base.pages import fetch_all_pages
+from ._base.unused_warnings import warn_if_unused
 from ._grants.queries import Listing
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._instances.registration import Registration
-from ._pages import fetch_all_pages
-from ._reader import Reader
-from ._streams import InstancesStream
-from ._unused_warnings import warn_if_unused
+from ._streaming.reader import Reader
+from ._streaming.streams import InstancesStream
 from .protocol.services import (
     PASSING,
     STATUSES,

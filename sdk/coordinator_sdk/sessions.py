@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from ._arguments import check_ttl, to_milliseconds, to_str_dict
+from ._base.arguments import check_ttl, to_milliseconds, to_str_dict
+from ._base.pages import fetch_all_pages
+from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
 from ._connection.calls import LEAVE_SECONDS, call_for, note_failure
 from ._connection.connection import ClusterConnection, now
 from ._connection.events import describe_also_lost
 from ._connection.process import process_facts
 from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
-from ._pages import fetch_all_pages
-from ._unused_warnings import WarnsIfUnused, warn_if_unused
 from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
 

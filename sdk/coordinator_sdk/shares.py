@@ -7,9 +7,9 @@ from functools import lru_cache
 from heapq import heappush, heapreplace
 from typing import TYPE_CHECKING, Any, Self
 
+from ._base.unused_warnings import WarnsIfUnused
 from ._grants.grants import may_ask_again
 from ._grants.member import GroupMember
-from ._unused_warnings import WarnsIfUnused
 from .errors import CoordinatorError
 from .locks import Lock
 from .protocol.groups import part_owner

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Any, Self
 
-from ._arguments import (
+from ._base.arguments import (
     Bytes,
     check_non_negative_int,
     check_seconds,
@@ -14,12 +14,12 @@ from ._arguments import (
     to_milliseconds,
     to_str_dict,
 )
+from ._base.part import ClientPart
+from ._base.unused_warnings import warn_if_unused
+from ._base.work import check_function, check_workers, error_text
 from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
-from ._part import ClientPart
-from ._reader import Reader
-from ._unused_warnings import warn_if_unused
-from ._work import check_function, check_workers, error_text
+from ._streaming.reader import Reader
 from .errors import AnswerTimeout, ConnectFailed, ConnectionLost, NotHeld, OutcomeUnknown
 from .protocol.signals import (
     SignalSend,

@@ -42,6 +42,8 @@ from . import services as _services
 from . import sessions as _sessions
 from . import shares as _shares
 from . import topics as _topics
+from ._base.decorators import wrap_in_with
+from ._base.work import Work, enclosing_jobs
 from ._blocking.config import LiveConfig, follow
 from ._blocking.consumers import Consumer, Consumers, ReceivedMessage
 from ._blocking.functions import handle_messages, run_on_schedule
@@ -70,11 +72,9 @@ from ._blocking.wrappers import (
     in_loop,
     opening,
 )
-from ._decorators import wrap_in_with
 from ._grants.grants import Grant as _Grant
 from ._grants.grants import Held as _Held
-from ._key_events import Event
-from ._work import Work, enclosing_jobs
+from ._streaming.key_events import Event
 from .errors import ClientClosed
 from .protocol.elections import ElectionChange
 from .protocol.frames import Header

@@ -9,15 +9,15 @@ from typing import Any, BinaryIO, Generic, Literal, Self, TypeVar
 import grpc
 import httpx
 
-from ._arguments import Bytes, Guarding, Identified
+from ._backup.download import Progress, SnapshotInfo
+from ._base.arguments import Bytes, Guarding, Identified
+from ._config.document import ConfigVersion
 from ._connection.endpoints import RetryPolicy
 from ._connection.events import ClientEvent, Telemetry
 from ._connection.leader_search import Leaderless
-from ._document import ConfigVersion
-from ._download import Progress, SnapshotInfo
 from ._instances.health import Check
-from ._key_events import Event
-from ._publishing import NewMessage
+from ._streaming.key_events import Event
+from ._topics.publishing import NewMessage
 from .cluster import MetricHistory
 from .credentials import TLS, Credential
 from .errors import CoordinatorError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Literal
 
-from ._arguments import (
+from ._base.arguments import (
     Bytes,
     Guarding,
     check_non_negative_int,
@@ -15,14 +15,14 @@ from ._arguments import (
     to_milliseconds,
     to_str_dict,
 )
+from ._base.pages import fetch_all_pages
+from ._base.unused_warnings import warn_if_unused
 from ._connection.client_stream import CREDIT_ITEMS
 from ._grants.queries import Grants
-from ._handlers import HandlerCalls
-from ._pages import fetch_all_pages
-from ._publishing import to_draft, to_drafts
-from ._reader import Reader
-from ._streams import MessageStream
-from ._unused_warnings import warn_if_unused
+from ._streaming.reader import Reader
+from ._streaming.streams import MessageStream
+from ._topics.handlers import HandlerCalls
+from ._topics.publishing import to_draft, to_drafts
 from .consumers import Consumer, group_settings
 from .errors import InvalidRequest, UnknownOperation, UpgradeNeeded
 from .protocol.publishing import (
@@ -63,7 +63,7 @@ if TYPE_CHECKING:
     from datetime import datetime, timedelta
 
     from ._connection.connection import ClusterConnection
-    from ._publishing import NewMessage
+    from ._topics.publishing import NewMessage
     from .protocol.kv import Guard
 
 __all__ = ["Subscription", "Topics"]

@@ -15,12 +15,12 @@ from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from ._arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
+from ._base.arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
+from ._base.work import Work
 from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._instances.registration import check_service
 from ._instances.served_port import ServedPort, check_port
 from ._instances.stop_signal import HeldSignal
-from ._work import Work
 from .client import Client
 from .errors import (
     ClientClosed,

@@ -27,7 +27,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     "durations": (
         *("coordinator.config.values", "coordinator.cli.values", "coordinator.cli.past"),
         *("coordinator.cli.domains.messages", "coordinator.server.etcd.http2.headers"),
-        "coordinator_sdk._arguments",
+        "coordinator_sdk._base.arguments",
     ),
     "gateway_json": (
         "coordinator.server.etcd.messages.go_json",

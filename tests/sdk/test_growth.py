@@ -7,7 +7,7 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk._connection.connection import now
-from coordinator_sdk._streams import InstancesStream
+from coordinator_sdk._streaming.streams import InstancesStream
 from coordinator_sdk.protocol.services import (
     PASSING,
     Instance,

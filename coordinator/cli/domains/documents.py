@@ -13,7 +13,7 @@ import msgspec
 
 from coordinator.cli import output
 from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
-from coordinator_sdk._document_type import DocumentType
+from coordinator_sdk._config.document_type import DocumentType
 from coordinator_sdk.files import text_of
 
 if TYPE_CHECKING:

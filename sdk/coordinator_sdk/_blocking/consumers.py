@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from .. import consumers as _consumers
-from .._work import check_function, check_workers
+from .._base.work import check_function, check_workers
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
 from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, documented_like, in_loop

@@ -6,7 +6,7 @@ from functools import partial
 from threading import Thread
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._work import Work, call_in_thread, check_function
+from .._base.work import Work, call_in_thread, check_function
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -6,7 +6,7 @@ from threading import Lock
 from typing import TYPE_CHECKING
 
 from .. import signals as _signals
-from .._work import check_function, check_workers
+from .._base.work import check_function, check_workers
 from ..protocol.signals import TopicSignal
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncStream, WithBlock
@@ -15,7 +15,7 @@ from .wrappers import Attribute, blocking, documented_like
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .._arguments import Bytes
+    from .._base.arguments import Bytes
 
 
 @documented_like(_signals.Listener)

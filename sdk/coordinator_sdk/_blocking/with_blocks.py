@@ -20,7 +20,7 @@ from .wrappers import Attribute, SyncWrapper
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from .._received import ReceivedMessage
+    from .._topics.received import ReceivedMessage
     from ..signals import Question
     from .background import Background, CleanupRef
 

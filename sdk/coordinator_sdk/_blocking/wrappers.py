@@ -12,9 +12,9 @@ import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, cast
 
-from .._arguments import check_timeout
+from .._base.arguments import check_timeout
+from .._base.unused_warnings import WarnsIfUnused, set_creation_site
 from .._connection.process import PROCESS
-from .._unused_warnings import WarnsIfUnused, set_creation_site
 from ..errors import ClientClosed
 
 if TYPE_CHECKING:

@@ -157,7 +157,7 @@ class Journal:
 
     async def _run_callback(self) -> None:
         """Call ``on_event`` for each pending event, in order."""
-        from .._work import call_function  # Most programs have no callback.
+        from .._base.work import call_function  # Most programs have no callback.
 
         assert self._on_event is not None
         while self._pending:

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from msgspec.structs import replace
 
-from .._arguments import to_milliseconds
+from .._base.arguments import to_milliseconds
+from .._base.timeouts import NO_TIMEOUT
+from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
-from .._timeouts import NO_TIMEOUT
-from .._unused_warnings import WarnsIfUnused
 from ..errors import (
     AcquireTimeout,
     CoordinatorError,

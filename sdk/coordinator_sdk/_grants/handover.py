@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from .._arguments import to_milliseconds
+from .._base.arguments import to_milliseconds
 from .grants import Grant
 from .queries import Grants, InfoT
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from .._arguments import check_timeout
-from .._callback_stream import CallbackStream
-from .._timeouts import NO_TIMEOUT, deadline_after, seconds_until
+from .._base.arguments import check_timeout
+from .._base.timeouts import NO_TIMEOUT, deadline_after, seconds_until
+from .._streaming.callback_stream import CallbackStream
 from ..errors import (
     AcquireTimeout,
     Conflict,

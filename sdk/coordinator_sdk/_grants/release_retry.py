@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from .._base.timeouts import NO_TIMEOUT
 from .._connection.calls import LEAVE_SECONDS, Sink, call_for
-from .._timeouts import NO_TIMEOUT
 from ..errors import ClientClosed, CoordinatorError, OutcomeUnknown
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from .._arguments import check_seconds
-from .._work import error_text, start_function
+from .._base.arguments import check_seconds
+from .._base.work import error_text, start_function
 from ..errors import InvalidRequest
 
 CHECK_EVERY = 5.0

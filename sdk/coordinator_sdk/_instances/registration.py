@@ -7,9 +7,9 @@ import contextlib
 import random
 from typing import TYPE_CHECKING, Any, Self
 
+from .._base.unused_warnings import WarnsIfUnused
 from .._connection.client_stream import ClientStream
 from .._grants.release_retry import send_release
-from .._unused_warnings import WarnsIfUnused
 from ..errors import (
     ClientClosed,
     CoordinatorError,

@@ -10,7 +10,7 @@ import random
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 
-from .._arguments import check_ttl, to_str_dict, to_str_list
+from .._base.arguments import check_ttl, to_str_dict, to_str_list
 from ..errors import CoordinatorError, InvalidRequest
 from ..protocol.services import DRAINING, Instance, ServiceRegister, ServiceResult
 from ..sessions import DEFAULT_TTL

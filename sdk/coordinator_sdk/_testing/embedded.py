@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from .._arguments import lease_id, to_milliseconds
+from .._base.arguments import lease_id, to_milliseconds
 from .._blocking.wrappers import unwrap
 from .._version import __version__
 from ..errors import ConnectFailed, InvalidRequest
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator, Sequence
 
     from .. import sync
-    from .._arguments import Identified
+    from .._base.arguments import Identified
     from ..client import Client
 
 T = TypeVar("T")

@@ -29,7 +29,7 @@ from sqlalchemy import (
 )
 from sqlalchemy.exc import IntegrityError
 
-from .._arguments import to_guard
+from .._base.arguments import to_guard
 from ..errors import GuardFailed, InvalidRequest
 from ..protocol.tickets import SHARED_KINDS
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Update
     from sqlalchemy.orm import Session
 
-    from .._arguments import Guarding
+    from .._base.arguments import Guarding
     from ..protocol.kv import Guard
 
 __all__ = ["Fences"]

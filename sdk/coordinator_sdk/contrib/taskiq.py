@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from taskiq import AckableMessage, AsyncBroker, AsyncResultBackend, TaskiqResult
 from taskiq.exceptions import ResultGetError
 
-from .._arguments import check_seconds
+from .._base.arguments import check_seconds
 from .._connection.connection import now
 from ..client import Client
 from ..errors import CoordinatorError, InvalidRequest

@@ -16,8 +16,8 @@ from coordinator_sdk._connection.client_stream import ClientStream
 from coordinator_sdk._connection.conversation import BATCH_REQUESTS_MAX, STUCK_SECONDS, Conversation
 from coordinator_sdk._connection.endpoints import RetryPolicy
 from coordinator_sdk._connection.framing import frame
-from coordinator_sdk._key_events import EventStream
-from coordinator_sdk._streams import InstancesStream, LeaderStream, MessageStream
+from coordinator_sdk._streaming.key_events import EventStream
+from coordinator_sdk._streaming.streams import InstancesStream, LeaderStream, MessageStream
 from coordinator_sdk.errors import (
     ClientClosed,
     ClusterMismatch,

@@ -24,11 +24,11 @@ from coordinator_sdk import (
     OutcomeUnknown,
     ReceivedMessage,
     TopicFull,
-    _consumer,
-    _received,
     consumers,
     sync,
 )
+from coordinator_sdk._topics import consumer as _consumer
+from coordinator_sdk._topics import received as _received
 from coordinator_sdk.consumers import Consumer
 from coordinator_sdk.protocol.consumers import ConsumerGroupInfo, MessageSettle, MessageTake
 from coordinator_sdk.protocol.kv import Guard

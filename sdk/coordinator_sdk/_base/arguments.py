@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Protocol, runtime_checkable
 
-from .errors import InvalidRequest
-from .protocol.kv import FROM_KEY, Guard, prefix_end
+from ..errors import InvalidRequest
+from ..protocol.kv import FROM_KEY, Guard, prefix_end
 
 CLOCK_SKEW_SECONDS = 60
 """How far in the future ``since`` may be, as it may come from another host's clock."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from ._connection.client_stream import ClientStream
-from ._timeouts import NO_TIMEOUT
+from .._base.timeouts import NO_TIMEOUT
+from .._connection.client_stream import ClientStream
 
 if TYPE_CHECKING:
     import asyncio
@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
     from msgspec import Raw
 
-    from ._connection.connection import ClusterConnection
-    from .protocol.requests import StreamRequest
+    from .._connection.connection import ClusterConnection
+    from ..protocol.requests import StreamRequest
 
 T = TypeVar("T")
 

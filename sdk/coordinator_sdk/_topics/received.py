@@ -6,10 +6,9 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from ._arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
-from ._publishing import to_draft
-from ._work import error_text
-from .errors import (
+from .._base.arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
+from .._base.work import error_text
+from ..errors import (
     ClientClosed,
     CoordinatorError,
     Exhausted,
@@ -18,23 +17,24 @@ from .errors import (
     NotFound,
     NotHeld,
 )
-from .protocol.consumers import (
+from ..protocol.consumers import (
     ConsumerGroupResult,
     Delivery,
     GivenBack,
     MessageComplete,
     MessageSettle,
 )
-from .protocol.kv import Delete, Put
-from .protocol.topics import TopicPublish
+from ..protocol.kv import Delete, Put
+from ..protocol.topics import TopicPublish
+from .publishing import to_draft
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
     from datetime import datetime
 
-    from .consumers import Consumer
-    from .protocol.kv import Guard
-    from .sessions import Session
+    from ..consumers import Consumer
+    from ..protocol.kv import Guard
+    from ..sessions import Session
 
 __all__ = ["ReceivedBatch", "ReceivedMessage"]
 

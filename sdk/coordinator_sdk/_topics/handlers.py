@@ -8,18 +8,18 @@ import random
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from ._connection.failures import TRANSIENT_ERRORS
-from ._part import ServingPart
-from ._work import check_function, check_workers
-from .consumers import Consumer, group_settings
-from .errors import CoordinatorError
-from .sessions import DEFAULT_TTL
+from .._base.part import ServingPart
+from .._base.work import check_function, check_workers
+from .._connection.failures import TRANSIENT_ERRORS
+from ..consumers import Consumer, group_settings
+from ..errors import CoordinatorError
+from ..sessions import DEFAULT_TTL
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from datetime import datetime, timedelta
 
-    from .protocol.consumers import ConsumerGroupSet
+    from ..protocol.consumers import ConsumerGroupSet
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")

@@ -10,15 +10,14 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from ._connection.calls import LEAVE_SECONDS, note_failure
-from ._connection.client_stream import ClientStream
-from ._connection.connection import now
-from ._connection.failures import TRANSIENT_ERRORS
-from ._received import ReceivedBatch, ReceivedMessage
-from ._timeouts import NO_TIMEOUT
-from ._unused_warnings import WarnsIfUnused
-from ._work import check_function, check_workers, error_text
-from .errors import (
+from .._base.timeouts import NO_TIMEOUT
+from .._base.unused_warnings import WarnsIfUnused
+from .._base.work import check_function, check_workers, error_text
+from .._connection.calls import LEAVE_SECONDS, note_failure
+from .._connection.client_stream import ClientStream
+from .._connection.connection import now
+from .._connection.failures import TRANSIENT_ERRORS
+from ..errors import (
     ClientClosed,
     CoordinatorError,
     Exhausted,
@@ -26,7 +25,7 @@ from .errors import (
     OutcomeUnknown,
     SessionNotFound,
 )
-from .protocol.consumers import (
+from ..protocol.consumers import (
     TAKE_MAX,
     ConsumerGroupFollow,
     ConsumerGroupSet,
@@ -35,16 +34,17 @@ from .protocol.consumers import (
     MessagesTaken,
     MessageTake,
 )
+from .received import ReceivedBatch, ReceivedMessage
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from msgspec import Raw
 
-    from ._connection.connection import ClusterConnection
-    from .protocol.requests import BaseRequest
-    from .protocol.topics import TopicGap
-    from .sessions import Session, Sessions
+    from .._connection.connection import ClusterConnection
+    from ..protocol.requests import BaseRequest
+    from ..protocol.topics import TopicGap
+    from ..sessions import Session, Sessions
 
 _log = logging.getLogger("coordinator_sdk")
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 if TYPE_CHECKING:
-    from ._connection.connection import ClusterConnection
-    from .protocol.requests import RepeatableRequest
+    from .._connection.connection import ClusterConnection
+    from ..protocol.requests import RepeatableRequest
 
 PAGE_ITEMS = 1000
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from ._connection.connection import ClusterConnection
-    from .sessions import Sessions
+    from .._connection.connection import ClusterConnection
+    from ..sessions import Sessions
 
 
 class ClientPart:
@@ -58,7 +58,7 @@ class LazyPart:
     """Creates a part of a client, and imports its module, on first use.
 
     Args:
-        module: The module's name, relative to this package.
+        module: The module's name, relative to ``coordinator_sdk``.
         kind: The name of its class.
     """
 
@@ -72,7 +72,7 @@ class LazyPart:
     def __get__(self, client: Any, owner: type | None = None) -> Any:
         if client is None:
             return self
-        kind = getattr(import_module(self._module, __package__), self._kind)
+        kind = getattr(import_module(self._module, "coordinator_sdk"), self._kind)
         # Another thread may have been first.
         return vars(client).setdefault(self._name, client._make_part(kind))
 

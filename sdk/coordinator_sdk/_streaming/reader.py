@@ -5,15 +5,15 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
-from ._unused_warnings import WarnsIfUnused
-from .errors import ClientClosed
+from .._base.unused_warnings import WarnsIfUnused
+from ..errors import ClientClosed
 
 if TYPE_CHECKING:
     import asyncio
     from collections.abc import Coroutine
 
-    from ._connection.client_stream import ClientStream
-    from ._connection.connection import ClusterConnection
+    from .._connection.client_stream import ClientStream
+    from .._connection.connection import ClusterConnection
 
 T = TypeVar("T")
 ItemT = TypeVar("ItemT")

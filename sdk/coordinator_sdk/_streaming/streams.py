@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ._connection.client_stream import CREDIT_ITEMS, ClientStream
-from .errors import Compacted, CoordinatorError, TopicTruncated
-from .protocol import elections, services, topics
+from .._connection.client_stream import CREDIT_ITEMS, ClientStream
+from ..errors import Compacted, CoordinatorError, TopicTruncated
+from ..protocol import elections, services, topics
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from msgspec import Raw
 
-    from .protocol.requests import BaseRequest
+    from ..protocol.requests import BaseRequest
 
 
 class MessageStream(ClientStream[topics.TopicMessage]):

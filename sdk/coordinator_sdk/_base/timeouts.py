@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ._connection.clock import now
+from .._connection.clock import now
 
 NO_TIMEOUT = float("inf")
 """Time limit of a request that is retried however long the cluster is unreachable."""

@@ -6,16 +6,16 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ._connection.client_stream import CREDIT_ITEMS, ClientStream
-from .errors import error_from_wire
-from .protocol import kv
+from .._connection.client_stream import CREDIT_ITEMS, ClientStream
+from ..errors import error_from_wire
+from ..protocol import kv
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from msgspec import Raw
 
-    from .protocol.requests import BaseRequest
+    from ..protocol.requests import BaseRequest
 
 
 class Event(kv.Event, array_like=True, gc=False):

@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 from msgspec import Struct
 
-from ._backup_target import BackupSink, GivenUp, opened
-from .errors import ClientError, ClusterMismatch, ConnectFailed, error_from_wire
-from .reaching import connect
+from ..errors import ClientError, ClusterMismatch, ConnectFailed, error_from_wire
+from ..reaching import connect
+from .target import BackupSink, GivenUp, opened
 
 if TYPE_CHECKING:
     import socket
 
-    from ._connection.connection import ClusterConnection
+    from .._connection.connection import ClusterConnection
 
 PATH = "/v1/maintenance/snapshot"
 CHUNK_BYTES = 256 << 10

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from .errors import InvalidRequest
-from .files import text_of
-from .protocol.codec import DECODE_ERRORS
-from .protocol.kv import KeyValue
+from ..errors import InvalidRequest
+from ..files import text_of
+from ..protocol.codec import DECODE_ERRORS
+from ..protocol.kv import KeyValue
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

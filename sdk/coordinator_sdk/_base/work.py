@@ -11,8 +11,8 @@ from contextvars import ContextVar, copy_context
 from functools import partial
 from typing import Any
 
-from ._arguments import check_non_negative_int
-from .errors import InvalidRequest, WouldDeadlock
+from ..errors import InvalidRequest, WouldDeadlock
+from .arguments import check_non_negative_int
 
 ERROR_CHARACTERS_MAX = 1000
 

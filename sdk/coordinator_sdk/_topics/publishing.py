@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from ._arguments import Bytes, check_non_negative_int, to_bytes, to_milliseconds, to_str_dict
-from .errors import InvalidRequest
-from .protocol.publishing import PUBLISHED_MAX, MessageDraft
+from .._base.arguments import Bytes, check_non_negative_int, to_bytes, to_milliseconds, to_str_dict
+from ..errors import InvalidRequest
+from ..protocol.publishing import PUBLISHED_MAX, MessageDraft
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from ._connection.clock import now
-from .errors import InvalidRequest
-from .protocol.codec import DECODE_ERRORS
-from .protocol.kv import KeyValue
-from .protocol.services import Instance
+from .._connection.clock import now
+from ..errors import InvalidRequest
+from ..protocol.codec import DECODE_ERRORS
+from ..protocol.kv import KeyValue
+from ..protocol.services import Instance
 
 if TYPE_CHECKING:
-    from ._copy import CopyScope
+    from .copy import CopyScope
 
 COPY_BYTES_MAX: Final = 64 << 20
 """A larger copy is not written to disk."""

@@ -9,10 +9,10 @@ from __future__ import annotations
 from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple
 
-from ._key_events import EventStream
-from ._streams import ServiceStream
-from .protocol.kv import KeyValue, Range, RangeResult, Watch
-from .protocol.services import Instance, ServiceDiscover, ServiceDiscoverResult
+from .._streaming.key_events import EventStream
+from .._streaming.streams import ServiceStream
+from ..protocol.kv import KeyValue, Range, RangeResult, Watch
+from ..protocol.services import Instance, ServiceDiscover, ServiceDiscoverResult
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

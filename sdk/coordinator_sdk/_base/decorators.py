@@ -6,8 +6,8 @@ import functools
 import inspect
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
-from ._work import is_coroutine_function, wraps_coroutine_function
-from .errors import InvalidRequest
+from ..errors import InvalidRequest
+from .work import is_coroutine_function, wraps_coroutine_function
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine

@@ -1,0 +1,1 @@
+"""Downloading a backup into a file."""

@@ -1,0 +1,1 @@
+"""Local copies of keys and services, in memory and on disk."""

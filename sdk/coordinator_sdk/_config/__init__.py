@@ -1,0 +1,1 @@
+"""Configuration documents, and their conversion to a program's types."""

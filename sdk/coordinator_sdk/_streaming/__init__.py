@@ -1,0 +1,1 @@
+"""Asynchronous iterators and callbacks over the streams of a connection."""

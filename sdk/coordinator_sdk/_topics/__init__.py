@@ -1,0 +1,1 @@
+"""Publishing messages, and consuming them in a group."""
