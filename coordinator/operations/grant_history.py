@@ -1,8 +1,8 @@
 """The history of grants: who held each one, for how long, and how it ended.
 
 Each holder has a record of the kind ``holder``, whose create revision is the fencing token; see
-`coordinator.state.grants.grant_records`. The history of these records is therefore the history of the
-grants. The audit log and the holder's ticket show who ended a grant, and why.
+`coordinator.state.grants.grant_records`. The history of these records is therefore the history of
+the grants. The audit log and the holder's ticket show who ended a grant, and why.
 """
 
 from __future__ import annotations

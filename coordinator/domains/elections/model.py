@@ -1,7 +1,7 @@
 """The records, keys and API views of elections. Pure.
 
-Leadership is a grant with a value: see `coordinator.state.grants.queue` for its records and rules. The
-holder is the leader, the waiters are the candidates.
+Leadership is a grant with a value: see `coordinator.state.grants.queue` for its records and rules.
+The holder is the leader, the waiters are the candidates.
 """
 
 from __future__ import annotations

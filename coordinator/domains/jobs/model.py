@@ -5,9 +5,9 @@
 ``(ns, jobs, job, name)``       the last run that ended with an outcome or an error
 =============================  ================================================================
 
-A live run is a grant (`coordinator.state.grants.queue`) without a queue: it is attached to the runner's
-session, and guards writes as a lock does. Clients that want the outcome watch the records. The
-``job`` record has no session, and stays until somebody forgets the job.
+A live run is a grant (`coordinator.state.grants.queue`) without a queue: it is attached to the
+runner's session, and guards writes as a lock does. Clients that want the outcome watch the records.
+The ``job`` record has no session, and stays until somebody forgets the job.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The commands that change a semaphore, as the state machine applies them. Pure.
 
-The commands are implemented in `coordinator.state.grants.permits`. Semaphores use the permissions of
-locks.
+The commands are implemented in `coordinator.state.grants.permits`. Semaphores use the permissions
+of locks.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Authorize the calls of etcd's clients, and re-authorize their open streams.
 
-The rules are in `coordinator.state.access.core_rules`. The dispatcher authorizes calls that translate to
-one of our operations; all other calls, and open streams, are authorized here.
+The rules are in `coordinator.state.access.core_rules`. The dispatcher authorizes calls that
+translate to one of our operations; all other calls, and open streams, are authorized here.
 """
 
 from __future__ import annotations

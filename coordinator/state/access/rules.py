@@ -1,7 +1,7 @@
 """Permission rules: which permission a request needs, and the check for it. Pure.
 
-Every command and every query has one rule. The core's rules are in `coordinator.state.access.core_rules`,
-a domain's rules in its `Domain`.
+Every command and every query has one rule. The core's rules are in
+`coordinator.state.access.core_rules`, a domain's rules in its `Domain`.
 """
 
 from __future__ import annotations

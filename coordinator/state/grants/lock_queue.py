@@ -1,8 +1,8 @@
 """The grant queue for locks, which adds shared locks and lock sets. Pure.
 
-All waiters for a lock stand in the one queue of `coordinator.state.grants.queue`, and an exclusive lock
-is an ordinary grant. Shared holders have a record each, like holders of permits; while there are
-any, the lock's own record exists without a session.
+All waiters for a lock stand in the one queue of `coordinator.state.grants.queue`, and an exclusive
+lock is an ordinary grant. Shared holders have a record each, like holders of permits; while there
+are any, the lock's own record exists without a session.
 
 Shared waiters at the head of the queue are granted in one revision. A later shared request queues
 behind an exclusive waiter, so nobody starves. A lock stays shared until its last holder has

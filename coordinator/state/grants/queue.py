@@ -10,8 +10,9 @@ A lock is a grant, and so is the leadership of an election. Every request for on
 * The reason why a ticket was not granted, or a grant was taken away, stays readable for a minute.
 
 An owner is a name within a session; it can hold or await a grant only once. However long the queue,
-granting reads only the holder and the first waiter. `coordinator.state.grants.grant_records` lists the
-records. `coordinator.state.grants.permits` and `lock_queue` extend this queue to several holders.
+granting reads only the holder and the first waiter. `coordinator.state.grants.grant_records` lists
+the records. `coordinator.state.grants.permits` and `lock_queue` extend this queue to several
+holders.
 """
 
 from __future__ import annotations
@@ -454,7 +455,7 @@ class GrantQueue:
         assert held is not None, "a granted ticket has a holder record"
         return held
 
-    # Hooks for lock sets and for "readers", who share a lock; see `coordinator.state.grants.lock_queue`.
+    # Hooks for lock sets and for "readers", who share a lock; see `lock_queue`.
 
     def _acquire_set(self, txn: DomainTxn, request: Any) -> TicketState:
         """Acquire several locks at once, or join the queues of all."""

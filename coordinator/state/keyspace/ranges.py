@@ -1,7 +1,8 @@
 """Ranges over one space, now or at a past revision: limit, count, filters, order.
 
 Pure. The rules are etcd's, including one that surprises: ``count`` counts every key of the range,
-whatever the filters and the limit. Ordering and limits are in `coordinator.state.keyspace.selection`.
+whatever the filters and the limit. Ordering and limits are in
+`coordinator.state.keyspace.selection`.
 
 Everything is a generator that pauses between chunks of keys, so that a large range inside a large
 entry can be driven in slices; `drain` runs one to its end.

@@ -2,8 +2,8 @@
 
 A plain command writes one record without a lease, may delete others, and returns only its own
 result. Most puts and publishes are plain. `apply_run` leaves state, outcomes and hash chain exactly
-as `coordinator.state.machine.machine.Machine.apply` would; tests compare the two. A command that is not
-plain, or is refused, ends the run and goes through `Machine.apply`.
+as `coordinator.state.machine.machine.Machine.apply` would; tests compare the two. A command that is
+not plain, or is refused, ends the run and goes through `Machine.apply`.
 """
 
 from __future__ import annotations

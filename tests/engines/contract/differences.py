@@ -47,8 +47,10 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/domains/services/test_targets.py::test_targets_are_served_without_a_leader": NO_PEERS,
     "tests/domains/topics/test_signals_together.py::"
     "test_signals_and_requests_survive_a_lost_member": NO_PEERS,
-    "tests/server/etcd/test_server_metrics.py::test_etcds_alerts_and_dashboards_have_data": NO_PEERS,
-    "tests/server/etcd/test_service_records.py::test_dns_records_are_served_without_a_leader": NO_PEERS,
+    "tests/server/etcd/test_server_metrics.py::"
+    "test_etcds_alerts_and_dashboards_have_data": NO_PEERS,
+    "tests/server/etcd/test_service_records.py::"
+    "test_dns_records_are_served_without_a_leader": NO_PEERS,
     "tests/server/etcd/test_services.py::test_a_learner_is_added_updated_and_removed": NO_MEMBERS,
     "tests/server/etcd/test_gateway.py::test_large_responses_arrive_complete": SIZE,
     "tests/server/etcd/http2/test_http2.py::test_a_client_that_never_reads_is_disconnected": SIZE,

@@ -1,4 +1,4 @@
-"""A shared log in memory, with the promises of `coordinator.engines.shared.core.ports.SharedLog`."""
+"""A shared log in memory, with the guarantees of `SharedLog`."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Decides whether a token was revoked by a logout.
 
-Logouts are replicated from format 6 on; see `coordinator.state.access.logouts`. `RevokedTokens` holds
-those that a member served but could not replicate. Its limit is per user, so that no user can evict
-another user's revoked tokens.
+Logouts are replicated from format 6 on; see `coordinator.state.access.logouts`. `RevokedTokens`
+holds those that a member served but could not replicate. Its limit is per user, so that no user can
+evict another user's revoked tokens.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from jose.backends.base import Key  # noqa: TC004 - python-jose is imported lazily
+    from jose.backends.base import Key
 
 KID_CHARACTERS_MAX: Final = 128
 

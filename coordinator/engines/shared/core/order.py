@@ -1,8 +1,9 @@
 """Orders commands by a log that another system keeps; every replica appends to it and reads it.
 
-There is no leader. All replicas validate the batches alike (`coordinator.engines.shared.core.validation`),
-and all time the leases (`coordinator.engines.shared.core.clocks`). One of them is *on duty*: it proposes what
-only one replica should, such as compactions and scheduled runs, called its *duties*
+There is no leader. All replicas validate the batches alike
+(`coordinator.engines.shared.core.validation`), and all time the leases
+(`coordinator.engines.shared.core.clocks`). One of them is *on duty*: it proposes what only one
+replica should, such as compactions and scheduled runs, called its *duties*
 (`coordinator.engines.shared.core.liveness`).
 
 This module is pure. The caller does the I/O and reports the results:
@@ -89,7 +90,8 @@ class SharedOrder:
     is this replica, or 0 while the log can't be reached.
 
     Args:
-        place: How far the initial state has read the log: `coordinator.engines.shared.core.batch.place_of`
+        place: How far the initial state has read the log:
+            `coordinator.engines.shared.core.batch.place_of`
             the state database's metadata, or ``LogPlace()`` for a new machine after `begin`.
         member: Id of this replica.
         writer: A 62-bit number that is unique to this process among all runs of all replicas.
