@@ -1,4 +1,4 @@
-"""The inputs and outputs of a replica: proposals, reads, appends and results of applying."""
+"""The inputs and outputs of a replica: proposals, reads and appends."""
 
 from __future__ import annotations
 
@@ -115,29 +115,6 @@ class Effects(Struct):
 
     appends: list[Append]
     messages: list[Message]
-
-
-class Applied(Struct, gc=False):
-    """What applying one entry did.
-
-    Attributes:
-        index: Position of the entry.
-        outcome: The answer to the proposer; None for an entry that nobody proposed.
-        events: The key changes, as (space, event), all of one revision.
-    """
-
-    index: int
-    outcome: Outcome | None
-    events: Events
-
-
-class AppliedRun(Struct, gc=False):
-    """The result of applying a run of entries, each of which made one revision."""
-
-    changes: list[Events]
-    """The events of each entry."""
-    results: list[Any]
-    """The result of each entry, for its sender."""
 
 
 def superseded() -> Unavailable:

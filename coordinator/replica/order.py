@@ -10,8 +10,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from coordinator.replica.effects import Append, Applied, Effects, Proposal
+    from coordinator.replica.effects import Append, Effects, Proposal
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.applied import Applied
     from coordinator.state.machine.machine import Machine
     from coordinator.wire.raft import Entry
 

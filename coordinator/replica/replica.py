@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.replica.deadlines import LeaderClock
 from coordinator.replica.effects import (
     AnswerBatch,
-    Applied,
     Effects,
     OnEvents,
     Proposal,
@@ -34,6 +33,7 @@ from coordinator.replica.effects import (
     superseded,
 )
 from coordinator.state.machine import formats
+from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.requests import Outcome
 from coordinator.state.machine.runs import apply_run
 from coordinator.wire.command import FORMAT

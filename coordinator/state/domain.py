@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 from msgspec import Struct
 
 from coordinator.state.access.rules import Rule
-from coordinator.state.machine.formats import OLDEST
 from coordinator.state.sessions import records
+from coordinator.wire.command import OLDEST
 from coordinator_sdk.protocol.kv import KeyValue
 
 if TYPE_CHECKING:

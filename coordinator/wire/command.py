@@ -17,6 +17,8 @@ from coordinator_sdk.protocol.kv import Id
 
 FORMAT = 6
 """Newest format of commands that this release knows; see `coordinator.state.machine.formats`."""
+OLDEST: Final = 1
+"""The format assumed for a member that has not published one."""
 FIRST_TIMELINE: Final = 1
 """The timeline of a log whose system has never failed over, or has no timelines."""
 

@@ -29,9 +29,9 @@ from coordinator.node.peers.relay import Relay
 from coordinator.node.serving.turns import Turns
 from coordinator.operations import keyspace, sessions
 from coordinator.operations import watches as streams
-from coordinator.replica.effects import Applied
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.keyspace.watch import WatchHub
+from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.requests import Outcome
 from coordinator.wire.command import FORMAT, Envelope, LeaseContinue, TimerFire

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.state.machine import formats
-from coordinator.wire.command import FORMAT, ClientsSeen
+from coordinator.wire.command import FORMAT, OLDEST, ClientsSeen
 from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
@@ -28,7 +28,7 @@ def test_30_new_commands_wait_for_the_last_upgrade():
     machine, raw = member.machine, raw_of(member.replica)
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(member, MEMBER, FORMAT)
-    publish(member, 8, formats.OLDEST)
+    publish(member, 8, OLDEST)
     later = ClientsSeen([5], [])
     refused = formats.refusal(machine, later)
     assert isinstance(refused, UpgradeNeeded)

@@ -13,7 +13,8 @@ from typing import Any
 from coordinator.domains import DOMAINS
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
-from coordinator.replica.effects import Applied, Proposal, envelope_of
+from coordinator.replica.effects import Proposal, envelope_of
+from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.restore import reset_for_restore
 from coordinator.wire.raft import ConfState, Entry

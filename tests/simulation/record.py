@@ -19,9 +19,10 @@ from coordinator.engines.raft.order import RaftOrder
 from coordinator.node import node as node_module
 from coordinator.node.peers.outbox import Outbox
 from coordinator.raft import RawNode
-from coordinator.replica.effects import Append, Applied, Effects
+from coordinator.replica.effects import Append, Effects
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.records import SYSTEM, Events
+from coordinator.state.machine.applied import Applied
 from coordinator.wire.raft import Entry, Message, MessageType
 from coordinator_sdk.protocol.locks import LockAcquire
 from tests.simulation.checkers.consensus import Consensus

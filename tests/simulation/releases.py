@@ -22,7 +22,7 @@ from coordinator.node import node as node_module
 from coordinator.node.faults.comparison import Comparison
 from coordinator.state.machine import formats
 from coordinator.state.machine.machine import Machine
-from coordinator.wire.command import FORMAT, CommandCodec, MemberPublish, UnknownCommand
+from coordinator.wire.command import FORMAT, OLDEST, CommandCodec, MemberPublish, UnknownCommand
 from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.services import ServiceDeregister
 from tests.simulation.client import Client, Refused
@@ -53,7 +53,7 @@ def two_releases() -> Iterator[None]:
         if told is None or not is_older():
             return told
         known = machine.members.get(identity.member_id)
-        told = msgspec.structs.replace(told, format=formats.OLDEST)
+        told = msgspec.structs.replace(told, format=OLDEST)
         facts = (told.name, told.client_urls, told.data_directory, told.format)
         if known is not None and known.peer_urls:
             if facts == (known.name, known.client_urls, known.data_directory, known.format):
@@ -71,7 +71,7 @@ def two_releases() -> Iterator[None]:
         return msgspec.structs.replace(told, reads_format=1) if is_older() else told
 
     def least(machine: Machine) -> int:
-        return formats.OLDEST if is_older() else raised(machine)
+        return OLDEST if is_older() else raised(machine)
 
     node_module.publication = published  # type: ignore[attr-defined]
     Peers.hello = greeting  # type: ignore[method-assign, assignment]
@@ -116,7 +116,7 @@ class Upgrade:
             hosts = self.cluster.hosts
             self._older = self.rng.sample(hosts, self.rng.randint(1, len(hosts)))
             for host in self._older:
-                host.reads_format = formats.OLDEST
+                host.reads_format = OLDEST
         self.is_mixed = bool(self._older)
 
     async def work(self) -> None:

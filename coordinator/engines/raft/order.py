@@ -10,8 +10,9 @@ import msgspec
 
 from coordinator.raft import LOCAL_APPEND, LOCAL_APPLY, RawNode, hard_state_of
 from coordinator.raft.errors import ProposalDropped, StepPeerNotFound
-from coordinator.replica.effects import Append, Applied, Effects, Proposal, dropped, superseded
+from coordinator.replica.effects import Append, Effects, Proposal, dropped, superseded
 from coordinator.state.machine import membership
+from coordinator.state.machine.applied import Applied
 from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator.wire.raft import Message, MessageType, decode_conf_change
 from coordinator_sdk.errors import OutcomeUnknown

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import Struct
 
 from coordinator.wire.command import (
+    OLDEST,
     ClientsSeen,
     LogoutsExpire,
     ReplicasChange,
@@ -25,9 +26,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from coordinator.state.machine.machine import Machine
-
-OLDEST: Final = 1
-"""The format assumed for a member that has not published one."""
 
 Since = type[Any] | tuple[type[Any], str]
 """A command, or a command and the name of one of its fields."""

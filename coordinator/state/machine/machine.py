@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from coordinator.replica.effects import Applied
 from coordinator.state.access.audit_log import AuditLog
 from coordinator.state.access.authorize import authorize_command
 from coordinator.state.access.core_rules import CORE_RULES, MEMBERS_ONLY
@@ -29,14 +28,15 @@ from coordinator.state.domain import Domain, Meta
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
 from coordinator.state.machine import commands, formats, membership, restore
+from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.clock import ClockJump
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
 from coordinator.state.machine.runs import plain_puts
 from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
-from coordinator.state.machine.timers import TimerRecord, TimerTable
+from coordinator.state.machine.timers import LeaseListener, TimerRecord, TimerTable
 from coordinator.wire import systemkey
-from coordinator.wire.command import FIRST_TIMELINE, CommandCodec, Envelope
+from coordinator.wire.command import FIRST_TIMELINE, OLDEST, CommandCodec, Envelope
 from coordinator.wire.culprit import culprit_of, mark_culprit
 from coordinator.wire.etcd_texts import NO_SPACE
 from coordinator.wire.raft import ConfState, Entry
@@ -47,7 +47,6 @@ from coordinator_sdk.protocol.requests import BaseRequest, answer_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
 
-    from coordinator.replica.deadlines import LeaderClock
     from coordinator.state.machine.members import Member
     from coordinator.state.machine.membership import Decision
 
@@ -138,7 +137,7 @@ class Machine:
         self.alarms: dict[tuple[int, str], None] = {}
         self.hooks: deque[KeyValue] = deque()
         """Records of ended leases whose ``on_lease_end`` has not run yet."""
-        self.lease_listener: LeaderClock | None = None
+        self.lease_listener: LeaseListener | None = None
         self.on_fault: Callable[[Any, Exception], None] | None = None
         """Called with the command and the exception when applying hits a bug."""
         self.conf_state = ConfState()
@@ -160,7 +159,7 @@ class Machine:
         self.clock_ms = 0
         self.clock_jump = ClockJump()
         self.quota_bytes = DEFAULT_QUOTA_BYTES
-        self.format = formats.OLDEST
+        self.format = OLDEST
         """The cluster's format: the newest that every member understands."""
         self.chain = bytes(CHAIN_BYTES)
         self._chains = bytearray()
@@ -186,7 +185,7 @@ class Machine:
             if command.plain is not None:
                 assert command.is_consuming, "a run checks the quota"
                 self.plain[kind] = SYSTEM, command.plain
-            if command.since > formats.OLDEST:
+            if command.since > OLDEST:
                 self.since[kind] = command.since
 
     @property
@@ -244,7 +243,7 @@ class Machine:
         self._chains += self.chain
         self.differs_from = meta.get("differs_from", 0)
         self.quota_bytes = meta["quota_bytes"]
-        self.format = meta.get("format", formats.OLDEST)
+        self.format = meta.get("format", OLDEST)
         self.requests.registered = meta.get("clients_registered", 0)
         self.conf_state = msgspec.msgpack.decode(meta["conf_state"], type=ConfState)
         self.hooks = deque(msgspec.msgpack.decode(meta["hooks"], type=list[KeyValue]))

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from coordinator.replica.effects import AppliedRun
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.state.keyspace.runs import write_run
+from coordinator.state.machine.applied import AppliedRun
 from coordinator.state.machine.requests import RECORDS_PER_CLIENT, StoredOutcome
 from coordinator.wire.command import UnknownCommand
 from coordinator.wire.raft import Entry, EntryType

@@ -8,13 +8,10 @@ timer. It proposes an entry for whatever is due.
 from __future__ import annotations
 
 import heapq
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import msgspec
 from msgspec import Struct
-
-if TYPE_CHECKING:
-    from coordinator.replica.deadlines import LeaderClock
 
 STALE_MAX = 1024
 """Stale entries that a heap of deadlines may always have, however small it is."""
@@ -28,6 +25,26 @@ class TimerRecord(Struct, array_like=True, gc=False):
     domain: str
     generation: int
     duration_ms: int
+
+
+class TimerListener(Protocol):
+    """Is notified of the timers that entries start and stop; the leader measures them."""
+
+    def started(self, key: bytes, record: TimerRecord) -> None:
+        """Note that an entry has started a timer."""
+
+    def stopped(self, key: bytes, record: TimerRecord) -> None:
+        """Note that an entry has cancelled or run a timer."""
+
+
+class LeaseListener(Protocol):
+    """Is notified of the leases that entries grant and end; the leader measures their TTLs."""
+
+    def granted(self, lease: int, ttl_ms: int) -> None:
+        """Note that an entry has granted a lease."""
+
+    def ended(self, lease: int) -> None:
+        """Note that an entry has ended a lease."""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -46,7 +63,7 @@ class TimerTable:
     def __init__(self) -> None:
         self.records: dict[bytes, TimerRecord] = {}
         self.changed: dict[bytes, None] = {}
-        self.listener: LeaderClock | None = None
+        self.listener: TimerListener | None = None
 
     def start(self, key: bytes, record: TimerRecord) -> None:
         """Start a timer, in place of a former one with this key."""

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from coordinator.domains import DOMAINS, apis
-from coordinator.replica.effects import Applied
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.runs import apply_run
 from coordinator.wire.command import FORMAT, Envelope, QuotaSet

@@ -1,0 +1,33 @@
+"""What the state machine returns for the entries that it has applied."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import Struct
+
+from coordinator.state.keyspace.records import Events
+from coordinator.state.machine.requests import Outcome
+
+
+class Applied(Struct, gc=False):
+    """What applying one entry did.
+
+    Attributes:
+        index: Position of the entry.
+        outcome: The answer to the proposer; None for an entry that nobody proposed.
+        events: The key changes, as (space, event), all of one revision.
+    """
+
+    index: int
+    outcome: Outcome | None
+    events: Events
+
+
+class AppliedRun(Struct, gc=False):
+    """The result of applying a run of entries, each of which made one revision."""
+
+    changes: list[Events]
+    """The events of each entry."""
+    results: list[Any]
+    """The result of each entry, for its sender."""
