@@ -12,7 +12,6 @@ from coordinator.raft import LOCAL_APPEND, LOCAL_APPLY, RawNode, hard_state_of
 from coordinator.raft.errors import ProposalDropped, StepPeerNotFound
 from coordinator.replica.effects import Append, Effects, Proposal, dropped, superseded
 from coordinator.state.machine import membership
-from coordinator.state.machine.applied import Applied
 from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator.wire.raft import Message, MessageType, decode_conf_change
 from coordinator_sdk.errors import OutcomeUnknown
@@ -20,6 +19,7 @@ from coordinator_sdk.errors import OutcomeUnknown
 if TYPE_CHECKING:
     from coordinator.replica.log import ReplicaLog
     from coordinator.replica.replica import Replica
+    from coordinator.state.machine.applied import Applied
     from coordinator.state.machine.machine import Machine
     from coordinator.wire.raft import Entry
 
