@@ -12,8 +12,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from coordinator.node.containment import Containment
-from coordinator_sdk import Client, jobs
-from coordinator_sdk._grants import grants
+from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests import forked
 from tests.engines.contract import differences
@@ -35,9 +34,6 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
-
-# On a busy machine an answer may take longer than the second after which users hear of none.
-grants.GRACE_SECONDS = jobs.GRACE_SECONDS = 20.0
 
 
 FIRST = {"contract": -2.0, "simulation": -1.0}

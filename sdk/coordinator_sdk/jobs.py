@@ -9,7 +9,7 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from ._base.arguments import check_timeout, check_ttl
-from ._base.timeouts import NO_TIMEOUT, deadline_after, seconds_until
+from ._base.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ._base.work import Work, enclosing_jobs, error_text
 from ._connection.calls import note_failure
 from ._grants.grants import Held
@@ -53,8 +53,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Jobs", "Run"]
 
-GRACE_SECONDS = 1.0
-"""How long a call waits beyond its timeout for an answer that is in flight."""
 NAMES_KEPT = 1024
 """Number of jobs for which a client remembers the function, to detect a reused name."""
 

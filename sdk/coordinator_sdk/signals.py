@@ -46,7 +46,10 @@ __all__ = ["Listener", "Question", "Questions"]
 _log = logging.getLogger("coordinator_sdk")
 
 GRACE_SECONDS = 1.0
-"""How long the client waits for an answer beyond the timeout that the cluster enforces."""
+"""How long a request waits for an answer beyond the timeout that the cluster enforces.
+
+This is shorter than for locks and jobs: an answer that comes after the timeout is of no use.
+"""
 
 
 class SignalStream(ClientStream[TopicSignal]):

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 from msgspec.structs import replace
 
 from .._base.arguments import to_milliseconds
-from .._base.timeouts import NO_TIMEOUT
+from .._base.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
@@ -48,9 +48,6 @@ if TYPE_CHECKING:
     from ..sessions import OpenSession, Session
     from .handover import LeaveRequest
     from .queries import Grants
-
-GRACE_SECONDS = 1.0
-"""How long the client waits for an answer beyond the timeout that the cluster enforces."""
 
 FOLLOW_GRANT_AFTER_SECONDS = 0.05
 """Delay before a second stream follows a grant, on a member without the feature `GRANTS`."""
@@ -258,10 +255,10 @@ class Grant(Held, WarnsIfUnused):
         try:
             if self._health is not None:
                 await self._wait_until_healthy(self._health, deadline)
-            if timeout is None:
+            if deadline is None:
                 session, ticket = await self._enqueue(deadline)
             else:
-                async with asyncio.timeout(timeout + GRACE_SECONDS):
+                async with asyncio.timeout(deadline - now() + GRACE_SECONDS):
                     session, ticket = await self._enqueue(deadline)
             if not session.alive:
                 self._stop_following(session)
@@ -293,9 +290,10 @@ class Grant(Held, WarnsIfUnused):
                 None if deadline is None else max(0.0, deadline - now()) + GRACE_SECONDS
             ):
                 while reason := await check.run():
-                    if deadline is not None and now() >= deadline:
+                    left = seconds_until(deadline)
+                    if left == 0:
                         raise TimeoutError
-                    await asyncio.sleep(check.every)
+                    await asyncio.sleep(check.every if left is None else min(check.every, left))
         except TimeoutError:
             raise AcquireTimeout(
                 f"{self._full_name} was not requested, as its health check fails: {reason}",

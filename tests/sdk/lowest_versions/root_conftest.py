@@ -5,17 +5,13 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 from hypothesis import HealthCheck, settings
 
-from coordinator_sdk import Client, jobs
-from coordinator_sdk._grants import grants
+from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, running
 
 settings.register_profile(
     "ci", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("ci")
-
-# On a busy machine, an answer may take longer than the default grace period.
-grants.GRACE_SECONDS = jobs.GRACE_SECONDS = 20.0
 
 
 @pytest.fixture(scope="module")
