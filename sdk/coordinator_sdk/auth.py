@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING
 
 from ._base.arguments import key_range, to_str_list
-from ._base.part import ClientPart
+from ._parts.part import ClientPart
 from .errors import Conflict, InvalidRequest
 from .protocol.auth import (
     AUTH_NOT_ENABLED,

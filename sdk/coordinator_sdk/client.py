@@ -8,16 +8,16 @@ import random
 import warnings
 import weakref
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Self, TypeVar
 
 from ._base.arguments import check_seconds, to_milliseconds
-from ._base.part import ClientPart, lazy_part
 from ._base.unused_warnings import warn_if_unused
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import Journal
 from ._connection.identity import Prover
 from ._connection.tls import Trust
+from ._parts.part import ClientPart, lazy_part
 from .credentials import TLS, Credential, credential_of, tls_of
 from .errors import ClientClosed, InvalidRequest
 from .kv import KV
@@ -179,25 +179,26 @@ class Client:
         self._link = link = self._new_link()
         self._served: ClusterConnection | None = None
         """The connection on which handlers of schedules and messages have been started."""
+        self._parts: list[ClientPart] = []
+        """The parts that have been used so far."""
         self.sessions = Sessions(link)
         self.kv = self._make_part(KV)
         self.leases = self._make_part(Leases)
 
     def _make_part(self, kind: type[PartT]) -> PartT:
         """Create a part of this client; `LazyPart` calls this on first use."""
-        part: Any = kind(self._link, self.sessions, self._namespace)
+        part = kind(self._link, self.sessions, self._namespace)
         part._client = partial(_dereference, weakref.ref(self))
-        if self._served is self._link and hasattr(part, "_begin_serving"):
+        self._parts.append(part)
+        if self._served is self._link:
             part._begin_serving()
-        return part  # type: ignore[no-any-return]
+        return part
 
     def _begin_serving(self) -> None:
         """Start the handlers of schedules and messages, including those registered later."""
         self._served = self._link
-        if "schedules" in vars(self):
-            self.schedules._begin_serving()
-        if "topics" in vars(self):
-            self.topics._begin_serving()
+        for part in self._parts:
+            part._begin_serving()
 
     def _new_link(self) -> ClusterConnection:
         prover = Prover(self._credential, random.random)
@@ -218,10 +219,9 @@ class Client:
         former, self._link = self._link, self._new_link()
         self._link.connects_itself = True
         self._link.entered_by = former.entered_by
-        Sessions.__init__(self.sessions, self._link)
-        for part in list(vars(self).values()):
-            if isinstance(part, ClientPart):
-                part._link = self._link
+        self.sessions._start_over(self._link)
+        for part in self._parts:
+            part._link = self._link
         return self._link
 
     async def connect(self) -> Self:
@@ -253,12 +253,10 @@ class Client:
         elif not self._link.closed:
             self._link.closing = True
             try:
-                if "schedules" in vars(self):
-                    await self.schedules._end_serving(CLOSE_SECONDS)
-                if "topics" in vars(self):
-                    await self.topics._end_serving(CLOSE_SECONDS)
-                if "limits" in vars(self):
-                    self.limits._settle_batches()  # before the session ends
+                for part in self._parts:
+                    await part._end_serving(CLOSE_SECONDS)
+                for part in self._parts:  # Handlers may use rate limits until they have ended.
+                    part._settle()
                 await self.sessions.close(CLOSE_SECONDS)
             finally:
                 await self._link.stop()

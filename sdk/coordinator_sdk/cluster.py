@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from ._backup.download import Download, Progress, SnapshotInfo
 from ._base.arguments import to_str_list
-from ._base.part import ClientPart
 from ._connection.connection import now
+from ._parts.part import ClientPart
 from .protocol.audit import (
     Blame,
     BlameLine,

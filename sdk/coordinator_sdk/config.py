@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from . import ops
 from ._base.arguments import check_non_negative_int, to_str_list
-from ._base.part import ClientPart
 from ._base.unused_warnings import warn_if_unused
 from ._config.document import (
     ConfigVersion,
@@ -20,6 +19,7 @@ from ._config.document import (
 )
 from ._config.document_type import DocumentType
 from ._connection.process import process_facts
+from ._parts.part import ClientPart
 from .errors import Compacted, Conflict, InvalidRequest, NotFound, PermissionDenied
 from .live_config import LiveConfig, unreadable
 from .sessions import Opening
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
     from ._config.document import DocumentKeys
-    from .client import Client
     from .protocol.audit import BlameLine
 
 T = TypeVar("T")
@@ -45,8 +44,6 @@ class Configuration(ClientPart):
 
     Each is a JSON object under the key ``config/NAMESPACE/NAME``, readable by any etcd client.
     """
-
-    _client: Callable[[], Client]
 
     def follow(
         self,

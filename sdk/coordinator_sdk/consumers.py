@@ -12,8 +12,8 @@ from ._base.arguments import (
     to_str_dict,
     to_str_list,
 )
-from ._base.pages import fetch_all_pages
 from ._grants.queries import Grants
+from ._parts.pages import fetch_all_pages
 from ._topics.consumer import Consumer
 from ._topics.received import ReceivedMessage
 from .errors import InvalidRequest

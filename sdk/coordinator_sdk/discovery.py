@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, quote, urlsplit
 
 from ._base.arguments import to_str_list
-from ._base.part import ClientPart
+from ._parts.part import ClientPart
 from .errors import InvalidRequest
 from .protocol.discovery import PATH, DiscoveryGet, DiscoveryInfo, DiscoveryNew, DiscoveryRegister
 

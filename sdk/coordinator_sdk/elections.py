@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Self
 
 from ._base.arguments import Bytes, to_bytes
+from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
 from ._grants.handover import HandsOver, Replaceable
-from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._streaming.reader import Reader
 from ._streaming.streams import LeaderStream
 from .errors import LeadershipLost, NotHeld
@@ -27,7 +27,7 @@ from .protocol.elections import (
 from .sessions import DEFAULT_TTL
 
 if TYPE_CHECKING:
-    from ._instances.health import Check
+    from ._base.health import Check
     from .sessions import OpenSession
 
 __all__ = ["ElectionWatch", "Elections", "Leadership"]

@@ -9,11 +9,11 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from ._base.arguments import check_timeout, check_ttl
-from ._base.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ._base.work import Work, enclosing_jobs, error_text
 from ._connection.calls import note_failure
 from ._grants.grants import Held
 from ._grants.queries import Grants
+from ._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ._streaming.callback_stream import wait_for_item
 from .errors import (
     AcquireTimeout,

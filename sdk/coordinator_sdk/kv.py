@@ -17,9 +17,9 @@ from ._base.arguments import (
     to_guard,
     to_milliseconds,
 )
-from ._base.part import ClientPart
 from ._base.unused_warnings import warn_if_unused
 from ._connection.client_stream import CREDIT_ITEMS
+from ._parts.part import ClientPart
 from ._streaming.key_events import Event, EventStream, SyntheticEvent
 from ._streaming.reader import Reader
 from .errors import ClientClosed, Compacted, FutureRevision, InvalidRequest

@@ -26,7 +26,7 @@ from .protocol.latches import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from ._base.part import ClientPart
+    from ._parts.part import ClientPart
 
 __all__ = ["Latch", "Latches"]
 

@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 
 from ._base.arguments import check_ttl, to_milliseconds
-from ._base.pages import fetch_all_pages
-from ._base.part import ClientPart
 from ._base.unused_warnings import warn_if_unused
 from ._connection.calls import LEAVE_SECONDS
 from ._connection.renewal import LOST, Renewal
+from ._parts.pages import fetch_all_pages
+from ._parts.part import ClientPart
 from .errors import CoordinatorError, LeaseNotFound
 from .protocol.kv import (
     LeaseGrant,

@@ -217,7 +217,7 @@ class RateLimits(Grants[LimitInfo]):
             LimitResize(self._namespace, name, rate, to_milliseconds(per, "per"), burst)
         )
 
-    def _settle_batches(self) -> None:
+    def _settle(self) -> None:
         """Settle the open batches; called when the client closes."""
         for pool in list(self._pools.values()):
             if pool.uses(self._link):

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 from msgspec.structs import replace
 
 from ._base.decorators import remembers_factory, wrap_in_async_with
+from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
-from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from .errors import (
     AcquireTimeout,
     Conflict,
@@ -55,7 +55,7 @@ from .sessions import DEFAULT_TTL
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
 
-    from ._instances.health import Check
+    from ._base.health import Check
     from .ops import Op
     from .protocol.kv import Compare, Guard, TxnResult
     from .protocol.requests import ChangeRequest

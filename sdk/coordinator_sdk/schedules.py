@@ -10,10 +10,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._base.arguments import check_ttl, to_milliseconds
-from ._base.part import ServingPart
 from ._base.work import Work, error_text
 from ._grants.grants import Grant
 from ._grants.queries import Grants
+from ._parts.part import ServingPart
 from .errors import (
     ClientClosed,
     CoordinatorError,

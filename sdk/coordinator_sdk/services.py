@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ._base.arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
-from ._base.pages import fetch_all_pages
+from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
 from ._grants.queries import Listing
-from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._instances.registration import Registration
+from ._parts.pages import fetch_all_pages
 from ._streaming.reader import Reader
 from ._streaming.streams import InstancesStream
 from .protocol.services import (
@@ -33,9 +33,8 @@ if TYPE_CHECKING:
     import grpc.aio
     import httpx
 
+    from ._base.health import Check
     from ._connection.connection import ClusterConnection
-    from ._instances.health import Check
-    from .client import Client
     from .probes import Grpc, Http, Tcp
 
 __all__ = ["STATUSES", "Registration", "ServiceWatch", "Services"]
@@ -64,7 +63,6 @@ class Services(Listing[ServiceSummary]):
 
     _kind = "services"
     _list_request = ServiceList
-    _client: Callable[[], Client]
 
     def register(
         self,

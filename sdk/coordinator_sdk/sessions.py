@@ -7,13 +7,13 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 from ._base.arguments import check_ttl, to_milliseconds, to_str_dict
-from ._base.pages import fetch_all_pages
 from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
 from ._connection.calls import LEAVE_SECONDS, call_for, note_failure
 from ._connection.connection import ClusterConnection, now
 from ._connection.events import describe_also_lost
 from ._connection.process import process_facts
 from ._connection.renewal import CONNECTED, LOST, SUSPENDED, Renewal
+from ._parts.pages import fetch_all_pages
 from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
 
@@ -264,6 +264,10 @@ class Sessions:
     """
 
     def __init__(self, link: ClusterConnection) -> None:
+        self._start_over(link)
+
+    def _start_over(self, link: ClusterConnection) -> None:
+        """Use a new connection, and forget the sessions of another process or event loop."""
         self._link = link
         self._shared: dict[float, Session] = {}
         self._openings: dict[float, asyncio.Task[Session]] = {}

@@ -14,11 +14,11 @@ from ._base.arguments import (
     to_milliseconds,
     to_str_dict,
 )
-from ._base.part import ClientPart
 from ._base.unused_warnings import warn_if_unused
 from ._base.work import check_function, check_workers, error_text
 from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
+from ._parts.part import ClientPart
 from ._streaming.reader import Reader
 from .errors import AnswerTimeout, ConnectFailed, ConnectionLost, NotHeld, OutcomeUnknown
 from .protocol.signals import (

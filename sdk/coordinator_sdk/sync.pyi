@@ -11,11 +11,11 @@ import httpx
 
 from ._backup.download import Progress, SnapshotInfo
 from ._base.arguments import Bytes, Guarding, Identified
+from ._base.health import Check
 from ._config.document import ConfigVersion
 from ._connection.endpoints import RetryPolicy
 from ._connection.events import ClientEvent, Telemetry
 from ._connection.leader_search import Leaderless
-from ._instances.health import Check
 from ._streaming.key_events import Event
 from ._topics.publishing import NewMessage
 from .cluster import MetricHistory

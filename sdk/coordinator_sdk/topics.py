@@ -15,10 +15,10 @@ from ._base.arguments import (
     to_milliseconds,
     to_str_dict,
 )
-from ._base.pages import fetch_all_pages
 from ._base.unused_warnings import warn_if_unused
 from ._connection.client_stream import CREDIT_ITEMS
 from ._grants.queries import Grants
+from ._parts.pages import fetch_all_pages
 from ._streaming.reader import Reader
 from ._streaming.streams import MessageStream
 from ._topics.handlers import HandlerCalls

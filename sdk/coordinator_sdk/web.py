@@ -16,8 +16,8 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontext
 from typing import TYPE_CHECKING, Any
 
 from ._base.arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
+from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.work import Work
-from ._instances.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._instances.registration import check_service
 from ._instances.served_port import ServedPort, check_port
 from ._instances.stop_signal import HeldSignal
@@ -35,7 +35,7 @@ from .sessions import DEFAULT_TTL
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
-    from ._instances.health import Check
+    from ._base.health import Check
     from ._instances.registration import Registration
 
     Function = Callable[..., Awaitable[Any]]

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coordinator_sdk._base import pages as _pages
+from coordinator_sdk._parts import pages as _pages
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import embedded
 

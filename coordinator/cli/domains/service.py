@@ -13,7 +13,7 @@ from coordinator.cli.domains import listing
 from coordinator.cli.domains.check_command import run_check
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, pairs, seconds
-from coordinator_sdk._instances.health import CHECK_EVERY, CHECK_FAILURES
+from coordinator_sdk._base.health import CHECK_EVERY, CHECK_FAILURES
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.probes import Grpc, Http, Tcp
 from coordinator_sdk.protocol.services import DRAINING, MAINTENANCE, PASSING, STATUSES

@@ -1,1 +1,1 @@
-"""What the parts of a client share: base classes, arguments, timeouts and paging."""
+"""What needs no connection: checks of arguments, and calls of the functions that users pass in."""

@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 from msgspec.structs import replace
 
 from .._base.arguments import to_milliseconds
-from .._base.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
+from .._parts.release_retry import ReleaseRetry, send_release
+from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, seconds_until
 from ..errors import (
     AcquireTimeout,
     CoordinatorError,
@@ -36,14 +37,13 @@ from ..protocol.kv import Guard
 from ..protocol.locks import LockTicket
 from ..protocol.tickets import GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
 from ..sessions import LOST, session_or_ttl
-from .release_retry import ReleaseRetry, send_release
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from msgspec import Raw
 
-    from .._instances.health import HealthCheck
+    from .._base.health import HealthCheck
     from ..protocol.requests import BaseRequest, ChangeRequest, RepeatableRequest
     from ..sessions import OpenSession, Session
     from .handover import LeaveRequest

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
-from .._base.timeouts import NO_TIMEOUT
 from .._connection.connection import now
+from .._parts.timeouts import NO_TIMEOUT
 from ..errors import AcquireTimeout, CoordinatorError, LimitDiffers, SessionLost
 from ..protocol.limits import EndedBatch, LimitCancel, LimitSettle, LimitTake, LimitTicket
 from ..sessions import DEFAULT_TTL

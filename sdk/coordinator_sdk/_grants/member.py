@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from .._base.arguments import check_timeout
-from .._base.timeouts import NO_TIMEOUT, deadline_after, seconds_until
+from .._parts.timeouts import NO_TIMEOUT, deadline_after, seconds_until
 from .._streaming.callback_stream import CallbackStream
 from ..errors import (
     AcquireTimeout,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from .._base.arguments import to_milliseconds
-from .._base.pages import fetch_all_pages
-from .._base.part import ClientPart
+from .._parts.pages import fetch_all_pages
+from .._parts.part import ClientPart
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.client_stream import ClientStream
-from .._grants.release_retry import send_release
+from .._parts.release_retry import send_release
 from ..errors import (
     ClientClosed,
     CoordinatorError,
@@ -43,11 +43,11 @@ if TYPE_CHECKING:
 
     from msgspec import Raw
 
+    from .._base.health import HealthCheck
     from .._connection.connection import ClusterConnection
     from .._connection.events import EventKind
     from ..protocol.requests import BaseRequest
     from ..sessions import Session, Sessions
-    from .health import HealthCheck
 
 NEW, REGISTERED, LOST, DEREGISTERED = "new", "registered", "lost", "deregistered"
 REPLACED, REMOVED = "replaced", "removed"

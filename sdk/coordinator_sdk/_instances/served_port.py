@@ -11,18 +11,18 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 
 from .._base.arguments import check_ttl, to_str_dict, to_str_list
+from .._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ..errors import CoordinatorError, InvalidRequest
 from ..protocol.services import DRAINING, Instance, ServiceRegister, ServiceResult
 from ..sessions import DEFAULT_TTL
-from .health import CHECK_EVERY, CHECK_FAILURES, health_check
 from .registration import LOST, REPLACED, Registration
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
+    from .._base.health import Check
     from .._connection.endpoints import Endpoint
     from ..client import Client
-    from .health import Check
 
 POLL_SECONDS = 0.05
 POLL_SECONDS_MAX = 0.25

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from .._base.timeouts import NO_TIMEOUT
 from .._connection.client_stream import ClientStream
+from .._parts.timeouts import NO_TIMEOUT
 
 if TYPE_CHECKING:
     import asyncio

@@ -10,13 +10,13 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
-from .._base.timeouts import NO_TIMEOUT
 from .._base.unused_warnings import WarnsIfUnused
 from .._base.work import check_function, check_workers, error_text
 from .._connection.calls import LEAVE_SECONDS, note_failure
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
+from .._parts.timeouts import NO_TIMEOUT
 from ..errors import (
     ClientClosed,
     CoordinatorError,

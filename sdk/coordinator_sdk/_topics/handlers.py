@@ -8,9 +8,9 @@ import random
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from .._base.part import ServingPart
 from .._base.work import check_function, check_workers
 from .._connection.failures import TRANSIENT_ERRORS
+from .._parts.part import ServingPart
 from ..consumers import Consumer, group_settings
 from ..errors import CoordinatorError
 from ..sessions import DEFAULT_TTL

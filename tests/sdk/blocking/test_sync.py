@@ -23,7 +23,7 @@ from coordinator_sdk import (
     WouldDeadlock,
     sync,
 )
-from coordinator_sdk._instances.health import HealthCheck
+from coordinator_sdk._base.health import HealthCheck
 from coordinator_sdk.protocol import locks
 from tests.sdk.server import FakeServer, fake_server
 

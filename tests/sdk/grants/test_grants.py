@@ -29,7 +29,8 @@ from coordinator_sdk import (
     leases,
     sessions,
 )
-from coordinator_sdk._grants import grants, release_retry
+from coordinator_sdk._grants import grants
+from coordinator_sdk._parts import release_retry
 from coordinator_sdk.protocol import locks, tickets
 from tests.sdk.server import FakeServer
 

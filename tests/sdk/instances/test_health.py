@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from coordinator_sdk import AcquireTimeout, Client, InvalidRequest, LeadershipLost
-from coordinator_sdk._instances.health import HealthCheck
+from coordinator_sdk._base.health import HealthCheck
 from coordinator_sdk.web import ServedPort
 from tests.sdk.server import FakeServer
 

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from coordinator_sdk._instances.health import HealthCheck
+from coordinator_sdk._base.health import HealthCheck
 from tests.simulation.clock import VirtualLoop
 
 EVERY = 5.0

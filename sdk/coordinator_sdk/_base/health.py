@@ -7,9 +7,9 @@ import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from .._base.arguments import check_seconds
-from .._base.work import error_text, start_function
 from ..errors import InvalidRequest
+from .arguments import check_seconds
+from .work import error_text, start_function
 
 CHECK_EVERY = 5.0
 CHECK_FAILURES = 3

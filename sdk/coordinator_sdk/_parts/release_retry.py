@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from .._base.timeouts import NO_TIMEOUT
 from .._connection.calls import LEAVE_SECONDS, Sink, call_for
 from ..errors import ClientClosed, CoordinatorError, OutcomeUnknown
+from .timeouts import NO_TIMEOUT
 
 if TYPE_CHECKING:
     from collections.abc import Callable

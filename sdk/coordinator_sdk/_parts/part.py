@@ -10,16 +10,29 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from .._connection.connection import ClusterConnection
+    from ..client import Client
     from ..sessions import Sessions
 
 
 class ClientPart:
     """A part of a client; the client replaces its connection after a fork or in a new loop."""
 
+    _client: Callable[[], Client]
+    """Returns the client, to which a part refers only weakly."""
+
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
         self._link = link
         self._sessions = sessions
         self._namespace = namespace
+
+    def _begin_serving(self) -> None:
+        """Start the part's background work, if any; called when the client has connected."""
+
+    async def _end_serving(self, within: float) -> None:
+        """End the part's background work, if any; called before the client's sessions end."""
+
+    def _settle(self) -> None:
+        """Send what the part has held back; called after all parts have ended their work."""
 
 
 class ServingPart(ClientPart):
