@@ -18,7 +18,7 @@ from coordinator_sdk.protocol.codec import MSGPACK
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.api.registry import KeyRange
+    from coordinator.api.reading import KeyRange
     from coordinator.state.keyspace import Keyspace
     from coordinator_sdk.protocol.kv import KeyValue
 

@@ -11,13 +11,14 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from msgspec import Raw, Struct
 
+from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
-from coordinator.api.auth.reauthorization import expire, reauthorize
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.settings import Limits
 from coordinator.api.long_answers import encoded_in_turns
@@ -28,23 +29,31 @@ from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
     Internal,
+    PermissionDenied,
+    Unauthenticated,
     UnknownOperation,
 )
+from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
 from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
     from coordinator.api.auth.authentication import Authenticator
-    from coordinator.api.grants import NewGrants
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.api.limits.quotas import QuotaUse
     from coordinator.node.node import Node
+    from coordinator.state.grants.queue import GrantQueue
     from coordinator.state.keyspace.watcher import EncodedBatch
 
 logger = logging.getLogger("coordinator.api")
 
 EXPIRY_TIMER_MAX_SECONDS = 86_400.0
 """The longest timer for the expiry of a token; later expiries are checked again and re-armed."""
+CONNECTION_STREAMS: Final = 10
+"""The cost of identifying a connection's user again, counted in streams."""
+EXPIRY_GRACE_SECONDS: Final = 3.0
+"""How long streams stay open after their token has expired, so that the client can send a new
+one."""
 STALE_REQUESTS_MAX = 16
 """Slack in `Connection.requests`: the requests of ended streams are removed in batches."""
 
@@ -63,6 +72,16 @@ class OpenStream(Protocol):
 
     def credit(self, amount: int) -> None:
         """Allow that many more items to be sent."""
+
+
+class RecentGrants(Protocol):
+    """The grants that a client has just received, and whose end has to be reported to it."""
+
+    def add(self, token: int, queue: GrantQueue, id: int, request: Any) -> None:
+        """Reopen the stream of request ``id`` soon, unless the grant is released first."""
+
+    def discard(self, queue: GrantQueue, claim: Any) -> None:
+        """Forget a grant that the client has released."""
 
 
 class Responder:
@@ -189,7 +208,7 @@ class Connection(Responder):
         self.watches = WatchSink(self)
         self.quota_use: QuotaUse | None = None
         self.slot: ConnectionSlot | None = None
-        self.grants: NewGrants | None = None
+        self.grants: RecentGrants | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._expiry: asyncio.TimerHandle | None = None
         self._owner = ""  # The last user who was logged in on it.
@@ -256,10 +275,6 @@ class Connection(Responder):
         self.set_caller(caller)
         self.identify = identify
 
-    def reauthorize(self) -> int:
-        """End the streams that the caller has lost permission for; return the cost of the check."""
-        return reauthorize(self)
-
     def set_caller(self, caller: Caller) -> None:
         """Switch to another caller, or to the same one with a later expiry."""
         client = self.caller.client
@@ -277,11 +292,68 @@ class Connection(Responder):
             self._expiry = None
         if caller.expires_ms:
             left_s = max(0.0, caller.expires_ms / 1000 - time.time())
-            self.set_expiry_timer(min(left_s, EXPIRY_TIMER_MAX_SECONDS), expire, self)
+            self._set_expiry_timer(min(left_s, EXPIRY_TIMER_MAX_SECONDS), self.expire_token)
 
-    def set_expiry_timer(self, seconds: float, work: Callable[..., Any], *arguments: Any) -> None:
-        """Set the timer that handles the expiry of the credential."""
-        self._expiry = asyncio.get_running_loop().call_later(seconds, work, *arguments)
+    def _set_expiry_timer(self, seconds: float, work: Callable[[], None]) -> None:
+        self._expiry = asyncio.get_running_loop().call_later(seconds, work)
+
+    def reauthorize(self) -> int:
+        """Identify the user again, and end the streams that this user may not have.
+
+        Returns:
+            The cost, in streams; see `CONNECTION_STREAMS`.
+        """
+        if self.identify is not None:
+            try:
+                self.set_caller(self.identify())
+            except CoordinatorError as error:
+                is_enabled = self.node.machine.auth.enabled
+                if is_enabled and self.is_awaiting_token:
+                    return CONNECTION_STREAMS
+                self.set_caller(Caller(origin=self.caller.origin))
+                if not is_enabled:
+                    self.refuse(error)
+                    return CONNECTION_STREAMS
+        return CONNECTION_STREAMS + self.end_unauthorized_streams()
+
+    def expire_token(self) -> None:
+        """Log the caller out unless its token was renewed; the streams end after a grace period."""
+        try:
+            # The token may have been extended meanwhile, or the timer may have fired early.
+            caller = self.identify() if self.identify is not None else Caller()
+        except CoordinatorError:
+            caller = Caller()
+        caller = replace(caller, origin=self.caller.origin)
+        self.set_caller(caller)
+        if not caller.actor and self.streams:
+            self.is_awaiting_token = True
+            self._set_expiry_timer(EXPIRY_GRACE_SECONDS, self._end_expired_streams)
+
+    def _end_expired_streams(self) -> None:
+        self.is_awaiting_token = False
+        self.end_unauthorized_streams(Unauthenticated(INVALID_TOKEN, reason="expired"))
+
+    def end_unauthorized_streams(self, reason: CoordinatorError | None = None) -> int:
+        """End the streams for which the caller has no permission any more.
+
+        Also call this after a login or logout on the connection.
+
+        Args:
+            reason: The error that ends the streams; `PermissionDenied` by default.
+
+        Returns:
+            The number of streams that were checked.
+        """
+        streams = list(self.streams)
+        for id in streams:
+            request = self.requests.get(id)
+            if request is None:
+                continue
+            try:
+                authorize(self.node, self.caller, request)
+            except CoordinatorError:
+                self.fail(id, reason or PermissionDenied(PERMISSION_DENIED))
+        return len(streams)
 
     def admit_stream(self, id: int) -> None:
         """Check that one more stream may be opened, before a change that opens it is made.

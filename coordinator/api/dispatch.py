@@ -26,16 +26,8 @@ from coordinator.api.limits.settings import Limits
 from coordinator.api.listing import Lister
 from coordinator.api.monitoring.client_accounts import ClientAccounts
 from coordinator.api.operation_times import OperationTimes
-from coordinator.api.reading import NowView, filled, fresh, past_view
-from coordinator.api.registry import (
-    Change,
-    ChangeOrRead,
-    KeyRange,
-    ListQuery,
-    Live,
-    Operation,
-    Query,
-)
+from coordinator.api.reading import KeyRange, NowView, filled, fresh, past_view
+from coordinator.api.registry import Change, ChangeOrRead, ListQuery, Live, Operation, Query
 from coordinator.api.retries import retry_error, was_decided
 from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.errors import (

@@ -14,9 +14,9 @@ from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import check_between, check_name
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import Route
-from coordinator.api.reading import NowView
-from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View, chosen_id
+from coordinator.api.reading import KeyRange, NowView, View
+from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
+from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_record
 from coordinator.api.states import RecordFollower
 from coordinator.state.keyspace import SYSTEM

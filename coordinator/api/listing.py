@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from coordinator.api.connection import Connection
-    from coordinator.api.registry import KeyRange, ListQuery, View
+    from coordinator.api.reading import KeyRange, View
+    from coordinator.api.registry import ListQuery
     from coordinator.node.node import Node
     from coordinator.state.access.rules import Requester
 

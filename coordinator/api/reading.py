@@ -7,9 +7,9 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
-from coordinator.api.registry import KeyRange, View
+from coordinator.state.domain import ListableRecords
 from coordinator.state.keyspace import SYSTEM, Keyspace, LeaseTable, PendingRange, Steps, refusals
 from coordinator.state.keyspace.pinned import PinnedSpace
 from coordinator.state.keyspace.ranges import past_steps, pinned_steps, wants_last
@@ -31,6 +31,20 @@ CHUNKS_PER_TURN: Final = 4
 """How many chunks of a range are read in one turn."""
 
 OutcomeT = TypeVar("OutcomeT")
+KeyRange = tuple[bytes, bytes]
+
+
+class View(ListableRecords, Protocol):
+    """The records of the system keyspace at one revision."""
+
+    revision: int
+    records_read: int
+
+    def lease_keys(self, lease: int) -> list[bytes]:
+        """Return the keys of the records attached to a lease, in order."""
+
+    def is_current(self, ranges: Sequence[KeyRange]) -> bool:
+        """Return whether the records in these ranges are still current."""
 
 
 class NowView:

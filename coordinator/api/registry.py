@@ -13,19 +13,16 @@ from __future__ import annotations
 
 import hashlib
 import secrets
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
-
-from coordinator.state.domain import ListableRecords
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from coordinator.api.auth.caller import Caller
     from coordinator.api.connection import Connection
-    from coordinator.api.http.routes import Route
+    from coordinator.api.reading import KeyRange, View
+    from coordinator.api.route import Route
     from coordinator.node.node import Node
-
-KeyRange = tuple[bytes, bytes]
 
 
 def chosen_id(caller: Caller, request_id: int) -> int:
@@ -39,19 +36,6 @@ def chosen_id(caller: Caller, request_id: int) -> int:
         return 1 << 61 | secrets.randbits(61)
     seed = caller.client.to_bytes(8, "big") + request_id.to_bytes(8, "big")
     return 1 << 61 | int.from_bytes(hashlib.blake2b(seed, digest_size=8).digest(), "big") >> 3
-
-
-class View(ListableRecords, Protocol):
-    """The records of the system keyspace at one revision."""
-
-    revision: int
-    records_read: int
-
-    def lease_keys(self, lease: int) -> list[bytes]:
-        """Return the keys of the records attached to a lease, in order."""
-
-    def is_current(self, ranges: Sequence[KeyRange]) -> bool:
-        """Return whether the records in these ranges are still current."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from msgspec import Struct
 
     from coordinator.api.connection import Connection
-    from coordinator.api.registry import View
+    from coordinator.api.reading import View
     from coordinator.state.keyspace.watcher import EncodedBatch
 
 

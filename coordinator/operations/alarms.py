@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.connection import Connection, Responder
 from coordinator.api.field_rules import check_choice
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator.operations.maintenance import reclaim_space
 from coordinator.wire.command import AlarmSet
 from coordinator_sdk.protocol.maintenance import (

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_choice, invalid
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator.state.access.audit_log import AUTH_KEPT, AuditRecord
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.wire import systemkey

@@ -17,8 +17,8 @@ from coordinator.api.auth.credentials.passwords import check_password
 from coordinator.api.checks import refuse_controls
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_count, invalid
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change, Live, Operation, chosen_id
+from coordinator.api.route import Route
 from coordinator.node.node import Node
 from coordinator.operations import login
 from coordinator.state.access.commands import check_action, check_lengths, check_names

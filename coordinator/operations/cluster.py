@@ -9,8 +9,8 @@ from typing import Any
 from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change, Live, Operation, chosen_id
+from coordinator.api.route import Route
 from coordinator.node.membership.initial_cluster import peer_url
 from coordinator_sdk.errors import (
     AlreadyExists,

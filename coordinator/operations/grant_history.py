@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from coordinator.api.field_rules import check_choice
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator.operations.audit import authors_of, newest_in_turns
 from coordinator.state.access.audit_log import AuditRecord
 from coordinator.state.grants.grant_records import Holder, decode_ticket

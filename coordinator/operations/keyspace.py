@@ -11,27 +11,21 @@ from coordinator.api.auth.authorization import authorize
 from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import HISTORY_ERRORS, Route
+from coordinator.api.http.routes import HISTORY_ERRORS
 from coordinator.api.limits.settings import Limits
 from coordinator.api.listing import id_of
 from coordinator.api.reading import (
     LARGE_KEYS,
     NowView,
+    View,
     advance,
     filled,
     is_large_range,
     lease_times,
     read_range,
 )
-from coordinator.api.registry import (
-    Change,
-    ChangeOrRead,
-    ListQuery,
-    Live,
-    Operation,
-    View,
-    chosen_id,
-)
+from coordinator.api.registry import Change, ChangeOrRead, ListQuery, Live, Operation, chosen_id
+from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_lease
 from coordinator.state.keyspace import PLAIN, USER, PendingRange, StoredLease, check, only_reads
 from coordinator.state.keyspace.scan_limit import check_scan_limit

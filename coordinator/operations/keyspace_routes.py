@@ -22,7 +22,8 @@ from coordinator.api.http.routes import (
     standing,
     stream_content,
 )
-from coordinator.api.http.streaming import StreamPosition, answer_stream
+from coordinator.api.http.streaming import answer_stream
+from coordinator.api.route import StreamPosition
 from coordinator.operations.keyspace import JSON_KEYS_MAX, cap_limit
 from coordinator_sdk import errors
 from coordinator_sdk.errors import NotFound

@@ -6,12 +6,12 @@ import msgspec
 from fastapi import Request, Response
 
 from coordinator.api.auth.authentication import Authenticator, now_ms
-from coordinator.api.auth.reauthorization import end_unauthorized_streams
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.credentials import cookie_header, origin_of, request_credential
 from coordinator.api.http.errors import JSON_TYPE, answer_error
-from coordinator.api.http.routes import Route, answer_json, documented, new_router
+from coordinator.api.http.routes import answer_json, documented, new_router
+from coordinator.api.route import Route
 from coordinator.state.access.rights import restriction_of
 from coordinator_sdk.errors import (
     Conflict,
@@ -36,7 +36,7 @@ async def serve_login(
         raise invalid("cookie", "only over HTTP")
     result = await authenticator.login(op.user, op.password, connection.caller.origin)
     connection.authenticate(authenticator, result.token)
-    end_unauthorized_streams(connection)
+    connection.end_unauthorized_streams()
     connection.answer(id, connection.node.revision, result)
 
 
@@ -48,7 +48,7 @@ async def serve_reauthenticate(
         raise invalid("token", INVALID_TOKEN)
     await authenticator.identify_linearizable(op.token, connection.caller.origin)
     connection.authenticate(authenticator, op.token)
-    end_unauthorized_streams(connection)
+    connection.end_unauthorized_streams()
     caller, store = connection.caller, connection.node.machine.auth
     user = store.users.get(caller.actor)
     roles = [] if user is None else list(user.roles)

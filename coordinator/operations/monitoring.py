@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.api.auth.authorization import redacted
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator_sdk.protocol.monitoring import (
     ClusterEvents,
     ClusterEventsResult,

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from coordinator.api.auth.authorization import authorize
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import Route
 from coordinator.api.listing import list_field
 from coordinator.api.registry import ListQuery, Live, Operation
+from coordinator.api.route import Route
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.sessions import records as sessions

@@ -9,10 +9,10 @@ from typing import Any, Final
 from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi, Titles, titles_of
-from coordinator.api.http.routes import Route
 from coordinator.api.listing import id_of
-from coordinator.api.reading import joined, lease_times, read_long
-from coordinator.api.registry import Change, ListQuery, Live, Operation, View, chosen_id
+from coordinator.api.reading import View, joined, lease_times, read_long
+from coordinator.api.registry import Change, ListQuery, Live, Operation, chosen_id
+from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_lease
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.sessions import records

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.checks import limit_check
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator.api.slow_requests import KEPT_MAX
 from coordinator_sdk.protocol.cluster import SlowList, SlowListResult
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.connection import Connection
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change, Live, Operation, Query
+from coordinator.api.route import Route
 from coordinator_sdk.protocol.cluster import (
     ClusterSample,
     ClusterStatusResult,

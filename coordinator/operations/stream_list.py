@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.checks import limit_check
 from coordinator.api.connection import Connection
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator_sdk.protocol.cluster import StreamInfo, StreamList, StreamListResult
 from coordinator_sdk.protocol.kv import Watch
 

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.auth.authorization import redacted
 from coordinator.api.checks import limit_check
-from coordinator.api.http.routes import Route
-from coordinator.api.reading import read_long
-from coordinator.api.registry import Live, Operation, View
+from coordinator.api.reading import View, read_long
+from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator.state.grants.deadlocks import decode_blocked
 from coordinator.state.grants.grant_records import decode_holder, decode_ticket, decode_waiter
 from coordinator.wire import systemkey

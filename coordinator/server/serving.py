@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from coordinator.api.auth.authentication import Authenticator
 from coordinator.api.auth.origin_check import OriginCheck
-from coordinator.api.auth.reauthorization import Reauthorizer
 from coordinator.api.connection import Connection
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.server.leader_wait import LeaderWait
+from coordinator.server.reauthorizer import Reauthorizer
 from coordinator_sdk.errors import CoordinatorError, NoLeader, Stopping
 from coordinator_sdk.protocol.codec import CODECS, RequestDecoder
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.api.auth.reauthorization import EXPIRY_GRACE_SECONDS
+from coordinator.api.connection import EXPIRY_GRACE_SECONDS
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
 from coordinator.domains.latches.commands import OPENING_KEPT_MS

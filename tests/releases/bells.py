@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from coordinator.api.domain_api import DomainApi
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change
+from coordinator.api.route import Route
 from coordinator.state.access.rules import OPEN
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.wire import systemkey

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
 from inspect import Parameter as Argument
 from inspect import Signature
@@ -39,9 +38,10 @@ from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.credentials import caller_of, require_user
 from coordinator.api.http.errors import JSON_TYPE, NOSNIFF, ErrorBody, answer_error
 from coordinator.api.http.lazy_routes import LazyRouter
-from coordinator.api.http.streaming import StandsStill, StreamPosition, answer_stream
+from coordinator.api.http.streaming import StandsStill, answer_stream
 from coordinator.api.http.targets import Parameters
 from coordinator.api.http.tracing import traced
+from coordinator.api.route import Route
 from coordinator.api.trace import trace_parent
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
@@ -231,35 +231,6 @@ def answer_schemas() -> dict[str, Any]:
     )
     definitions: dict[str, Any] = schema["$defs"]
     return definitions
-
-
-@dataclass(frozen=True)
-class Route:
-    """The HTTP route of an operation, with its documentation.
-
-    Attributes:
-        place: The method and the path below ``/v1``; ``{field}`` or ``{field:path}`` names fields.
-        summary: A one-line summary; the description is the docstring of the request type.
-        raises: The operation's errors in addition to `ALWAYS`, `CHANGES` and `HISTORY_ERRORS`.
-        status: The status of a successful answer.
-        example: An example request body.
-        descriptions: The descriptions of fields.
-        position: Tracks a stream's position, so that a browser can resume it; None if it can't be
-            resumed.
-        adjust: Changes the request in place before it is served.
-        serve: Replaces the default handler; takes the HTTP request and the struct.
-    """
-
-    place: str
-    summary: str
-    _: KW_ONLY
-    raises: Sequence[type[CoordinatorError]] = ()
-    status: int = 200
-    example: Mapping[str, Any] | None = None
-    descriptions: Mapping[str, str] = field(default_factory=dict)
-    position: type[StreamPosition] | None = None
-    adjust: Callable[[Any], None] | None = None
-    serve: Callable[[Request, Any], Awaitable[Response]] | None = None
 
 
 def new_router(tag: str, prefix: str = "/v1") -> LazyRouter:

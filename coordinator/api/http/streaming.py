@@ -22,6 +22,7 @@ from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.credentials import caller_of, request_credential, tls_of
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.settings import Limits
+from coordinator.api.route import StreamPosition
 from coordinator_sdk.errors import CoordinatorError, Exhausted, Stopping
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.requests import StreamRequest, items_of
@@ -42,38 +43,6 @@ class StandsStill(Struct, tag="standstill"):
     """Stream item over HTTP: how long there has been no leader, or 0 when there is one again."""
 
     leaderless_ms: int
-
-
-class StreamPosition:
-    """The position of a stream, sent as the ``id`` of its events, from which it can resume.
-
-    After a broken connection, a browser reconnects by itself and sends the last id that it saw.
-
-    Args:
-        body: The request that opens the stream.
-    """
-
-    def __init__(self, body: Any) -> None:
-        self.body = body
-
-    def resume(self, last: int, compacted: int) -> None:
-        """Make the request resume after a revision.
-
-        Args:
-            last: The last revision that the client saw.
-            compacted: The compact revision. If ``last`` is older, the stream restarts with the
-                current state.
-        """
-        self.body.start_revision = last if last >= compacted else 0
-
-    def id_of(self, item: Any) -> int | None:
-        """Return the revision from which a client with this item can resume; None if unknown."""
-        revision: int | None = getattr(item, "revision", None)
-        return revision
-
-    def wanted(self, item: Struct) -> Struct | None:
-        """Return the part of an item that comes after the position; None if nothing does."""
-        return item
 
 
 def _last_id(request: Request) -> int | None:

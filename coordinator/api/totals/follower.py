@@ -12,7 +12,7 @@ from coordinator.wire import systemkey
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from coordinator.api.registry import View
+    from coordinator.api.reading import View
     from coordinator.api.totals.tally import Tally
     from coordinator.node.node import Node
     from coordinator.state.keyspace.keyspace import Keyspace

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from coordinator.api.registry import View
+    from coordinator.api.reading import View
     from coordinator.metrics import Metrics
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.kv import KeyValue

@@ -19,13 +19,14 @@ from coordinator.api.http.routes import (
     ALWAYS,
     CHANGES,
     DEFAULT_NAMESPACE,
-    Route,
     call,
     documented,
     new_router,
     standing,
 )
-from coordinator.api.registry import Change, KeyRange, Query, View
+from coordinator.api.reading import KeyRange, View
+from coordinator.api.registry import Change, Query
+from coordinator.api.route import Route
 from coordinator.domains.discovery import model
 from coordinator.domains.discovery.commands import DOMAIN
 from coordinator.node.membership.initial_cluster import peer_url

@@ -8,9 +8,10 @@ from functools import partial
 from coordinator.api.changes import ChangeSource
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.grants import GrantApi
-from coordinator.api.http.routes import HISTORY_ERRORS, Route
-from coordinator.api.http.streaming import StreamPosition
-from coordinator.api.registry import Live, View
+from coordinator.api.http.routes import HISTORY_ERRORS
+from coordinator.api.reading import View
+from coordinator.api.registry import Live
+from coordinator.api.route import Route, StreamPosition
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.elections import model
 from coordinator.domains.elections.commands import DOMAIN

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
 from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
-from coordinator.api.http.routes import Route
-from coordinator.api.reading import NowView
-from coordinator.api.registry import Change, KeyRange, Live, View
+from coordinator.api.reading import KeyRange, NowView, View
+from coordinator.api.registry import Change, Live
+from coordinator.api.route import Route
 from coordinator.api.states import follow_state
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.groups import model

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_session, invalid
-from coordinator.api.http.routes import Route
-from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View
+from coordinator.api.reading import KeyRange, View
+from coordinator.api.registry import Change, ListQuery, Live, Query
+from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_record
 from coordinator.api.states import follow_state
 from coordinator.api.totals.grants import GrantTally

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from coordinator.api.checks import check_name
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import Route
-from coordinator.api.reading import NowView
-from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View
+from coordinator.api.reading import KeyRange, NowView, View
+from coordinator.api.registry import Change, ListQuery, Live, Query
+from coordinator.api.route import Route
 from coordinator.api.states import follow_state
 from coordinator.domains.latches import model
 from coordinator.domains.latches.commands import DOMAIN

@@ -8,8 +8,8 @@ from coordinator.api.checks import check_name
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
 from coordinator.api.grants import GrantApi
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change
+from coordinator.api.route import Route
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.domains.locks.events import EVENTS

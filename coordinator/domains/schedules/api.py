@@ -11,8 +11,9 @@ from coordinator.api.checks import check_between, refuse_controls
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_bytes, check_choice
 from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
-from coordinator.api.http.routes import Route
-from coordinator.api.registry import Change, KeyRange, ListQuery, Query, View
+from coordinator.api.reading import KeyRange, View
+from coordinator.api.registry import Change, ListQuery, Query
+from coordinator.api.route import Route
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import DOMAIN

@@ -6,8 +6,8 @@ from functools import partial
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change
+from coordinator.api.route import Route
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.semaphores.commands import DOMAIN
 from coordinator.domains.semaphores.model import VIEW

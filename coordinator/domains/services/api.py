@@ -19,9 +19,10 @@ from coordinator.api.field_rules import (
     check_session,
     invalid,
 )
-from coordinator.api.http.routes import HISTORY_ERRORS, Route
-from coordinator.api.http.streaming import StreamPosition
-from coordinator.api.registry import Change, KeyRange, ListQuery, Live, chosen_id
+from coordinator.api.http.routes import HISTORY_ERRORS
+from coordinator.api.reading import KeyRange
+from coordinator.api.registry import Change, ListQuery, Live, chosen_id
+from coordinator.api.route import Route, StreamPosition
 from coordinator.api.session_quota import admit_record
 from coordinator.domains.services import model, targets
 from coordinator.domains.services.commands import DOMAIN

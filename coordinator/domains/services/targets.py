@@ -36,7 +36,7 @@ from coordinator_sdk.protocol.services import STATUSES, ServiceDiscover, Service
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from coordinator.api.registry import View
+    from coordinator.api.reading import View
     from coordinator.state.keyspace.ranges import Steps
     from coordinator_sdk.protocol.services import Instance
 

@@ -8,10 +8,9 @@ from coordinator.api.checks import check_struct
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_choice, invalid
-from coordinator.api.http.routes import Route
-from coordinator.api.http.streaming import StreamPosition
-from coordinator.api.reading import NowView
-from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Query, View
+from coordinator.api.reading import KeyRange, NowView, View
+from coordinator.api.registry import Change, ListQuery, Live, Query
+from coordinator.api.route import Route, StreamPosition
 from coordinator.domains.topics import model, selection
 from coordinator.domains.topics.commands import AGE_TICK_MIN_MS, DOMAIN
 from coordinator.domains.topics.consumers.commands import KINDS as CONSUMER_KINDS

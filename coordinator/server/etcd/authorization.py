@@ -11,8 +11,11 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.api.auth.authentication import now_ms
 from coordinator.api.auth.authorization import authorize
-from coordinator.api.auth.reauthorization import CONNECTION_STREAMS, EXPIRY_GRACE_SECONDS
-from coordinator.api.connection import EXPIRY_TIMER_MAX_SECONDS
+from coordinator.api.connection import (
+    CONNECTION_STREAMS,
+    EXPIRY_GRACE_SECONDS,
+    EXPIRY_TIMER_MAX_SECONDS,
+)
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.server.etcd.calls import CallHandler
 from coordinator_sdk.errors import CoordinatorError

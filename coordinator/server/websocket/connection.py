@@ -25,7 +25,7 @@ from websockets.speedups import apply_mask  # type: ignore[import-not-found,unus
 
 from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
-from coordinator.api.limits.large_changes import SMALL_BYTES, ConnectionLargeChanges
+from coordinator.api.limits.large_changes import SMALL_BYTES
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import stop
@@ -40,6 +40,7 @@ from coordinator.server.websocket.handshake import (
     new_core,
     refusal_response,
 )
+from coordinator.server.websocket.large_changes import ConnectionLargeChanges
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
 from coordinator.server.websocket.run_proposals import propose_run
 from coordinator_sdk.errors import (

@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from coordinator.api.auth import authentication, reauthorization
-from coordinator.api.auth.reauthorization import expire, reauthorize
+from coordinator.api import connection as connection_module
+from coordinator.api.auth import authentication
 from coordinator.api.connection import Connection
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, LoginResult, Reauthenticate
@@ -48,13 +48,13 @@ async def test_token_expiry_denies_requests_and_ends_streams(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A client that does not reauthenticate in time is denied, and its streams end soon after."""
-    monkeypatch.setattr(reauthorization, "EXPIRY_GRACE_SECONDS", 0.0)
+    monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 0.0)
     async with watching(tmp_path_factory.mktemp("time")) as (house, socket, connection, watch):
         assert connection._expiry is not None
         left_s = connection._expiry.when() - time.monotonic()
         assert 3000 < left_s <= 3602
         later(house.member, HOUR_MS)
-        expire(connection)
+        connection.expire_token()
         assert connection.caller.actor == ""
         ended = await socket.item()
         assert isinstance(ended, Failure)
@@ -72,13 +72,13 @@ async def test_reauthenticating_in_time_keeps_all_streams(
 ) -> None:
     """A client that presents another token before its streams are ended loses none of them."""
     monkeypatch.setattr(
-        reauthorization, "EXPIRY_GRACE_SECONDS", 60.0
+        connection_module, "EXPIRY_GRACE_SECONDS", 60.0
     )  # A login may take long here.
     async with watching(tmp_path_factory.mktemp("grace")) as (house, socket, connection, watch):
         later(house.member, HOUR_MS)
-        expire(connection)
+        connection.expire_token()
         assert connection.caller.actor == ""
-        reauthorize(connection)  # As when users change in that moment.
+        connection.reauthorize()  # As when users change in that moment.
         assert watch in connection.streams
         token = await house.token("ana")
         assert (await socket.call(Reauthenticate(token), auth.Identity)).user == "ana"
@@ -91,16 +91,16 @@ async def test_expired_streams_end_though_auth_was_briefly_off(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Streams of an expired token end even if authentication was off while they waited."""
-    monkeypatch.setattr(reauthorization, "EXPIRY_GRACE_SECONDS", 60.0)
+    monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 60.0)
     async with watching(tmp_path_factory.mktemp("off")) as (house, _, connection, watch):
         later(house.member, HOUR_MS)
-        expire(connection)
+        connection.expire_token()
         users = house.member.node.machine.auth
         users.enabled = False
-        reauthorize(connection)
+        connection.reauthorize()
         assert watch in connection.streams
         users.enabled = True
-        reauthorize(connection)
+        connection.reauthorize()
         assert watch not in connection.streams
 
 
@@ -109,14 +109,14 @@ async def test_require_auth_ends_expired_streams_when_auth_is_off(
 ) -> None:
     """With --require-auth, disabling authentication also ends the streams of a connection that
     awaits a new token."""
-    monkeypatch.setattr(reauthorization, "EXPIRY_GRACE_SECONDS", 60.0)
+    monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 60.0)
     async with watching(tmp_path_factory.mktemp("required")) as (house, _, connection, _):
         later(house.member, HOUR_MS)
-        expire(connection)
+        connection.expire_token()
         house.member.serving.authenticator._is_required = True
         monkeypatch.setattr(authentication, "is_this_machine", lambda address: False)
         house.member.node.machine.auth.enabled = False
-        reauthorize(connection)
+        connection.reauthorize()
         assert not connection.streams
 
 
@@ -124,7 +124,7 @@ async def test_an_http_stream_ends_when_its_token_expires(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An HTTP stream ends with its token, because it has no way to present another one."""
-    monkeypatch.setattr(reauthorization, "EXPIRY_GRACE_SECONDS", 0.0)
+    monkeypatch.setattr(connection_module, "EXPIRY_GRACE_SECONDS", 0.0)
     async with guarded(tmp_path_factory.mktemp("stream")) as house:
         async with house.member.raw() as raw:
             raw.send(
@@ -136,7 +136,7 @@ async def test_an_http_stream_ends_when_its_token_expires(
             await raw.answer("HEAD")
             (stream,) = house.member.serving.connections()
             later(house.member, HOUR_MS)
-            expire(stream)
+            stream.expire_token()
             text = b""
             while not text.startswith(b"{"):  # Signs of life may come before.
                 text = await raw.reader.readline()

@@ -16,7 +16,6 @@ import pytest
 import pytest_asyncio
 
 from coordinator.api.auth.caller import Caller
-from coordinator.api.auth.reauthorization import expire
 from coordinator.domains import apis
 from coordinator_sdk.errors import InvalidRequest, Unauthenticated
 from coordinator_sdk.protocol import REQUESTS, auth
@@ -281,7 +280,7 @@ async def test_an_expired_token_is_denied_every_operation(house: Guarded) -> Non
     async with house.socket("nothing") as socket:
         (connection,) = house.member.serving.websockets
         connection.identify = expired
-        expire(connection)
+        connection.expire_token()
         for kind in OPERATIONS:
             refused = await socket.call(body_of(kind))
             assert isinstance(refused, Failure), kind

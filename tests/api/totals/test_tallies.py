@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.registry import View
+from coordinator.api.reading import View
 from coordinator.api.totals.follower import REFINE_STEPS_MAX, TallyFollower
 from coordinator.api.totals.metrics import register, render_largest
 from coordinator.api.totals.sessions import SessionTally

@@ -10,7 +10,6 @@ from typing import Any
 import hpack
 
 from coordinator.api.auth.caller import Caller
-from coordinator.api.auth.reauthorization import Reauthorizer
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.large_changes import LargeChangeBudget
@@ -23,6 +22,7 @@ from coordinator.server.etcd.call_metrics import ClientBytes
 from coordinator.server.etcd.http2.connection import Http2Connection
 from coordinator.server.etcd.server import http2, services
 from coordinator.server.http.protocol import HTTP2_PREFACE
+from coordinator.server.reauthorizer import Reauthorizer
 from coordinator.state.machine.requests import Outcome
 from coordinator_sdk.protocol.kv import PutResult
 

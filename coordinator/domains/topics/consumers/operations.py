@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import check_bytes, check_count, check_session, invalid
-from coordinator.api.http.routes import Route
-from coordinator.api.registry import Change, KeyRange, ListQuery, Live, Operation, Query, View
+from coordinator.api.registry import Change, ListQuery, Live, Operation, Query
+from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_record
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
@@ -46,6 +46,7 @@ from coordinator_sdk.protocol.topics import EARLIEST, LATEST, TIME, TopicGap
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from coordinator.api.reading import KeyRange, View
     from coordinator_sdk.protocol.kv import Delete, Put
 
 ACK_WITHIN_MS_MIN: Final = 1000

@@ -27,7 +27,7 @@ from coordinator.wire import systemkey
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.api.registry import View
+    from coordinator.api.reading import View
     from coordinator.metrics import Metrics, Sample
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.kv import KeyValue

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Change, ListQuery, Operation
+from coordinator.api.route import Route
 from coordinator.domains.topics.patterns import check_pattern, check_topic
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.publishing import check_publish_many

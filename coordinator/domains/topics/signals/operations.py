@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.auth.authentication import address_of
 from coordinator.api.checks import check_between
-from coordinator.api.http.routes import Route
 from coordinator.api.registry import Live, Operation
+from coordinator.api.route import Route
 from coordinator.domains.topics.patterns import check_pattern
 from coordinator.domains.topics.publishing import check_publish
 from coordinator.domains.topics.signals.exchange import exchange_of
