@@ -20,6 +20,7 @@ from coordinator.config import ConfigError, parse_url
 from coordinator.domains import apis
 from coordinator.domains.schedules import model as schedules
 from coordinator.engines.raft.boot import Booted
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.engines.raft.group import RaftGroup
 from coordinator.net.peers.dialling import Dialler
 from coordinator.net.peers.errors import PeerUnreachable
@@ -158,7 +159,7 @@ class _TestedNode(Node):
     def __init__(self, config: Config) -> None:
         self._test_environment = _TestEnvironment()
         domains = [domain.domain for domain in apis()]
-        super().__init__(config, domains, self._test_environment)
+        super().__init__(config, domains, RaftEngine(), self._test_environment)
 
     def propose(self, body: Any, **context: Any) -> None:
         """Propose a command without its send time, which is wrong once time has been skipped."""

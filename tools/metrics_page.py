@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import apis
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ async def registered() -> list[Metric]:
     with tempfile.TemporaryDirectory() as folder:
         domains = apis()
         config = Config(data_dir=folder, listen_peer_urls=("http://127.0.0.1:0",))
-        node = Node(config, [domain.domain for domain in domains])
+        node = Node(config, [domain.domain for domain in domains], RaftEngine())
         await node.start()
         try:
             metrics: list[Metric] = build_app(node, domains).state.metrics.all()

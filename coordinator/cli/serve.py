@@ -246,17 +246,17 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     """Run the member until a signal stops it, or it fails."""
     from coordinator.app import build_app
     from coordinator.domains import apis
-    from coordinator.engines.select import shared_log_of
+    from coordinator.engines.select import engine_of
     from coordinator.node.group import MembershipEnded
     from coordinator.node.node import Node
     from coordinator.server.server import Server, listen, listen_for_probes
 
-    shared_log = shared_log_of(config)
+    engine = engine_of(config)
     stop = _watch_signals()
     sockets = listen(config)
     probe_sockets = listen_for_probes(config)
     domains = apis()
-    node = Node(config, [domain.domain for domain in domains], shared_log=shared_log)
+    node = Node(config, [domain.domain for domain in domains], engine)
     asyncio.get_running_loop().set_exception_handler(node.containment.handle_loop_exception)
     systemd = Systemd(os.environ)
     watchdog = asyncio.ensure_future(systemd.feed_watchdog())

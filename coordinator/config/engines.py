@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.engines.shared.core.batch import COMMAND_BYTES_MAX
+from coordinator.wire.limits import COMMAND_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

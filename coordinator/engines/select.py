@@ -5,15 +5,29 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.engines.shared.core.ports import LogRefused
+from coordinator.engines.shared.engine import SharedEngine
 from coordinator.node.group import LogUnusable
 
 if TYPE_CHECKING:
     from coordinator.config import Config
     from coordinator.engines.shared.core.ports import SharedLog
+    from coordinator.node.engine import Engine
 
 LOGS: Final = {"etcd": "engines.etcd", "postgres": "engines.postgres"}
 """The package of each shared-log engine; imported only when used."""
+
+
+def engine_of(config: Config) -> Engine:
+    """Return the configured engine, for one node.
+
+    Raises:
+        ConfigError: The engine's settings are invalid.
+        LogUnusable: The engine's driver is not installed.
+    """
+    shared_log = shared_log_of(config)
+    return RaftEngine() if shared_log is None else SharedEngine(shared_log)
 
 
 def shared_log_of(config: Config) -> SharedLog | None:

@@ -1,7 +1,6 @@
 """A member's view of its cluster: the interface for the node and the API, whatever the engine.
 
-`coordinator.engines.raft.group.RaftGroup` replicates a log with the other members;
-`coordinator.engines.shared.group.SharedGroup` reads a log that another system keeps.
+Each `coordinator.node.engine.Engine` builds its own subclass of `Group`.
 """
 
 from __future__ import annotations
@@ -27,7 +26,6 @@ from coordinator.state.machine.machine import Machine
 from coordinator_sdk.errors import NotApplied
 
 if TYPE_CHECKING:
-    from coordinator.engines.raft.keepalive import OnLeaseTimes
     from coordinator.net.peers.interfaces import Links
     from coordinator.net.peers.traffic import LinkState
     from coordinator.node.faults.leader_state import LeaderState
@@ -35,6 +33,9 @@ if TYPE_CHECKING:
     from coordinator.replica.effects import Append, Proposal
     from coordinator.wire.raft import Message
     from coordinator_sdk.errors import CoordinatorError
+
+OnLeaseTimes = Callable[["list[int] | CoordinatorError"], None]
+"""Called with the remaining milliseconds of each lease, or with an error."""
 
 
 class MembershipEnded(Exception):

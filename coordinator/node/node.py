@@ -8,18 +8,13 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from coordinator.engines.raft.boot import Booted, boot
-from coordinator.engines.raft.group import RaftGroup
-from coordinator.engines.raft.membership_changes import publication
-from coordinator.engines.shared.boot import BootedReplica, boot_replica
-from coordinator.engines.shared.group import SharedGroup
-from coordinator.net.peers.network import StreamNetwork
 from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.faults.disk_stall import DiskStall
 from coordinator.node.group import Group, GroupHost, MemberRemoved, MembershipEnded
 from coordinator.node.housekeeping import Housekeeping
 from coordinator.node.loop import TurnLoop
+from coordinator.node.membership.bootstrap import publication
 from coordinator.node.persistence import Persistence
 from coordinator.node.serving.connected_clients import ConnectedClients
 from coordinator.node.serving.freshness import Freshness
@@ -50,11 +45,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from coordinator.config import Config
-    from coordinator.engines.raft.keepalive import OnLeaseTimes
-    from coordinator.engines.shared.core.ports import SharedLog
-    from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.net.tls.credentials import TlsCredentials
+    from coordinator.node.engine import Engine
     from coordinator.node.environment import Environment
+    from coordinator.node.group import OnLeaseTimes
+    from coordinator.node.opened import OpenedMember
     from coordinator.replica.replica import Replica
     from coordinator.state.access.audit_log import AuditRecord
     from coordinator.state.domain import Domain
@@ -73,8 +68,8 @@ class Node:
     Args:
         config: The resolved configuration.
         domains: The domains to serve.
+        engine: Keeps the log; it serves only this node.
         environment: Disk, network, clocks and randomness; the real ones by default.
-        shared_log: The log that another system keeps for all replicas; None to use Raft.
 
     Attributes:
         keyspace: The published state; read it only between turns, that is, from callbacks.
@@ -89,19 +84,18 @@ class Node:
         self,
         config: Config,
         domains: Sequence[Domain],
+        engine: Engine,
         environment: Environment | None = None,
-        shared_log: SharedLog | None = None,
     ) -> None:
         self.config = config
-        self._shared_log = shared_log
+        self._engine = engine
         self._environment = environment or SystemEnvironment()
         self._started_ms = self._environment.monotonic_ns() // 1_000_000
         self.failure: BaseException | None = None
         self.stopped = asyncio.Event()
         self.containment = Containment()
         self._domains = domains
-        self._booted: Booted | BootedReplica | None = None
-        self._network: PeerNetwork | None = None
+        self._booted: OpenedMember | None = None
         self.on_machine: list[Callable[[], None]] = []
         """Called after a snapshot has replaced the machine and the keyspace."""
         self.on_tick: list[Callable[[], None]] = []
@@ -151,7 +145,7 @@ class Node:
             on_failure=self._fail,
         )
         self.catch_up = self._watch_catchup.catch_up
-        self.group = self._make_group(booted)
+        self.group = self._make_group()
         self.group.leader_watch.containment = self.group.relay.containment = self.containment
         self._loop = TurnLoop(
             self.replica,
@@ -175,14 +169,10 @@ class Node:
         await self.group.start()
         await self._unless_failed(self._join())
 
-    async def _boot(self) -> Booted | BootedReplica:
-        config, domains, environment = self.config, self._domains, self._environment
-        if self._shared_log is not None:
-            return await boot_replica(config, domains, environment, self._publish, self._shared_log)
-        self._network = environment.open_network(config)
-        return await boot(config, domains, environment, self._publish, self._network.inquire)
+    async def _boot(self) -> OpenedMember:
+        return await self._engine.boot(self.config, self._domains, self._environment, self._publish)
 
-    def _make_group(self, booted: Booted | BootedReplica) -> Group:
+    def _make_group(self) -> Group:
         host = GroupHost(
             config=self.config,
             environment=self._environment,
@@ -194,10 +184,7 @@ class Node:
             on_diverged=self._refuse,
             on_failure=self._fail,
         )
-        if isinstance(booted, BootedReplica):
-            return SharedGroup(booted, host)
-        assert self._network is not None
-        return RaftGroup(booted, self._network, host)
+        return self._engine.group(host)
 
     def awaited(self) -> str:
         """Describe what a starting member waits for; empty if unknown."""
@@ -267,8 +254,7 @@ class Node:
             self._watch_catchup.stop()
             await self.group.stop()
             await self._loop.settle()
-        if self._network is not None:
-            await self._network.close()
+        await self._engine.close()
         if self._booted is not None:
             with contextlib.suppress(Exception):
                 await self._persistence.close(flush=self.failure is None)
@@ -504,8 +490,7 @@ class Node:
     @property
     def peer_credentials(self) -> TlsCredentials | None:
         """The TLS credentials of the peer port; None without TLS."""
-        network = self._network
-        return network.credentials if isinstance(network, StreamNetwork) else None
+        return self._engine.peer_credentials
 
     def is_ready(self) -> bool:
         """Return whether reads and writes can be served."""

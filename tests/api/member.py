@@ -17,6 +17,7 @@ from coordinator.api.http.routes import decode_json
 from coordinator.api.limits.settings import Limits
 from coordinator.app import build_app
 from coordinator.config import Config
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.server.server import Server, listen, listen_for_probes
 from coordinator.server.serving import Serving
@@ -241,7 +242,7 @@ async def running(
     settings.setdefault("advertise_client_urls", ("http://127.0.0.1:0",))
     config = Config(data_dir=str(folder), **settings)
     sockets = listen(config)
-    node = Node(config, [domain.domain for domain in domains])
+    node = Node(config, [domain.domain for domain in domains], RaftEngine())
     await node.start()
     app = build_app(node, domains, limits)
     probe_sockets = listen_for_probes(config)

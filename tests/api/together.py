@@ -15,6 +15,7 @@ from coordinator.api.limits.settings import Limits
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
 from coordinator.server.server import Server, listen
@@ -103,7 +104,7 @@ async def _run(
     sockets = listen(config)
     port = sockets[0][0].getsockname()[1]
     config = replace(config, advertise_client_urls=(f"http://127.0.0.1:{port}",))
-    node = Node(config, DOMAINS, Machine(switchboard))
+    node = Node(config, DOMAINS, RaftEngine(), Machine(switchboard))
     await node.start()
     app = build_app(node, domains, limits)
     server = Server(app, app.state.serving, sockets)

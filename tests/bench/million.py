@@ -9,6 +9,7 @@ from pathlib import Path
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
@@ -48,7 +49,7 @@ async def _make(path: Path) -> None:
 
 
 async def _start_once(config: Config) -> None:
-    node = Node(config, DOMAINS)
+    node = Node(config, DOMAINS, RaftEngine())
     try:
         await node.start()
     finally:

@@ -13,6 +13,7 @@ import pytest
 
 from coordinator.cli.server.systemd import Systemd, reporting_startup
 from coordinator.config import resolve
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 
@@ -60,7 +61,7 @@ async def test_a_waiting_member_names_its_missing_peer(
         "listen-peer-urls": own,
         "initial-cluster": f"a={own},b={other}",
     }
-    node = Node(resolve(flags, {}), [])
+    node = Node(resolve(flags, {}), [], RaftEngine())
     systemd = Systemd({"NOTIFY_SOCKET": listener.getsockname()})
     wanted = f"majority of the members is needed, and there is no link to {other}"
     with caplog.at_level(logging.INFO):

@@ -11,6 +11,7 @@ from typing import Any
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.state.keyspace.records import USER
 
@@ -23,7 +24,7 @@ def config(path: Path, **changes: Any) -> Config:
 @asynccontextmanager
 async def running(path: Path, **changes: Any) -> AsyncIterator[Node]:
     """Run a node; stop it in good order at the end."""
-    node = Node(config(path, **changes), DOMAINS)
+    node = Node(config(path, **changes), DOMAINS, RaftEngine())
     try:
         await node.start()
         yield node

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.domains import DOMAINS
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.node import Node
 from coordinator.state.machine.requests import Outcome
 from coordinator.storage.errors import DiskFull, StorageFailed
@@ -21,7 +22,7 @@ from tests.node.running import config, running, value
 async def test_failed_sync_stops_the_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """A failed fdatasync stops the node with the reason; the write is never acknowledged."""
     answers: list[Outcome] = []
-    node = Node(config(tmp_path), DOMAINS)
+    node = Node(config(tmp_path), DOMAINS, RaftEngine())
     await node.start()
     await node.execute(Put(b"a", b"1"))
     with monkeypatch.context() as patch:
@@ -63,7 +64,7 @@ async def test_a_raising_callback_does_not_stop_the_node(
 
 async def test_failed_database_stops_the_node(tmp_path: Path):
     """A state database that fails stops the node with the reason."""
-    node = Node(config(tmp_path), DOMAINS)
+    node = Node(config(tmp_path), DOMAINS, RaftEngine())
     await node.start()
     store = node._persistence._store
 
@@ -134,7 +135,7 @@ def note(acknowledged: list[int], number: int, outcome: Outcome) -> None:
 async def test_stop_loses_no_acknowledged_write(tmp_path: Path):
     """Writes in flight at a stop are either acknowledged and kept, or not acknowledged."""
     acknowledged: list[int] = []
-    node = Node(config(tmp_path), DOMAINS)
+    node = Node(config(tmp_path), DOMAINS, RaftEngine())
     await node.start()
     for number in range(200):
         node.propose(Put(b"%d" % number, b"1"), done=partial(note, acknowledged, number))

@@ -16,6 +16,7 @@ import pytest_asyncio
 
 from coordinator.config import Config
 from coordinator.domains import DOMAINS, apis
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.membership.bootstrap import Origin
 from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory
@@ -204,7 +205,7 @@ async def test_a_copy_goes_stale_in_an_outage_and_resyncs(
             near.get("config/a", max_age=60)
     with pytest.raises(Stale, match="not yet at"):
         await near.reached(near.revision + 1, timeout=0.01)
-    node = Node(Config(data_dir=str(tmp_path / "data")), DOMAINS)
+    node = Node(Config(data_dir=str(tmp_path / "data")), DOMAINS, RaftEngine())
     await node.start()
     await node.execute(Delete(b"config/a"))
     revision = (await node.execute(Put(b"config/c", b"1"))).revision

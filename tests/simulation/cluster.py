@@ -14,6 +14,7 @@ from coordinator.domains.limits.refills import Refills
 from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.services.probing import Prober
 from coordinator.domains.topics.planned.due_messages import DueMessages
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.metrics import Histogram
 from coordinator.node.group import MembershipEnded
 from coordinator.node.membership.bootstrap import CannotJoin
@@ -124,7 +125,9 @@ class Host:
         if self.config.initial_cluster_state == "existing":
             # Whoever starts it says who the members are now.
             self.config = replace(self.config, initial_cluster=self.cluster.initial_cluster())
-        node = Node(self.config, DOMAINS, Environment(self, self._rng.getrandbits(64)))
+        node = Node(
+            self.config, DOMAINS, RaftEngine(), Environment(self, self._rng.getrandbits(64))
+        )
         node.containment.report = self._complain_of_contained  # type: ignore[method-assign]
         node.on_tick += [DueRuns(node).tick, Refills(node).tick, Prober(node, ask).tick]
         node.on_tick.append(DueMessages(node).tick)

@@ -17,9 +17,9 @@ from typing import Any
 import msgspec
 
 from coordinator.engines.raft.exchange import Peers
-from coordinator.engines.raft.membership_changes import publication
 from coordinator.node import node as node_module
 from coordinator.node.faults.comparison import Comparison
+from coordinator.node.membership.bootstrap import publication
 from coordinator.state.machine import formats
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import FORMAT, OLDEST, CommandCodec, MemberPublish, UnknownCommand

@@ -121,6 +121,7 @@ def _print_summary(contents: Contents, backup: BackupStatus, path: Path) -> None
 async def _write_backup(contents: Contents, path: Path) -> BackupStatus:
     """Load everything into a temporary member, and write a backup of it."""
     from coordinator.domains import DOMAINS
+    from coordinator.engines.raft.engine import RaftEngine
     from coordinator.node.node import Node
 
     with tempfile.TemporaryDirectory(prefix=f".{path.name}.", dir=path.parent) as folder:
@@ -131,7 +132,7 @@ async def _write_backup(contents: Contents, path: Path) -> BackupStatus:
             "auto-compaction-retention": "0",
             "quota-backend-bytes": str(64 << 30),
         }
-        node = Node(resolve(flags, {}), DOMAINS)
+        node = Node(resolve(flags, {}), DOMAINS, RaftEngine())
         await node.start()
         try:
             await _write(node, contents)

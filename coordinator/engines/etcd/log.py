@@ -13,7 +13,6 @@ import msgspec
 from coordinator.engines.etcd.client import PATIENCE_S, EtcdClient
 from coordinator.engines.etcd.keys import LogKeys
 from coordinator.engines.shared.core.ports import (
-    BATCH_BYTES_MAX,
     PIECE_BYTES_MAX,
     WINDOW,
     Appended,
@@ -26,6 +25,7 @@ from coordinator.engines.shared.core.ports import (
     LogUnreachable,
     SnapshotManifest,
 )
+from coordinator.wire.limits import BATCH_BYTES_MAX
 from coordinator_sdk.protocol.kv import prefix_end
 
 if TYPE_CHECKING:

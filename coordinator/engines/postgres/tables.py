@@ -11,7 +11,8 @@ from dataclasses import dataclass, fields
 from typing import Final
 
 from coordinator.engines.postgres.server import DURABLY
-from coordinator.engines.shared.core.ports import BATCH_BYTES_MAX, WINDOW
+from coordinator.engines.shared.core.ports import WINDOW
+from coordinator.wire.limits import BATCH_BYTES_MAX
 
 LAYOUT: Final = 1
 """Version of the tables and functions. Only extend them: two releases share them in an upgrade."""

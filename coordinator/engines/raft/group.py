@@ -28,10 +28,9 @@ if TYPE_CHECKING:
     import random
 
     from coordinator.engines.raft.boot import Booted
-    from coordinator.engines.raft.keepalive import OnLeaseTimes
     from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.net.peers.traffic import LinkState
-    from coordinator.node.group import GroupHost
+    from coordinator.node.group import GroupHost, OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
     from coordinator.wire.raft import Message
 

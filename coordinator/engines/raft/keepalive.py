@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
+from coordinator.node.group import OnLeaseTimes
 from coordinator.replica.effects import no_leader
 from coordinator.wire.peer import Renew, Renewed
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
     from coordinator.node.peers.outbox import Outbox
     from coordinator.replica.replica import Replica
-
-OnLeaseTimes = Callable[["list[int] | CoordinatorError"], None]
-"""Called with the remaining milliseconds of each lease, or with an error."""
 
 WAITING_MAX: Final = 65_536
 RESEND_MS: Final = 500

@@ -13,12 +13,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
-from coordinator.node.membership.bootstrap import own_peer_urls
 from coordinator.raft import ProgressState
 from coordinator.replica.effects import dropped, no_leader
 from coordinator.state.access.authorize import authorize_command
 from coordinator.state.machine import membership
-from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator.wire.etcd_texts import (
     BAD_TRANSFEREE,
     NOT_ENOUGH_STARTED,
@@ -37,12 +35,10 @@ from coordinator_sdk.errors import (
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberPromote, MemberRemove
 
 if TYPE_CHECKING:
-    from coordinator.config import Config
     from coordinator.raft import RawNode
     from coordinator.replica.effects import Proposal
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.machine import Machine
-    from coordinator.storage.identity import MemberIdentity
 
 READY_SHARE: Final = 0.9
 """The fraction of the leader's log that a learner must have to be promoted."""
@@ -347,25 +343,3 @@ class Membership:
             and learner.match + CAUGHT_UP_ENTRIES >= raw.last_index
             and self._is_linked(member)
         )
-
-
-def publication(config: Config, identity: MemberIdentity, machine: Machine) -> MemberPublish | None:
-    """Return the command that publishes this member's attributes; None if they are current."""
-    record = machine.members.get(identity.member_id)
-    urls = list(config.advertise_client_urls or config.listen_client_urls)
-    has_peers = config.engine == "raft"
-    command = MemberPublish(
-        identity.member_id,
-        config.name,
-        urls,
-        identity.directory_id,
-        FORMAT,
-        sorted(own_peer_urls(config)) if has_peers else [],
-    )
-    # After a restore, publish even if nothing changed: the first command raises the revision above
-    # all that the cluster issued before, so it must come before any client's.
-    if record is not None and (record.peer_urls or not has_peers) and not machine.is_just_restored:
-        facts = (record.name, record.client_urls, record.data_directory, record.format)
-        if facts == (command.name, command.client_urls, command.data_directory, command.format):
-            return None
-    return command

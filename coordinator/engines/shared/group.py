@@ -7,7 +7,6 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from coordinator.config.engines import system_of
-from coordinator.engines.raft.membership_changes import publication
 from coordinator.engines.shared.boot import fetch_snapshot, require_release
 from coordinator.engines.shared.core.batch import place_of
 from coordinator.engines.shared.driver import LogDriver
@@ -16,6 +15,7 @@ from coordinator.engines.shared.log_watch import LogWatch
 from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
 from coordinator.engines.shared.snapshots import SnapshotWriter
 from coordinator.node.group import Group, LogUnusable
+from coordinator.node.membership.bootstrap import publication
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
 from coordinator.replica import install
 from coordinator.state.machine import formats
@@ -27,9 +27,8 @@ from coordinator_sdk.errors import Conflict, Unavailable
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.engines.raft.keepalive import OnLeaseTimes
     from coordinator.engines.shared.boot import BootedReplica
-    from coordinator.node.group import GroupHost
+    from coordinator.node.group import GroupHost, OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.machine import Machine

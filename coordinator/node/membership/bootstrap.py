@@ -19,6 +19,8 @@ from coordinator.node.membership.initial_cluster import InitialCluster, peer_url
 from coordinator.node.membership.srv import advertised_peer_urls
 from coordinator.state.machine import membership
 from coordinator.state.machine.members import Member
+from coordinator.wire.command import FORMAT as COMMAND_FORMAT
+from coordinator.wire.command import MemberPublish
 from coordinator.wire.peer_description import (
     FORMAT,
     DescribedMember,
@@ -364,3 +366,25 @@ def joiner(own: Sequence[str], answer: PeerDescription) -> Origin:
 
 def _peer_urls(answer: PeerDescription) -> dict[int, tuple[str, ...]]:
     return {member.member: tuple(member.peer_urls) for member in answer.members}
+
+
+def publication(config: Config, identity: MemberIdentity, machine: Machine) -> MemberPublish | None:
+    """Return the command that publishes this member's attributes; None if they are current."""
+    record = machine.members.get(identity.member_id)
+    urls = list(config.advertise_client_urls or config.listen_client_urls)
+    has_peers = config.engine == "raft"
+    command = MemberPublish(
+        identity.member_id,
+        config.name,
+        urls,
+        identity.directory_id,
+        COMMAND_FORMAT,
+        sorted(own_peer_urls(config)) if has_peers else [],
+    )
+    # After a restore, publish even if nothing changed: the first command raises the revision above
+    # all that the cluster issued before, so it must come before any client's.
+    if record is not None and (record.peer_urls or not has_peers) and not machine.is_just_restored:
+        facts = (record.name, record.client_urls, record.data_directory, record.format)
+        if facts == (command.name, command.client_urls, command.data_directory, command.format):
+            return None
+    return command

@@ -19,7 +19,10 @@ from typing import Any, TypeVar
 import pytest
 
 from coordinator.config import Config
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.engines.shared.core.ports import SharedLog
+from coordinator.engines.shared.engine import SharedEngine
+from coordinator.node.engine import Engine
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
@@ -94,13 +97,13 @@ def use(engine: str) -> None:
         node: Node,
         config: Config,
         domains: Any,
+        log_engine: Engine,
         environment: Any = None,
-        shared_log: SharedLog | None = None,
     ) -> None:
-        if shared_log is None and isinstance(environment, SystemEnvironment | None):
+        if isinstance(log_engine, RaftEngine) and isinstance(environment, SystemEnvironment | None):
             config = replace(config, engine=engine.partition("-")[0])
-            shared_log = log_of(cluster_of(config))
-        begin(node, config, domains, environment, shared_log)
+            log_engine = SharedEngine(log_of(cluster_of(config)))
+        begin(node, config, domains, log_engine, environment)
 
     async def start_and_settle(node: Node) -> None:
         """Start it, and wait until it is known: tests look at what is written from then on."""

@@ -11,6 +11,7 @@ import pytest
 from coordinator.domains import DOMAINS
 from coordinator.engines.shared import snapshots
 from coordinator.engines.shared.core.ports import SnapshotManifest
+from coordinator.engines.shared.engine import SharedEngine
 from coordinator.node.node import Node
 from tests.engines.shared.replicas import group_of, put, until
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
@@ -32,7 +33,7 @@ def only_size_counts(monkeypatch: pytest.MonkeyPatch) -> None:
 @asynccontextmanager
 async def replica(path: Path, system: MemorySystem, engine: str = "etcd") -> AsyncIterator[Node]:
     """Run a replica that takes a log in memory for that of an engine."""
-    node = Node(config(path, engine=engine), DOMAINS, shared_log=MemoryLog(system))
+    node = Node(config(path, engine=engine), DOMAINS, SharedEngine(MemoryLog(system)))
     try:
         await node.start()
         await until(lambda: node.replica.is_leader)

@@ -10,6 +10,7 @@ import pytest
 
 from coordinator.domains import DOMAINS
 from coordinator.engines.raft import boot
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.environment import DiskDirectory, SystemEnvironment
 from coordinator.node.node import Node
 from coordinator.storage.errors import (
@@ -117,7 +118,7 @@ async def test_failed_start_leaves_nothing_open(tmp_path: Path, monkeypatch: pyt
 async def test_state_is_recovered_from_the_log_alone(tmp_path: Path):
     """A member that never wrote to the state database finds everything in its log."""
     first, second = tmp_path / "first", tmp_path / "second"
-    node = Node(config(first), DOMAINS)
+    node = Node(config(first), DOMAINS, RaftEngine())
     await node.start()
     # Whoever fails writes nothing more: as if it was killed.
     node._persistence.tick = lambda: None  # type: ignore[method-assign]
@@ -137,7 +138,7 @@ async def test_second_process_is_refused(tmp_path: Path):
     """A second member on a data directory is refused, and the first keeps running."""
     async with running(tmp_path) as node:
         with pytest.raises(DirectoryInUse, match="in use"):
-            await Node(config(tmp_path), DOMAINS).start()
+            await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
         await node.execute(Put(b"a", b"1"))
 
 
@@ -145,7 +146,7 @@ async def test_foreign_directory_is_refused(tmp_path: Path):
     """A directory with somebody else's files in it is refused, and left alone."""
     (tmp_path / "thesis.txt").write_text("do not touch")
     with pytest.raises(DirectoryForeign):
-        await Node(config(tmp_path), DOMAINS).start()
+        await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
     assert names(tmp_path) == ["thesis.txt"]
 
 
@@ -157,7 +158,7 @@ async def test_newer_schema_is_refused(tmp_path: Path):
         database.execute("UPDATE alembic_version SET version_num = '9999'")
     database.close()
     with pytest.raises(SchemaTooNew, match="9999"):
-        await Node(config(tmp_path), DOMAINS).start()
+        await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
 
 
 async def test_damaged_row_is_refused(tmp_path: Path):
@@ -168,7 +169,7 @@ async def test_damaged_row_is_refused(tmp_path: Path):
         database.execute("UPDATE versions SET value = x'32' WHERE key = x'61'")
     database.close()
     with pytest.raises(StateDamaged, match="digest"):
-        await Node(config(tmp_path), DOMAINS).start()
+        await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
 
 
 @pytest.mark.parametrize("altered", ["data || x'00'", "x'c1'"])
@@ -181,7 +182,7 @@ async def test_damaged_record_is_refused(tmp_path: Path, altered: str):
         assert database.execute(f"UPDATE members SET data = {altered}").rowcount == 1
     database.close()
     with pytest.raises(StateDamaged, match="records in members were altered; restore a backup"):
-        await Node(config(tmp_path), DOMAINS).start()
+        await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
 
 
 async def test_lost_state_database_is_refused(tmp_path: Path):
@@ -200,7 +201,7 @@ async def test_lost_state_database_is_refused(tmp_path: Path):
     before = sizes(tmp_path / "log")
     for _ in range(2):
         with pytest.raises(StateDamaged, match="rebuild"):
-            await Node(config(tmp_path), DOMAINS).start()
+            await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
     after = sizes(tmp_path / "log")
     assert {name: after.get(name) for name in before} == before
 

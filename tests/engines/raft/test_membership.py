@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from coordinator.engines.raft.membership_changes import Membership, publication
+from coordinator.engines.raft.membership_changes import Membership
 from coordinator.node.group import MemberRemoved, MembershipEnded
+from coordinator.node.membership.bootstrap import publication
 from coordinator.replica.effects import Proposal
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.requests import Outcome

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from coordinator.domains import DOMAINS
 from coordinator.engines.shared.core.ports import LoggedBatch, LogRewound, LogUnreachable
+from coordinator.engines.shared.engine import SharedEngine
 from coordinator.engines.shared.group import SharedGroup
 from coordinator.node.node import Node
 from coordinator_sdk.errors import CoordinatorError
@@ -71,7 +72,7 @@ class CuttableLog(MemoryLog):
 @asynccontextmanager
 async def replica(path: Path, log: MemoryLog, **changes: Any) -> AsyncIterator[Node]:
     """Run a replica; stop it in good order at the end."""
-    node = Node(config(path, engine="memory", **changes), DOMAINS, shared_log=log)
+    node = Node(config(path, engine="memory", **changes), DOMAINS, SharedEngine(log))
     try:
         await node.start()
         yield node

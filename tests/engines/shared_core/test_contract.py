@@ -9,7 +9,6 @@ import random
 import pytest
 
 from coordinator.engines.shared.core.ports import (
-    BATCH_BYTES_MAX,
     PIECE_BYTES_MAX,
     WINDOW,
     Appended,
@@ -20,6 +19,7 @@ from coordinator.engines.shared.core.ports import (
     SharedLog,
     SnapshotManifest,
 )
+from coordinator.wire.limits import BATCH_BYTES_MAX
 from tests.engines.shared_core.batches import ALL, fill, gathered, read
 from tests.engines.shared_core.conftest import Join
 from tests.engines.shared_core.systems import MakeLog

@@ -7,7 +7,6 @@ import pytest
 
 from coordinator.engines.shared.core import liveness, order, ports
 from coordinator.engines.shared.core.batch import (
-    COMMAND_BYTES_MAX,
     MESSAGE_BYTES_MAX,
     BatchContents,
     LogPlace,
@@ -26,6 +25,7 @@ from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.entry import granted_at
 from coordinator.wire.command import LeaseExpire, MemberPublish
+from coordinator.wire.limits import BATCH_BYTES_MAX, COMMAND_BYTES_MAX
 from coordinator_sdk.errors import (
     InvalidRequest,
     NoSpace,
@@ -184,7 +184,7 @@ def test_a_command_too_large_for_a_batch_is_refused():
     half = [replica.propose(Put(b"half", bytes(COMMAND_BYTES_MAX // 2))) for _ in range(5)]
     replica.settle()
     assert all(each.outcome.error is None for each in half)
-    assert max(len(each.data) for each in cluster.system.batches.values()) < ports.BATCH_BYTES_MAX
+    assert max(len(each.data) for each in cluster.system.batches.values()) < BATCH_BYTES_MAX
 
 
 def test_no_batch_exceeds_the_logs_size_limit():
@@ -204,7 +204,7 @@ def test_no_batch_exceeds_the_logs_size_limit():
     assert largest.outcome.error is None
     assert answers == [[0] * 9999 + [5000]]
     sizes = [len(batch.data) for batch in cluster.system.batches.values()]
-    assert COMMAND_BYTES_MAX < max(sizes) < ports.BATCH_BYTES_MAX
+    assert COMMAND_BYTES_MAX < max(sizes) < BATCH_BYTES_MAX
 
 
 def test_manual_membership_changes_are_refused():

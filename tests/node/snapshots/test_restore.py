@@ -16,6 +16,7 @@ import pytest
 from coordinator.config import Config
 from coordinator.domains import DOMAINS
 from coordinator.engines.raft.boot import boot
+from coordinator.engines.raft.engine import RaftEngine
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership.bootstrap import Origin, founder, initial_cluster
 from coordinator.node.node import Node
@@ -336,7 +337,7 @@ async def test_restores_do_not_overlap_with_a_wrong_clock(tmp_path: Path):
         machine = SystemEnvironment()
         machine.wall_ms = lambda wall_ms=wall_ms: wall_ms  # type: ignore[method-assign,misc]
         await restored(backup, tmp_path / str(number))
-        node = Node(config(tmp_path / str(number)), DOMAINS, machine)
+        node = Node(config(tmp_path / str(number)), DOMAINS, RaftEngine(), machine)
         await node.start()
         assert revision + REVISIONS_SKIPPED < node.revision < 1 << 53
         begun.append(node.revision)
@@ -351,7 +352,7 @@ async def test_restores_do_not_overlap_with_a_wrong_clock(tmp_path: Path):
 
 async def bereaved(path: Path) -> dict[bytes, bytes]:
     """Make the directory of a member whose peers are lost; some of its log is in no database."""
-    node = Node(config(path), DOMAINS)
+    node = Node(config(path), DOMAINS, RaftEngine())
     await node.start()
     await fill(node)
     node.machine.conf_state = ConfState(voters=(5, 6, node.member_id))

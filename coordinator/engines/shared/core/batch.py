@@ -7,12 +7,10 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from coordinator.engines.shared.core.ports import BATCH_BYTES_MAX, LogRefused
+from coordinator.engines.shared.core.ports import LogRefused
 
 COMMANDS_MAX: Final = 1024
 """Most commands in one batch."""
-COMMAND_BYTES_MAX: Final = BATCH_BYTES_MAX - (128 << 10)
-"""Limit on a batch's commands together, and so on a single one; the rest is for other fields."""
 RENEWALS_MAX: Final = 4096
 """Most leases that one batch renews."""
 MESSAGE_BYTES_MAX: Final = 64 << 10

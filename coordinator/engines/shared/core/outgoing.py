@@ -16,7 +16,6 @@ from msgspec import Struct
 
 from coordinator.engines.shared.core import timelines
 from coordinator.engines.shared.core.batch import (
-    COMMAND_BYTES_MAX,
     COMMANDS_MAX,
     MESSAGE_BYTES_MAX,
     RENEWALS_MAX,
@@ -28,6 +27,7 @@ from coordinator.replica.effects import Proposal, no_leader, refuse_late, too_la
 from coordinator.replica.replica import QUEUE_MAX
 from coordinator.wire.command import TimelineBegin
 from coordinator.wire.etcd_texts import TIMED_OUT
+from coordinator.wire.limits import COMMAND_BYTES_MAX
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,

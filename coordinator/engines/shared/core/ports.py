@@ -21,8 +21,6 @@ WINDOW: Final = 1024
 
 All replicas of a cluster must agree on it, so it never changes.
 """
-BATCH_BYTES_MAX: Final = 1 << 20
-"""Largest size of a batch."""
 PIECE_BYTES_MAX: Final = 1 << 20
 """Largest size of a piece of a snapshot."""
 RETRY_MS: Final = 100
