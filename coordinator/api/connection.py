@@ -175,10 +175,8 @@ class Connection(Responder):
         is_full: Whether the client reads too slowly; its streams are paused meanwhile.
         is_awaiting_token: Whether its token has expired, and its streams end soon unless the client
             sends another one.
-        in_flight: The number of unanswered requests.
         streams: The open streams by the id of the request that opened them.
         requests: The requests that opened the streams, kept to re-authorize them.
-        opening: The ids of the streams whose opening request is not answered yet.
         watches: The sink to which the hub delivers the events of its watches.
         quota_use: Counts its streams against the caller's quota; None where they are not counted.
         slot: Its connection slot; None where something else holds the slot.
@@ -201,10 +199,13 @@ class Connection(Responder):
         self.is_full = False
         self.is_closed = False
         self.is_awaiting_token = False
-        self.in_flight = 0
+        self._in_flight = 0
         self.streams: dict[int, OpenStream] = {}
         self.requests: dict[int, Struct] = {}
-        self.opening: set[int] = set()
+        self._opening: set[int] = set()
+        """The unanswered requests that hold something: a stream, or the bytes of a large change.
+
+        The failure of a stream answers its request only while the id is in here."""
         self.watches = WatchSink(self)
         self.quota_use: QuotaUse | None = None
         self.slot: ConnectionSlot | None = None
@@ -241,6 +242,29 @@ class Connection(Responder):
             self.fail(id, error)
 
     # Shared by all kinds of connection.
+
+    @property
+    def in_flight(self) -> int:
+        """The number of unanswered requests that count towards the connection's limit."""
+        return self._in_flight
+
+    def suspend_request(self, id: int) -> None:
+        """Stop counting and timing a request whose duration another client decides.
+
+        Call `resume_request` before answering it.
+        """
+        if self.clocks:
+            self.clocks.pop(id, None)
+        self._in_flight -= 1
+
+    def resume_request(self) -> None:
+        """Count a suspended request again, because it is about to be answered."""
+        self._in_flight += 1
+
+    def fail_answered(self, id: int, error: CoordinatorError) -> None:
+        """Report that the stream of a request that was already answered could not be opened."""
+        self._in_flight += 1  # Without an open stream, `fail` counts as the request's answer.
+        self.fail(id, error)
 
     def fail(self, id: int, error: Exception) -> None:
         """Refuse request ``id``, or end stream ``id``; an unexpected exception is logged."""
@@ -403,7 +427,11 @@ class Connection(Responder):
                 stream_id: self.requests[stream_id] for stream_id in self.streams if stream_id != id
             }
         self.requests[id] = request
-        self.opening.add(id)
+        self._opening.add(id)
+
+    def mark_answered(self, id: int) -> None:
+        """Record that the request that opened stream ``id`` has its answer."""
+        self._opening.discard(id)
 
     def close_stream(self, id: int) -> OpenStream | None:
         """Unregister a stream without cancelling it; return it, or None if it is not open."""
@@ -414,7 +442,7 @@ class Connection(Responder):
 
     def unanswered(self) -> None:
         """Count a request as finished without answering it."""
-        self.in_flight -= 1
+        self._in_flight -= 1
 
     def spawn(self, id: int, work: Coroutine[Any, Any, None]) -> None:
         """Serve request ``id`` in a task, and answer it with the error if that fails."""

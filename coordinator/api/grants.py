@@ -156,10 +156,9 @@ class NewGrants:
                 authorize(connection.node, connection.caller, request)
                 connection.open_stream(id, follower, request)
             except CoordinatorError as error:
-                connection.in_flight += 1  # It was answered, and `fail` counts as an answer.
-                connection.fail(id, error)
+                connection.fail_answered(id, error)
                 continue
-            connection.opening.discard(id)
+            connection.mark_answered(id)
             follower.open()
             follower.send_state()
 

@@ -121,12 +121,12 @@ class Person(Connection):
 
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
         """Record a response."""
-        self.opening.discard(id)
+        self.mark_answered(id)
         self._answers[id].set_result(result)
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
         """Record an error, or the end of a stream."""
-        self.opening.discard(id)
+        self.mark_answered(id)
         stream = self.streams.pop(id, None)
         if stream is not None:
             stream.cancel()

@@ -24,7 +24,7 @@ BEGIN = "<!-- compiled: written by `python -m tests.bench.compiled` -->"
 END = "<!-- end of compiled -->"
 
 COMPILED: Final = (
-    *("etcd/http2/connection.py", "etcd/http2/headers.py", "etcd/http2/outgoing.py"),
+    *("etcd/http2/connection.py", "etcd/http2/headers.py"),
     *("grpc/frames.py", "grpc/hpack_decoder.py", "keyspace/*.py", "node/loop.py", "raft/*.py"),
     *("replica/entry.py", "replica/machine.py", "replica/raft_order.py", "replica/replica.py"),
     *("storage/group.py", "storage/segments.py", "storage/wal.py"),

@@ -24,9 +24,9 @@ from coordinator.api.limits.settings import Limits
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS, apis
+from coordinator.node.clients.turns import Turns
 from coordinator.node.containment import Containment
 from coordinator.node.peers.relay import Relay
-from coordinator.node.serving.turns import Turns
 from coordinator.operations import keyspace, sessions
 from coordinator.operations import watches as streams
 from coordinator.state.keyspace import SYSTEM
@@ -224,13 +224,13 @@ class TestedConnection(Connection):
         self.ids = 0
 
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
-        self.opening.discard(id)
+        self.mark_answered(id)
         self.answers[id] = (revision, result)
         self.order.append(("answer", id))
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
         self.streams.pop(id, None)
-        self.opening.discard(id)
+        self.mark_answered(id)
         self.failures[id] = error
         self.order.append(("failure", id))
 

@@ -37,7 +37,7 @@ TARGETS: dict[str, tuple[str, ...]] = {
     "http2_client": (*_HTTP2, "coordinator.engines.etcd.grpc_client"),
     "http2_server": (
         *_HTTP2,
-        *("coordinator.server.etcd.http2.connection", "coordinator.server.etcd.http2.outgoing"),
+        "coordinator.server.etcd.http2.connection",
         *("coordinator.server.etcd.http2.headers", "coordinator.server.etcd.http2.compression"),
         *("coordinator.server.etcd.http2.grpc_router", "coordinator.server.etcd.http2.grpc_stream"),
     ),

@@ -70,7 +70,7 @@ class HttpStream(Connection):
 
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
         """Start the response, as the stream is open."""
-        self.opening.discard(id)
+        self.mark_answered(id)
         if not self.opened.done():
             self.opened.set_result(None)
 

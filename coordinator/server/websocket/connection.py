@@ -30,7 +30,6 @@ from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import stop
 from coordinator.api.retries import retry_error
-from coordinator.node.status import client_urls
 from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
 from coordinator.server.websocket.greeting import Greeting, greet, record_departure
 from coordinator.server.websocket.handshake import (
@@ -96,7 +95,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._is_open = self._is_closing = self._is_greeted = False
         self.greeting: Greeting | None = None
         self.parts = Parts(self)
-        self.large = ConnectionLargeChanges(self, serving.large_change_budget)
+        self._large = ConnectionLargeChanges(self, serving.large_change_budget)
         self._first_byte = self._message_max = 0
         self._decode = serving.decoders[JSON.name].decode_timed
         self._buffer = bytearray()
@@ -131,7 +130,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._timer.cancel()
         for queued in (self._backlog, self._deferred, self._items):
             queued.clear()
-        self.large.end()
+        self._large.end()
         self.end()
 
     def eof_received(self) -> bool:
@@ -147,7 +146,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     def send_away(self, error: CoordinatorError, reason: str) -> None:
         """Close, and give the client the URLs of the other members to connect to."""
         if self._is_open and not self._is_closing:
-            others = client_urls(self.node, others_only=True)
+            others = self.node.client_urls(others_only=True)
             self._items.append(self.codec.encode_closing(error, others))
             self.close(CloseCode.SERVICE_RESTART, reason)
 
@@ -396,18 +395,18 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._accounts.count(self.caller.origin, len(requests))
         self._serving.dispatcher.check_sizes(len(payload), requests, failures)
         for id, failed in failures:
-            self.in_flight += 1
+            self._in_flight += 1
             self.fail(id, retry_error(self, id, failed))
         if len(payload) > SMALL_BYTES:
-            self.large.take(requests, len(payload))
+            self._count_large(requests, len(payload))
         count = len(requests)
         if (
             self._is_greeted
             and not self._backlog
             and not self.is_full
-            and self.in_flight + count <= self.limits.in_flight
+            and self._in_flight + count <= self.limits.in_flight
         ):
-            self.in_flight += count
+            self._in_flight += count
             self.sent_ms = sent_ms
             table, plain, position = self._table, self._plain, 0
             while position < count:
@@ -429,13 +428,18 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 except Exception as error:
                     self.fail(request.id, error)
                 if REQUESTS_PER_TURN <= position < count:
-                    self.in_flight -= count - position
+                    self._in_flight -= count - position
                     self._backlog.extend([(each, sent_ms) for each in requests[position:]])
                     self._wait_for_turn()
                     break
         else:
             self._backlog.extend([(request, sent_ms) for request in requests])
             self.pump()
+
+    def _count_large(self, requests: Sequence[Request[Any]], size: int) -> None:
+        id = self._large.take(requests, size)
+        if id is not None:
+            self._opening.add(id)  # Answers check this one set, which is usually empty.
 
     def pump(self) -> None:
         """Serve waiting requests as far as the limits allow, and pause reading while any wait."""
@@ -445,13 +449,13 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self._wait_for_turn()
                 break
             if not self._is_greeted:
-                if self.in_flight:
+                if self._in_flight:
                     break
                 self._greet(backlog.popleft()[0])
                 continue
-            if self.in_flight >= limit or self.is_full:
+            if self._in_flight >= limit or self.is_full:
                 break
-            self.in_flight += 1
+            self._in_flight += 1
             request, self.sent_ms = backlog.popleft()
             self._serve(request)
             served += 1
@@ -484,7 +488,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     # ------------------------------------------------------------- the greeting
 
     def _greet(self, request: Request[Any]) -> None:
-        self.in_flight += 1
+        self._in_flight += 1
         if type(request.body) in BEFORE_HELLO:
             self._serve(request)
         else:
@@ -500,11 +504,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def answer(self, id: int, revision: int, result: Struct | Raw | None) -> None:
         """Answer request ``id``."""
-        self.in_flight -= 1
+        self._in_flight -= 1
         if self.clocks:
             stop(self.clocks, id)
-        if self.opening:
-            self.large.answered(id)
+        if self._opening:
+            self._opening.discard(id)
+            self._large.answered(id)
         self.put(self.codec.encode_result(id, revision, result))
 
     async def answer_long(self, id: int, revision: int, result: Struct) -> None:
@@ -520,13 +525,14 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             for id, _, _ in answers:
                 self.fail(id, error)
             return
-        self.in_flight -= len(answers)
+        self._in_flight -= len(answers)
         if self.clocks:
             for id, _, _ in answers:
                 stop(self.clocks, id)
-        if self.opening:
-            for id in self.opening.intersection([id for id, _, _ in answers]):
-                self.large.answered(id)
+        if self._opening:
+            for id in self._opening.intersection([id for id, _, _ in answers]):
+                self._opening.discard(id)
+                self._large.answered(id)
         self.put(items[0])
         if self._items and not self.parts.waiting:
             self._items += items[1:]
@@ -539,9 +545,10 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self.clocks:
             stop(self.clocks, id)
         stream = self.close_stream(id)
-        if stream is None or id in self.opening:
-            self.in_flight -= 1
-            self.large.answered(id)
+        if stream is None or id in self._opening:
+            self._in_flight -= 1
+            self._opening.discard(id)
+            self._large.answered(id)
         if stream is not None:
             stream.cancel()
         self.put(self.codec.encode_failure(id, error))

@@ -55,20 +55,17 @@ class _WaitingCaller:
         self.name = caller.actor or address_of(caller.origin)
         self._connection = connection
         self._id = id
-        # The client that answers decides how long it takes, so it is neither timed nor in flight.
-        if connection.clocks:
-            connection.clocks.pop(id, None)
-        connection.in_flight -= 1
+        connection.suspend_request(id)  # The client that answers decides how long it takes.
 
     def answer(self, answer: TopicAnswer) -> None:
         """Answer the client."""
         connection = self._connection
-        connection.in_flight += 1
+        connection.resume_request()
         connection.answer(self._id, connection.node.keyspace.revision, answer)
 
     def fail(self, error: CoordinatorError) -> None:
         """Fail the client's request."""
-        self._connection.in_flight += 1
+        self._connection.resume_request()
         self._connection.fail(self._id, error)
 
 

@@ -13,8 +13,7 @@ import pytest_asyncio
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.frames import H2Error
-from coordinator.server.etcd.http2.connection import CONTINUATIONS_MAX
-from coordinator.server.etcd.http2.outgoing import FRAME_BUDGET, RESET_BUDGET
+from coordinator.server.etcd.http2.connection import CONTINUATIONS_MAX, FRAME_BUDGET, RESET_BUDGET
 from coordinator.server.http.protocol import HTTP2_PREFACE
 from tests.api.member import Running, few, running, until
 from tests.server.etcd.client import Grpc, Refused, connected
