@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from coordinator.domains.elections.model import ELECTIONS
 from coordinator.state.access.rules import allowed, listing
-from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.planned_handover import HandOver
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
@@ -21,14 +21,21 @@ from coordinator_sdk.protocol.elections import (
     ElectionResign,
     ElectionTicket,
 )
+from coordinator_sdk.protocol.tickets import TicketState
 
 _HAND_OVER = HandOver(ELECTIONS)
 _OWN = allowed("election:campaign", owners=ELECTIONS.sessions)
 
+
+def apply_campaign(txn: DomainTxn, command: ElectionCampaign) -> TicketState:
+    """Elect a candidate at once, or queue it."""
+    return ELECTIONS.acquire(txn, command, value=command.value, holds=command.holds)
+
+
 DOMAIN = Domain(
     ELECTIONS.domain,
     commands={
-        ElectionCampaign: DomainCommand(ELECTIONS.acquire, _OWN),
+        ElectionCampaign: DomainCommand(apply_campaign, _OWN),
         ElectionProclaim: DomainCommand(ELECTIONS.proclaim, _OWN),
         ElectionResign: DomainCommand(ELECTIONS.release, _OWN),
         ElectionCancel: DomainCommand(

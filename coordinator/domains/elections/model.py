@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from coordinator.state.domain import Records
 from coordinator.state.grants.grant_views import GrantView
-from coordinator.state.grants.queue import GrantQueue
+from coordinator.state.grants.queue import ExclusiveQueue
 from coordinator_sdk.protocol.elections import (
     ElectionCandidate,
     ElectionChange,
@@ -24,7 +24,7 @@ ELECTED = "elected"
 PROCLAIMED = "proclaimed"
 VACANT = "vacant"
 
-ELECTIONS = GrantQueue("elections", ElectionResult)
+ELECTIONS = ExclusiveQueue("elections", ElectionResult)
 VIEW = GrantView(ELECTIONS, ElectionInfo, ElectionLeader, ElectionCandidate)
 
 

@@ -32,8 +32,7 @@ class _Claim(Struct):
     session: int
     owner: str
     ticket: str
-    reason: str
-    timeout_ms: int = 0
+    timeout_ms: int | None = 0
 
 
 def apply_start(txn: DomainTxn, command: JobStart) -> JobStartResult:
@@ -47,8 +46,8 @@ def apply_start(txn: DomainTxn, command: JobStart) -> JobStartResult:
     if job.state == DONE:
         return JobStartResult(0, job)
     ticket = f"{session:x}.{command.owner}"
-    claim = _Claim(namespace, name, session, command.owner, ticket, command.work)
-    token = RUNNERS.acquire(txn, claim).token
+    claim = _Claim(namespace, name, session, command.owner, ticket)
+    token = RUNNERS.acquire(txn, claim, reason=command.work).token
     return JobStartResult(token, model.job_view(txn, namespace, name))
 
 
@@ -64,15 +63,15 @@ def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
         return JobResult(ended.mod_revision, False)
     holder = decode_holder(model.end_run(txn, command).value)
     record = RunRecord(
-        command.token,
-        holder.since_ms,
-        txn.meta.clock_ms,
-        b"" if command.error else command.outcome,
-        command.error or "",
-        holder.reason,
-        holder.application,
-        holder.host,
-        holder.pid,
+        token=command.token,
+        started_ms=holder.since_ms,
+        ended_ms=txn.meta.clock_ms,
+        outcome=b"" if command.error else command.outcome,
+        error=command.error or "",
+        work=holder.reason,
+        application=holder.application,
+        host=holder.host,
+        pid=holder.pid,
     )
     txn.put(key, model.encode(record))
     return JobResult(txn.revision)

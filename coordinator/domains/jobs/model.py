@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from coordinator.state.domain import DomainTxn, ListableRecords, Records
 from coordinator.state.grants.grant_records import decode_holder
-from coordinator.state.grants.queue import GrantQueue
+from coordinator.state.grants.queue import ExclusiveQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.jobs import (
     DONE,
@@ -38,7 +38,7 @@ from coordinator_sdk.protocol.jobs import (
 )
 from coordinator_sdk.protocol.kv import KeyValue
 
-RUNNERS = GrantQueue("jobs", JobResult)
+RUNNERS = ExclusiveQueue("jobs", JobResult)
 
 
 class RunRecord(Struct, array_like=True):
@@ -112,28 +112,28 @@ def _view(namespace: str, name: str, runner: KeyValue | None, ended: KeyValue | 
 
 def _run(record: RunRecord) -> JobRun:
     return JobRun(
-        record.token,
-        FAILED if record.error else DONE,
-        record.started_ms,
-        record.ended_ms,
-        record.outcome,
-        record.error,
-        record.work,
-        record.application,
-        record.host,
-        record.pid,
+        token=record.token,
+        state=FAILED if record.error else DONE,
+        started_ms=record.started_ms,
+        ended_ms=record.ended_ms,
+        outcome=record.outcome,
+        error=record.error,
+        work=record.work,
+        application=record.application,
+        host=record.host,
+        pid=record.pid,
     )
 
 
 def _runner(record: KeyValue) -> JobRunner:
     holder = decode_holder(record.value)
     return JobRunner(
-        record.create_revision,
-        record.lease,
-        holder.owner,
-        holder.since_ms,
-        holder.reason,
-        holder.application,
-        holder.host,
-        holder.pid,
+        token=record.create_revision,
+        session=record.lease,
+        owner=holder.owner,
+        since_ms=holder.since_ms,
+        work=holder.reason,
+        application=holder.application,
+        host=holder.host,
+        pid=holder.pid,
     )

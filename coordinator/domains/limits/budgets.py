@@ -126,7 +126,7 @@ class BudgetQueue(PermitQueue):
             claim = LimitSettle(*scope, ended.owner, ended.token, ended.used)
             if is_held_by(held := txn.get(self.grant_key(claim)), claim):
                 self._end_batch(txn, request.namespace, request.name, held, ended.used)
-        return super().acquire(txn, request)
+        return self._acquire_permits(txn, request, self._require_limit)
 
     def release(self, txn: DomainTxn, request: Any) -> Struct:
         """End a batch, and grant its unused units to waiters.

@@ -25,7 +25,8 @@ from msgspec import Struct
 from coordinator.state.domain import DomainTxn, ListableRecords, Records
 from coordinator.state.grants.grant_records import Holder
 from coordinator.state.grants.grant_views import GrantView
-from coordinator.state.grants.queue import GrantQueue
+from coordinator.state.grants.queue import ExclusiveQueue
+from coordinator.state.grants.requests import Claim
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.kv import KeyValue
@@ -108,21 +109,35 @@ decode = msgspec.msgpack.Decoder(ScheduleRecord).decode
 decode_run = msgspec.msgpack.Decoder(ScheduledRunInfo).decode
 
 
-class WorkerQueue(GrantQueue):
+class WorkerQueue(ExclusiveQueue):
     """The workers of schedules: each waits for a lock, which it holds while it runs."""
 
     def close(self, txn: DomainTxn, namespace: str, name: str) -> None:
         """Let the cluster hold the lock, so that workers wait for the next planned time."""
         key = self.holder_key(namespace, name)
         txn.delete(key)
-        txn.put(key, encode(Holder("", "", txn.meta.clock_ms, "", "", "", 0, b"")))
+        txn.put(
+            key,
+            encode(
+                Holder(
+                    owner="",
+                    ticket="",
+                    since_ms=txn.meta.clock_ms,
+                    reason="",
+                    application="",
+                    host="",
+                    pid=0,
+                    value=b"",
+                )
+            ),
+        )
 
     def open(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
         """Free the lock; return the holder record of the first worker, if one was waiting."""
         txn.delete(self.holder_key(namespace, name))
         return self._grant_next_waiter(txn, namespace, name)
 
-    def check_holder(self, txn: DomainTxn, claim: object) -> None:
+    def check_holder(self, txn: DomainTxn, claim: Claim) -> None:
         """Check by its fencing token that a request is from the running worker.
 
         Raises:
@@ -204,15 +219,15 @@ def _summary(records: Records, namespace: str, record: KeyValue) -> ScheduleInfo
 def _view(records: Records, namespace: str, name: str, record: KeyValue) -> ScheduleInfo:
     schedule = decode(record.value)
     return ScheduleInfo(
-        namespace,
-        name,
-        schedule.every,
-        schedule.zone,
-        schedule.overlap,
-        schedule.late_ms,
-        schedule.tries,
-        schedule.keep,
-        schedule.is_paused,
-        schedule.next_ms,
-        records.count(*WORKERS.waiters(namespace, name)),
+        namespace=namespace,
+        name=name,
+        every=schedule.every,
+        zone=schedule.zone,
+        overlap=schedule.overlap,
+        late_ms=schedule.late_ms,
+        tries=schedule.tries,
+        keep=schedule.keep,
+        paused=schedule.is_paused,
+        next_ms=schedule.next_ms,
+        ready=records.count(*WORKERS.waiters(namespace, name)),
     )

@@ -6,9 +6,11 @@ of locks.
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from coordinator.domains.semaphores.model import SEMAPHORES
 from coordinator.state.access.rules import allowed, listing
-from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,
@@ -21,13 +23,19 @@ from coordinator_sdk.protocol.semaphores import (
 
 _OWN = allowed("lock:acquire", owners=SEMAPHORES.sessions)
 
+
+def apply_cancel(txn: DomainTxn, command: SemaphoreCancel) -> Struct:
+    """Cancel a ticket, which then reports the command's reason."""
+    return SEMAPHORES.cancel(txn, command, command.reason)
+
+
 DOMAIN = Domain(
     SEMAPHORES.domain,
     commands={
         SemaphoreAcquire: DomainCommand(SEMAPHORES.acquire, _OWN, since=2),
         SemaphoreRelease: DomainCommand(SEMAPHORES.release, _OWN, since=2),
         SemaphoreCancel: DomainCommand(
-            SEMAPHORES.cancel,
+            apply_cancel,
             allowed("lock:acquire", owners=SEMAPHORES.sessions, otherwise="lock:force-release"),
             since=2,
         ),

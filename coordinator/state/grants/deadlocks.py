@@ -46,10 +46,11 @@ from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.tickets import QUEUED, Awaited
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from coordinator.state.domain import DomainTxn, Records
     from coordinator.state.grants.grant_records import PermitWaiter, Waiter
+    from coordinator.state.grants.requests import Acquire
     from coordinator_sdk.protocol.kv import KeyValue
 
 EXAMINED_MAX = 100
@@ -89,14 +90,15 @@ _decode_keys = msgspec.msgpack.Decoder(list[bytes]).decode
 # ----------------------------------------------------------------- what waiters hold
 
 
-def note_holds(txn: DomainTxn, wait: Wait, request: Any) -> bytes:
+def note_holds(txn: DomainTxn, wait: Wait, request: Acquire, holds: Sequence[Guard]) -> bytes:
     """Record the grants that a new waiter holds, and refuse it if it closes a cycle.
 
     Args:
         txn: The transaction that has queued it.
         wait: What it waits for.
-        request: Its request, with guards in ``holds``. Grants that have ended, or belong to another
-            user, are ignored.
+        request: The waiter's request.
+        holds: The grants that the waiter keeps meanwhile. Those that have ended, or belong to
+            another user, are ignored.
 
     Returns:
         The value for its ``owner`` record, which `forget_holds` needs later.
@@ -107,7 +109,7 @@ def note_holds(txn: DomainTxn, wait: Wait, request: Any) -> bytes:
     actor = session_record(txn, request.session).actor
     keys = []
     is_awaited = False
-    for held in request.holds:
+    for held in holds:
         if live_holder(txn, held) and session_record(txn, held.session).actor == actor:
             key = _blocked_key(held)
             txn.put(key, encode(Blocked(held.token, wait)), request.session)

@@ -26,7 +26,7 @@ also has ``(ns, locks, set, name, order)`` in each queue, which holds its `Wait`
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, TypeGuard
+from typing import TYPE_CHECKING, TypeGuard
 
 import msgspec
 from msgspec import Struct
@@ -35,6 +35,7 @@ from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
 
 if TYPE_CHECKING:
+    from coordinator.state.grants.requests import Acquire, Claim, OwnerRequest
     from coordinator.state.sessions.records import SessionRecord
     from coordinator_sdk.protocol.kv import KeyValue
 
@@ -165,18 +166,20 @@ NOBODY = Holder("", "", 0, "", "", "", 0, b"")
 WaiterFields = tuple[str, str, int, int | None, str, str, str, int, bytes]
 
 
-def waiter_fields(request: Any, session: SessionRecord, since_ms: int) -> WaiterFields:
+def waiter_fields(
+    request: Acquire, session: SessionRecord, since_ms: int, reason: str, value: bytes = b""
+) -> WaiterFields:
     """Return the fields of a request's `Waiter`, with which all longer waiter records begin."""
     return (
         request.owner,
         request.ticket,
         since_ms,
         request.timeout_ms,
-        getattr(request, "reason", ""),
+        reason,
         session.application,
         session.host,
         session.pid,
-        getattr(request, "value", b""),
+        value,
     )
 
 
@@ -231,7 +234,7 @@ def order_of(waiter_key: bytes) -> int:
     return int.from_bytes(waiter_key[-8:], "big")
 
 
-def permit_key(domain: str, claim: Any) -> bytes:
+def permit_key(domain: str, claim: OwnerRequest) -> bytes:
     """Return the key of one owner's holder record, where several may hold at once.
 
     Args:
@@ -246,7 +249,7 @@ def is_shared_marker(held: KeyValue) -> bool:
     return not held.lease
 
 
-def is_held_by(held: KeyValue | None, claim: Any) -> TypeGuard[KeyValue]:
+def is_held_by(held: KeyValue | None, claim: Claim) -> TypeGuard[KeyValue]:
     """Return whether a holder record has the token, session and owner of a guard or request."""
     return (
         held is not None

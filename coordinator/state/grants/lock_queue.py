@@ -17,7 +17,7 @@ all are held, and two sets of the same locks cannot deadlock.
 from __future__ import annotations
 
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from msgspec.structs import astuple
 
@@ -28,9 +28,11 @@ from coordinator.state.grants.grant_records import (
     NOBODY,
     SHARING_FORMAT,
     Holder,
+    PermitWaiter,
     SetWaiter,
     SoleHolder,
     TicketRecord,
+    Waiter,
     decode_holder,
     decode_sole_holder,
     decode_ticket,
@@ -44,7 +46,7 @@ from coordinator.state.grants.grant_records import (
     waiter_fields,
 )
 from coordinator.state.grants.permits import SERVED_PER_ENTRY
-from coordinator.state.grants.queue import GrantQueue, not_held
+from coordinator.state.grants.queue import GrantQueue, not_held, waits_for_itself
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound, NotHeld, WouldDeadlock
 from coordinator_sdk.protocol.kv import Guard
@@ -54,27 +56,81 @@ if TYPE_CHECKING:
     from msgspec import Struct
 
     from coordinator.state.domain import DomainTxn, Records
+    from coordinator.state.grants.requests import Claim, OwnerRequest, TicketRequest
     from coordinator_sdk.protocol.kv import KeyValue
+    from coordinator_sdk.protocol.locks import LockAcquire, LockForceRelease
+
+_SHARED = 1
+"""The `PermitWaiter.permits` of a waiter that wants to share a lock."""
 
 
 class LockQueue(GrantQueue):
-    """The locks of a domain and their queues; takes requests as `GrantQueue` does."""
-
-    may_share = True
+    """The locks of a domain and their queues."""
 
     def sharers(self, namespace: str, name: str) -> tuple[bytes, bytes]:
         """Return the key range of a lock's shared holders."""
         start, end = self.holders(namespace, name)
         return start + b"\0", end
 
-    def followed_key(self, records: Records, request: Any) -> bytes:
+    def followed_key(self, records: Records, request: TicketRequest) -> bytes:
         """Return the key to watch: a shared holder's ticket, or an exclusive holder's record."""
         key = self.ticket_key(request.namespace, request.name, request.ticket)
         return key if records.get(key) else self.holder_key(request.namespace, request.name)
 
     # ------------------------------------------------------------- commands
 
-    def share(self, txn: DomainTxn, request: Any) -> TicketState:
+    def acquire(self, txn: DomainTxn, request: LockAcquire) -> TicketState:
+        """Grant a lock at once or join its queue; for an existing ticket, return its state.
+
+        Raises:
+            SessionNotFound: The session has ended.
+            AlreadyExists: The ticket belongs to another session.
+            WouldDeadlock: This owner already holds or awaits the lock, or waiting would close a
+                cycle of waiters.
+        """
+        if request.also:
+            return self._acquire_set(txn, request)
+        namespace, name, session = request.namespace, request.name, request.session
+        owner, ticket = request.owner, request.ticket
+        client = session_record(txn, session)
+        held_key = self.holder_key(namespace, name)
+        held = txn.get(held_key)
+        holder = NOBODY if held is None else decode_holder(held.value)
+        ticket_key = self.ticket_key(namespace, name, ticket)
+        # A sole holder's ticket has no record of its own.
+        earlier = txn.get(ticket_key) or (held if holder.ticket == ticket else None)
+        if earlier is not None:
+            return self._existing_ticket(txn, request, earlier.lease)
+        is_shared_now = held is not None and is_shared_marker(held)
+        if is_shared_now:
+            is_holder = self._is_sharer(txn, request)
+        else:
+            is_holder = held is not None and held.lease == session and holder.owner == owner
+        owner_key = systemkey.pack(namespace, self.domain, "owner", name, session, owner)
+        if is_holder or txn.get(owner_key):
+            raise waits_for_itself(owner, name)
+        # `on_lease_end` may still be pending for the last holder: waiters come first.
+        if held is None:
+            held = self._grant_next_waiter(txn, namespace, name)
+        elif is_shared_now:
+            held = self._grant_next_if_no_sharers(txn, namespace, name)
+        now_ms, reason = txn.meta.clock_ms, request.reason
+        if held is None or (request.shared and is_shared_marker(held)):
+            holder = Holder(
+                owner, ticket, now_ms, reason, client.application, client.host, client.pid, b""
+            )
+            if not request.shared:
+                held = txn.put(held_key, encode(holder), session)
+                return TicketState(ticket, GRANTED, token=held.create_revision)
+            if token := self._join_readers(txn, namespace, name, holder, session):
+                return TicketState(ticket, GRANTED, token=token)
+        if request.timeout_ms is not None and request.timeout_ms <= 0:
+            return self._not_waiting(txn, request)
+        fields = waiter_fields(request, client, now_ms, reason)
+        waiter = PermitWaiter(*fields, _SHARED) if request.shared else Waiter(*fields)
+        return self._enqueue(txn, request, waiter, ticket_key, owner_key, request.holds)
+
+    def share(self, txn: DomainTxn, request: Claim) -> TicketState:
         """Downgrade an exclusive lock to shared; its holder gets a new token.
 
         Raises:
@@ -96,7 +152,7 @@ class LockQueue(GrantQueue):
                 self._grant_readers_and_sets(txn, namespace, name)
         return TicketState(holder.ticket, GRANTED, token=token)
 
-    def force_release(self, txn: DomainTxn, request: Any) -> Struct:
+    def force_release(self, txn: DomainTxn, request: LockForceRelease) -> Struct:
         """Take a lock from its holder or shared holders, whose tickets then report the reason.
 
         Raises:
@@ -121,7 +177,8 @@ class LockQueue(GrantQueue):
             proof = f"ticket {request.ticket!r}" if request.ticket else f"token {token}"
             raise NotHeld(f"{name!r} is not held with {proof}", name=name, token=token)
         if not is_shared:
-            return super().force_release(txn, request)
+            held = self.holder_for_operator(txn, request)
+            return self.revoke_grant(txn, namespace, name, held, request.reason)
         for holder in chosen:
             ticket, reason = decode_holder(holder.value).ticket, request.reason
             self._end_grant(txn, namespace, name, holder)
@@ -129,21 +186,21 @@ class LockQueue(GrantQueue):
                 self._end_ticket(txn, namespace, each, ticket, RELEASED, reason, holder.lease)
         return self._result(txn.revision, True)
 
-    def cancel(self, txn: DomainTxn, request: Any) -> Struct:
+    def cancel(self, txn: DomainTxn, request: TicketRequest) -> Struct:
         """Cancel a ticket: leave the queue, or release the lock if it was granted already."""
         sharer = self._sharer(txn, request)
         if sharer is not None:
             return self._end_grant(txn, request.namespace, request.name, sharer)
         return super().cancel(txn, request)
 
-    def _sharer(self, txn: DomainTxn, request: Any) -> KeyValue | None:
+    def _sharer(self, txn: DomainTxn, request: TicketRequest) -> KeyValue | None:
         """Return the record of the shared holder with the request's ticket, if there is one."""
         record = txn.get(self.ticket_key(request.namespace, request.name, request.ticket))
         if record is None or decode_ticket(record.value).state != GRANTED:
             return None
         return self._co_holder(txn, request.namespace, request.name, record)
 
-    def _require_holder(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def _require_holder(self, txn: DomainTxn, request: Claim) -> KeyValue:
         """Return the holder record of the request's owner, exclusive or shared."""
         held = txn.get(self.holder_key(request.namespace, request.name))
         if is_held_by(held, request):
@@ -154,7 +211,7 @@ class LockQueue(GrantQueue):
                 return held
         raise not_held(request, held)
 
-    def _shares(self, txn: DomainTxn, request: Any) -> bool:
+    def _is_sharer(self, txn: DomainTxn, request: LockAcquire) -> bool:
         """Return whether the request's owner is a shared holder already.
 
         Raises:
@@ -208,7 +265,7 @@ class LockQueue(GrantQueue):
         assert record is not None, "a queued ticket has a waiter"
         return [name, *decode_waiter(record.value).also]
 
-    def _acquire_set(self, txn: DomainTxn, request: Any) -> TicketState:
+    def _acquire_set(self, txn: DomainTxn, request: LockAcquire) -> TicketState:
         """Acquire a lock set, or join the queues of all its locks.
 
         Raises:
@@ -234,7 +291,8 @@ class LockQueue(GrantQueue):
         for name in names:  # Hooks for ended sessions may still be pending.
             self._grant_next_if_no_sharers(txn, namespace, name)
             self._grant_if_available(txn, namespace, name)
-        waiter = SetWaiter(*waiter_fields(request, client, txn.meta.clock_ms), int(request.shared))
+        fields = waiter_fields(request, client, txn.meta.clock_ms, request.reason)
+        waiter = SetWaiter(*fields, int(request.shared))
         order = txn.revision
         if self._are_available(txn, namespace, names, order, is_shared=request.shared):
             token = self._grant_set(txn, namespace, names, waiter, session)
@@ -249,7 +307,7 @@ class LockQueue(GrantQueue):
             txn.put(self.waiter_key(namespace, name, order), encode(waiter), session)
             txn.put(self._key("set", namespace, name, order), encode(wait), session)
             txn.put(self.ticket_key(namespace, name, ticket), ticket_record, session)
-        holds = note_holds(txn, wait, request) if request.holds else b""
+        holds = note_holds(txn, wait, request, request.holds) if request.holds else b""
         for name in names:
             owner_key = self._key("owner", namespace, name, session, request.owner)
             txn.put(owner_key, holds if name == request.name else b"", session)
@@ -265,7 +323,7 @@ class LockQueue(GrantQueue):
         is_granted = held is not None and decode_holder(held.value).ticket == ticket
         return held if is_granted else txn.get(self.ticket_key(namespace, name, ticket))
 
-    def _is_same_set(self, txn: DomainTxn, request: Any, earlier: KeyValue) -> bool:
+    def _is_same_set(self, txn: DomainTxn, request: LockAcquire, earlier: KeyValue) -> bool:
         """Return whether a ticket is for exactly the request's locks; True if it has ended."""
         namespace, name = request.namespace, request.name
         if earlier.key == self.holder_key(namespace, name):
@@ -278,7 +336,7 @@ class LockQueue(GrantQueue):
             return True
         return set(names) == {name, *request.also}
 
-    def _check_not_owned(self, txn: DomainTxn, request: Any, name: str) -> None:
+    def _check_not_owned(self, txn: DomainTxn, request: OwnerRequest, name: str) -> None:
         """Raise `WouldDeadlock` if the request's owner already holds or awaits a lock."""
         namespace, owner = request.namespace, (request.session, request.owner)
         held = txn.get(self.holder_key(namespace, name))
@@ -287,9 +345,7 @@ class LockQueue(GrantQueue):
             or txn.get(self._key("holder", namespace, name, *owner))
             or (held is not None and (held.lease, decode_holder(held.value).owner) == owner)
         ):
-            raise WouldDeadlock(
-                f"owner {request.owner!r} already holds or awaits {name!r}", name=name
-            )
+            raise waits_for_itself(request.owner, name)
 
     def can_follow(self, txn: DomainTxn, held: KeyValue, waiter: KeyValue) -> bool:
         """Return whether a waiter can be granted as soon as a holder's grant ends.
@@ -400,9 +456,28 @@ class LockQueue(GrantQueue):
             self._grant_next_if_no_sharers(txn, namespace, each)
             self._grant_if_available(txn, namespace, each)
 
+    def _grant_next_waiter(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+        """Grant a free lock to the head of its queue; return its holder record, None if none waits.
+
+        If the first waiter wants a lock set that is not free yet, return its waiter record instead:
+        the lock is reserved for that set, so a newcomer must treat it as held.
+        """
+        first = txn.scan(*self.waiters(namespace, name), limit=1)
+        if not first:
+            return None
+        waiter = decode_waiter(first[0].value)
+        if waiter.permits or waiter.also:
+            return self._grant_readers_and_sets(txn, namespace, name)
+        return self._make_sole_holder(txn, namespace, name, first[0], waiter)
+
     def _grant_next_if_no_sharers(
         self, txn: DomainTxn, namespace: str, name: str
     ) -> KeyValue | None:
+        """Grant a shared lock to the next waiter if its last holder has gone.
+
+        Returns:
+            The lock's record if it is still held; otherwise what `_grant_next_waiter` returns.
+        """
         key = self.holder_key(namespace, name)
         held = txn.get(key)
         if held is None or held.lease or txn.scan(*self.sharers(namespace, name), limit=1):
@@ -431,11 +506,13 @@ class LockQueue(GrantQueue):
     def _join_readers(
         self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int
     ) -> int:
+        """Add a shared holder at once and return its token; 0 if it has to queue."""
         if self.first_waiter(txn, namespace, name) is not None:
             return 0
         return self._add_sharer(txn, namespace, name, holder, session)
 
     def _grant_readers_and_sets(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
+        """Grant the leading readers, or a lock set; return like `_grant_next_waiter`."""
         served, pending = 0, [name]
         while pending:
             names = self._grant_reader_or_set(txn, namespace, pending[-1])

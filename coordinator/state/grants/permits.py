@@ -12,7 +12,7 @@ operator has set the limit: then it stays, and overrides the limit that clients 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import astuple
 
@@ -46,17 +46,23 @@ from coordinator_sdk.protocol.tickets import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
     from msgspec import Struct
 
     from coordinator.state.domain import Records
-    from coordinator_sdk.protocol.kv import KeyValue
+    from coordinator.state.grants.requests import Claim, OwnerRequest, PermitAcquire, TicketRequest
+    from coordinator_sdk.protocol.kv import Guard, KeyValue
+    from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreResize
 
 SERVED_PER_ENTRY = 200
 """Limit on the waiters that one entry grants; a timer continues with the rest."""
 
+AcquireT = TypeVar("AcquireT", bound="PermitAcquire")
+
 
 class PermitQueue(GrantQueue):
-    """The permits of one domain, and the queues for them; takes requests as `GrantQueue` does.
+    """The permits of one domain, and the queues for them.
 
     Attributes:
         noun: What messages call the thing that has the permits.
@@ -65,11 +71,11 @@ class PermitQueue(GrantQueue):
     noun = "semaphore"
     _ticket_record = PermitTicket
 
-    def grant_key(self, claim: Any) -> bytes:
+    def grant_key(self, claim: OwnerRequest) -> bytes:
         """Return the key of the holder record of the request's owner."""
         return permit_key(self.domain, claim)
 
-    def followed_key(self, records: Records, request: Any) -> bytes:
+    def followed_key(self, records: Records, request: TicketRequest) -> bytes:
         """Return the key to watch: the ticket's record, which stays until its grant ends."""
         return self.ticket_key(request.namespace, request.name, request.ticket)
 
@@ -79,7 +85,7 @@ class PermitQueue(GrantQueue):
 
     # ------------------------------------------------------------- commands
 
-    def acquire(self, txn: DomainTxn, request: Any) -> TicketState:
+    def acquire(self, txn: DomainTxn, request: SemaphoreAcquire) -> TicketState:
         """Grant at once or join the queue; for an existing ticket, return its state.
 
         Raises:
@@ -89,6 +95,20 @@ class PermitQueue(GrantQueue):
                 cycle of waiters.
             LimitDiffers: The request names another limit, or wants more permits than there are.
         """
+        return self._acquire_permits(
+            txn, request, self._require_limit, reason=request.reason, holds=request.holds
+        )
+
+    def _acquire_permits(
+        self,
+        txn: DomainTxn,
+        request: AcquireT,
+        require_limit: Callable[[DomainTxn, AcquireT], Limit],
+        *,
+        reason: str = "",
+        holds: Sequence[Guard] = (),
+    ) -> TicketState:
+        """Grant or queue a request; ``require_limit`` returns the limit if the request fits it."""
         namespace, name, session = request.namespace, request.name, request.session
         client = session_record(txn, session)
         ticket_key = self.ticket_key(namespace, name, request.ticket)
@@ -100,21 +120,22 @@ class PermitQueue(GrantQueue):
             raise WouldDeadlock(
                 f"owner {request.owner!r} already holds or awaits permits of {name!r}", name=name
             )
-        limit = self._require_limit(txn, request)
-        waiter = PermitWaiter(*waiter_fields(request, client, txn.meta.clock_ms), request.permits)
+        limit = require_limit(txn, request)
+        fields = waiter_fields(request, client, txn.meta.clock_ms, reason)
+        waiter = PermitWaiter(*fields, request.permits)
         is_first = self._is_queue_empty(txn, namespace, name)
         if is_first and limit.taken + waiter.permits <= limit.limit:
             token = self._grant(txn, namespace, name, waiter, session, limit)
             self._store_limit(txn, namespace, name, limit)
             return TicketState(request.ticket, GRANTED, token=token)
         if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
-            reason = self._explain_wait(txn, namespace, name) or "not enough permits are free"
-            return TicketState(request.ticket, EXPIRED, reason=reason)
-        state = self._enqueue(txn, request, waiter, ticket_key, owner_key)
+            why = self._explain_wait(txn, namespace, name) or "not enough permits are free"
+            return TicketState(request.ticket, EXPIRED, reason=why)
+        state = self._enqueue(txn, request, waiter, ticket_key, owner_key, holds)
         self._store_limit(txn, namespace, name, limit)
         return state
 
-    def release(self, txn: DomainTxn, request: Any) -> Struct:
+    def release(self, txn: DomainTxn, request: Claim) -> Struct:
         """Release permits, and grant the waiters that now fit.
 
         Raises:
@@ -124,7 +145,7 @@ class PermitQueue(GrantQueue):
             txn, request.namespace, request.name, self._require_holder(txn, request)
         )
 
-    def _require_holder(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def _require_holder(self, txn: DomainTxn, request: Claim) -> KeyValue:
         """Return the holder record if it matches the request's session, owner and token."""
         name, token = request.name, request.token
         held = txn.get(self.grant_key(request))
@@ -137,21 +158,20 @@ class PermitQueue(GrantQueue):
             live_token=held.create_revision if held else 0,
         )
 
-    def cancel(self, txn: DomainTxn, request: Any) -> Struct:
-        """Cancel a ticket; a reason, if the request has one, stays readable for a while."""
+    def cancel(self, txn: DomainTxn, request: TicketRequest, reason: str = "") -> Struct:
+        """Cancel a ticket, queued or granted; a ``reason`` stays readable for a while."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
         record = txn.get(self.ticket_key(namespace, name, ticket))
         if record is None or (entry := decode_ticket(record.value)).state not in (QUEUED, GRANTED):
             return self._result(txn.revision - 1, False)
         if entry.state == QUEUED:
-            reason = getattr(request, "reason", "") or "cancelled"
-            self._leave(txn, namespace, name, entry.order, CANCELLED, reason)
+            self._leave(txn, namespace, name, entry.order, CANCELLED, reason or "cancelled")
             self._serve(txn, namespace, name)
             return self._result(txn.revision, True)
         held = self._co_holder(txn, namespace, name, record)
-        return self._take_back(txn, namespace, name, held, getattr(request, "reason", ""))
+        return self._take_back(txn, namespace, name, held, reason)
 
-    def resize(self, txn: DomainTxn, request: Any) -> Struct:
+    def resize(self, txn: DomainTxn, request: SemaphoreResize) -> Struct:
         """Change the limit, and grant the waiters that now fit."""
         namespace, name = request.namespace, request.name
         limit = self._limit(txn, namespace, name) or Limit(0, 0, 0)
@@ -165,7 +185,7 @@ class PermitQueue(GrantQueue):
         record = txn.get(self.limit_key(namespace, name))
         return None if record is None else decode_limit(record.value)
 
-    def _require_limit(self, txn: DomainTxn, request: Any) -> Limit:
+    def _require_limit(self, txn: DomainTxn, request: SemaphoreAcquire) -> Limit:
         """Return the semaphore's limit record, or a new one, if the request agrees with it."""
         name = request.name
         limit = self._limit(txn, request.namespace, name)

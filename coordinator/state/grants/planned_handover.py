@@ -15,7 +15,7 @@ nobody waits any more.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from coordinator.state.grants.grant_records import (
     TicketRecord,
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn
     from coordinator.state.grants.queue import GrantQueue
     from coordinator_sdk.protocol.kv import KeyValue
+    from coordinator_sdk.protocol.tickets import HandOverGrant
 
 SUCCESSORS_SEEN_MAX = 1000
 """Limit on the waiters scanned for a successor on the requested host."""
@@ -52,7 +53,7 @@ class HandOver:
     def __init__(self, queue: GrantQueue) -> None:
         self._queue = queue
 
-    def ask(self, txn: DomainTxn, request: Any) -> HandOverResult:
+    def ask(self, txn: DomainTxn, request: HandOverGrant) -> HandOverResult:
         """Ask a holder to leave, and put its successor at the head of the queue.
 
         Raises:
@@ -110,7 +111,7 @@ class HandOver:
             holder.asked_to_leave = reason
             txn.put(record.key, encode_sole_holder(holder), held.lease)
 
-    def _successor(self, txn: DomainTxn, request: Any, held: KeyValue) -> KeyValue:
+    def _successor(self, txn: DomainTxn, request: HandOverGrant, held: KeyValue) -> KeyValue:
         """Return the first waiter that can follow the holder, on the requested host if any.
 
         A waiter for a lock set keeps its place in all its queues: if it overtook others in one of

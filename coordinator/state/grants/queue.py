@@ -1,24 +1,36 @@
-"""The grant queue: one holder at a time, and a fair queue of waiters. Pure.
+"""The grant queue: who holds a grant, and a fair queue of those who wait for it. Pure.
 
-A lock is a grant, and so is the leadership of an election. Every request for one has a *ticket*:
+`GrantQueue` has what all kinds of grants share: tickets, waiters, timeouts, and passing a grant
+from a sole holder to the next waiter. Each subclass decides in its ``acquire`` who may hold:
+`ExclusiveQueue` here, `lock_queue.LockQueue` and `permits.PermitQueue`. `grant_records` lists the
+records.
 
-* A free grant is given at once. Otherwise the ticket is queued, in log order.
-* When the holder releases, loses its session, or is forced out by an operator, the first waiter is
-  granted in the same entry and revision. So nobody polls and nobody overtakes. (Ending a very large
-  session takes several entries, which can delay the grant.)
-* A waiter leaves the queue when it times out, its session ends, or its ticket is cancelled.
-* The reason why a ticket was not granted, or a grant was taken away, stays readable for a minute.
+Every request for a grant has a *ticket*, and takes these steps:
 
-An owner is a name within a session; it can hold or await a grant only once. However long the queue,
-granting reads only the holder and the first waiter. `coordinator.state.grants.grant_records` lists
-the records. `coordinator.state.grants.permits` and `lock_queue` extend this queue to several
-holders.
+1. If the ticket exists already, the request is a retry and gets the ticket's state.
+2. An owner that already holds or awaits the grant is refused, because it would wait for itself.
+3. If the grant is available and nobody waits, it is granted at once.
+4. Otherwise the ticket is queued under the revision of its entry, so the queue is in log order.
+5. When the holder releases, loses its session or is forced out, the first waiter is granted in the
+   same entry and revision. A waiter leaves earlier if it times out, loses its session or cancels.
+6. Why a ticket was not granted, or a grant was taken away, stays readable for a minute.
+
+The invariants are:
+
+* Nobody overtakes a waiter, except by a planned hand-over. Ending a very large session takes
+  several entries, in which a grant can be free although it has waiters. So ``acquire`` serves the
+  queue before it considers the newcomer.
+* The fencing token is the create revision of the holder record. Each grant creates that record
+  anew, so tokens only grow, while updating the record keeps the token.
+* A waiter has three records (waiter, ticket and owner), which all end with its session.
+* However long the queue is, granting reads only the holder and the waiters at its head.
+* The order of the writes within a command enters the hash chain. Changing it needs a new format.
 """
 
 from __future__ import annotations
 
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from coordinator.state.domain import DomainTxn, session_record
 from coordinator.state.grants.deadlocks import Wait, forget_holds, note_holds
@@ -28,7 +40,6 @@ from coordinator.state.grants.grant_records import (
     SHARING_FORMAT,
     Holder,
     PermitTicket,
-    PermitWaiter,
     SetWaiter,
     TicketRecord,
     Waiter,
@@ -59,23 +70,31 @@ from coordinator_sdk.protocol.tickets import (
     GRANTED,
     QUEUED,
     RELEASED,
+    NamedTicket,
     TicketState,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from msgspec import Struct
 
+    from coordinator.state.access.rules import Requester
     from coordinator.state.domain import Records
-    from coordinator_sdk.protocol.kv import KeyValue
+    from coordinator.state.grants.requests import (
+        Acquire,
+        Claim,
+        OwnerRequest,
+        TicketRequest,
+        TokenRequest,
+    )
+    from coordinator_sdk.protocol.elections import ElectionProclaim
+    from coordinator_sdk.protocol.kv import Guard, KeyValue
 
 ENDED_TICKET_KEPT_MS = 60_000
 """How long a ticket stays readable after it was not granted, or its grant was taken away."""
 POSITION_MAX = 1001
 """Positions beyond this are reported as this."""
-_SHARED = 1
-"""The `PermitWaiter.permits` of a waiter that wants to share a lock."""
 
 
 @lru_cache(maxsize=4096)
@@ -83,7 +102,7 @@ def _waiters(domain: str, namespace: str, name: str) -> tuple[bytes, bytes]:
     return systemkey.children(namespace, domain, "waiter", name)
 
 
-def not_held(claim: Any, held: KeyValue | None) -> NotHeld:
+def not_held(claim: Claim, held: KeyValue | None) -> NotHeld:
     """Return the error for a request that names another grant than the live one, ``held``."""
     return NotHeld(
         f"{claim.name!r} is not held with token {claim.token} by this session and owner",
@@ -93,23 +112,23 @@ def not_held(claim: Any, held: KeyValue | None) -> NotHeld:
     )
 
 
+def waits_for_itself(owner: str, name: str) -> WouldDeadlock:
+    """Return the error for an owner that asks for a grant which it already holds or awaits."""
+    return WouldDeadlock(f"owner {owner!r} already holds or awaits {name!r}", name=name)
+
+
 class GrantQueue:
     """The grants of one domain, such as all locks, and their queues.
-
-    Its commands take the requests of the domain as they are, with the fields of `LockAcquire`,
-    `LockRelease` and so on. Only an election's have a ``value``, only a lock's a ``reason``.
 
     Args:
         domain: The domain's name.
         result: Builds the result of a command from the revision and whether anything changed.
 
     Attributes:
-        may_share: Whether requests have the fields ``shared`` and ``also``; only those of locks do.
         holder_key: Returns the key of the holder record, for a namespace and a name.
         waiters: Returns the key range of the waiters, which sort in queue order.
     """
 
-    may_share = False
     _ticket_record: type[TicketRecord] = TicketRecord
     """The struct that a queued ticket is stored as."""
 
@@ -119,11 +138,11 @@ class GrantQueue:
         self.waiters: Callable[[str, str], tuple[bytes, bytes]] = partial(_waiters, domain)
         self._result = result
 
-    def grant_key(self, claim: Any) -> bytes:
+    def grant_key(self, claim: OwnerRequest) -> bytes:
         """Return the key of the record that exists as long as a request's grant is held."""
         return self.holder_key(claim.namespace, claim.name)
 
-    def followed_key(self, records: Records, request: Any) -> bytes:
+    def followed_key(self, records: Records, request: TicketRequest) -> bytes:
         """Return the key to watch for the end of the granted ticket that a request names."""
         return self.holder_key(request.namespace, request.name)
 
@@ -185,9 +204,11 @@ class GrantQueue:
         position = min(records.count(start, end) + 1, POSITION_MAX)
         return TicketState(ticket, QUEUED, position=position)
 
-    def sessions(self, records: Any, request: Any) -> list[int]:
+    def sessions(
+        self, records: Records | Requester, request: OwnerRequest | NamedTicket
+    ) -> list[int]:
         """For the access check, return the request's own session, or else those of its ticket."""
-        if hasattr(request, "session"):
+        if not isinstance(request, NamedTicket):
             return [request.session]
         held = records.get(self.holder_key(request.namespace, request.name))
         record = records.get(self.ticket_key(request.namespace, request.name, request.ticket))
@@ -198,67 +219,18 @@ class GrantQueue:
 
     # ------------------------------------------------------------- commands
 
-    def acquire(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Grant at once or join the queue; for an existing ticket, return its state.
-
-        Raises:
-            SessionNotFound: The session has ended.
-            AlreadyExists: The ticket belongs to another session.
-            WouldDeadlock: This owner already holds or awaits the grant, or waiting would close a
-                cycle of waiters.
-        """
-        namespace, name, session = request.namespace, request.name, request.session
-        owner, ticket, timeout_ms = request.owner, request.ticket, request.timeout_ms
-        if self.may_share and request.also:
-            return self._acquire_set(txn, request)
-        client = session_record(txn, session)
-        held_key = self.holder_key(namespace, name)
-        held = txn.get(held_key)
-        holder = NOBODY if held is None else decode_holder(held.value)
-        ticket_key = self.ticket_key(namespace, name, ticket)
-        earlier = txn.get(ticket_key)
-        if earlier is None and holder.ticket == ticket:
-            earlier = held
-        if earlier is not None:
-            return self._existing_ticket(txn, request, earlier.lease)
-        owner_key = systemkey.pack(namespace, self.domain, "owner", name, session, owner)
-        # `not held.lease` below is `is_shared_marker(held)`, inlined on this hot path.
-        is_holder = held is not None and (
-            holder.owner == owner
-            if held.lease == session
-            else not held.lease and self._shares(txn, request)
-        )
-        if is_holder or txn.get(owner_key):
-            raise WouldDeadlock(f"owner {owner!r} already holds or awaits {name!r}", name=name)
-        if held is None:
-            # `on_lease_end` may still be pending for the last holder: waiters come first.
-            held = self._grant_next_waiter(txn, namespace, name)
-        elif not held.lease and self.may_share:
-            # Likewise, if the session of the last shared holder has ended.
-            held = self._grant_next_if_no_sharers(txn, namespace, name)
-        is_shared = self.may_share and request.shared
-        if held is None or (is_shared and not held.lease):
-            since_ms, reason = txn.meta.clock_ms, getattr(request, "reason", "")
-            value = getattr(request, "value", b"")
-            holder = Holder(
-                owner, ticket, since_ms, reason, client.application, client.host, client.pid, value
-            )
-            if not is_shared:
-                held = txn.put(held_key, encode(holder), session)
-                return TicketState(ticket, GRANTED, token=held.create_revision)
-            if token := self._join_readers(txn, namespace, name, holder, session):
-                return TicketState(ticket, GRANTED, token=token)
-        if timeout_ms is not None and timeout_ms <= 0:
-            reason = self._explain_wait(txn, namespace, name) or "held by another owner"
-            return TicketState(ticket, EXPIRED, reason=reason)
-        fields = waiter_fields(request, client, txn.meta.clock_ms)
-        waiter = PermitWaiter(*fields, _SHARED) if is_shared else Waiter(*fields)
-        return self._enqueue(txn, request, waiter, ticket_key, owner_key)
-
     def _enqueue(
-        self, txn: DomainTxn, request: Any, waiter: Waiter, ticket_key: bytes, owner_key: bytes
+        self,
+        txn: DomainTxn,
+        request: Acquire,
+        waiter: Waiter,
+        ticket_key: bytes,
+        owner_key: bytes,
+        holds: Sequence[Guard],
     ) -> TicketState:
         """Append a waiter to its queue, and start the timer of its timeout.
+
+        ``holds`` are the grants that the waiter keeps meanwhile, for deadlock detection.
 
         Raises:
             WouldDeadlock: Waiting would close a cycle of waiters.
@@ -268,17 +240,22 @@ class GrantQueue:
         waiter_key = start + systemkey.number(order)
         txn.put(waiter_key, encode(waiter), session)
         txn.put(ticket_key, encode(self._ticket_record(QUEUED, order, "")), session)
-        already_held = b""  # The grants that the waiter keeps meanwhile, for deadlock detection.
-        if txn.format >= SHARING_FORMAT and getattr(request, "holds", False):
+        already_held = b""
+        if holds and txn.format >= SHARING_FORMAT:
             wait = Wait(self.domain, request.namespace, request.name, waiter.ticket)
-            already_held = note_holds(txn, wait, request)
+            already_held = note_holds(txn, wait, request, holds)
         txn.put(owner_key, already_held, session)
         if waiter.timeout_ms is not None:
             txn.set_timer(waiter_key, waiter.timeout_ms)
         position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
         return TicketState(waiter.ticket, QUEUED, position=position)
 
-    def _existing_ticket(self, txn: DomainTxn, request: Any, session: int) -> TicketState:
+    def _not_waiting(self, txn: DomainTxn, request: Acquire) -> TicketState:
+        """Return the state of a ticket that can't be granted at once, and does not wait."""
+        reason = self._explain_wait(txn, request.namespace, request.name)
+        return TicketState(request.ticket, EXPIRED, reason=reason or "held by another owner")
+
+    def _existing_ticket(self, txn: DomainTxn, request: Acquire, session: int) -> TicketState:
         """Return the state of an existing ticket, which belongs to ``session``.
 
         Raises:
@@ -291,7 +268,7 @@ class GrantQueue:
             )
         return self.ticket(txn, request.namespace, name, ticket)
 
-    def release(self, txn: DomainTxn, request: Any) -> Struct:
+    def release(self, txn: DomainTxn, request: Claim) -> Struct:
         """Release a grant, and grant the next waiter.
 
         Raises:
@@ -300,29 +277,7 @@ class GrantQueue:
         held = self._require_holder(txn, request)
         return self._end_grant(txn, request.namespace, request.name, held)
 
-    def proclaim(self, txn: DomainTxn, request: Any) -> Struct:
-        """Change the value of a grant; the token, the holder's create revision, stays.
-
-        Raises:
-            NotHeld: The caller does not hold it with this token.
-        """
-        held = self._require_holder(txn, request)
-        holder = decode_sole_holder(held.value)
-        holder.value = request.value
-        txn.put(held.key, encode_sole_holder(holder), held.lease)
-        return self._result(txn.revision, True)
-
-    def force_release(self, txn: DomainTxn, request: Any) -> Struct:
-        """Take a grant from its holder, whose ticket then reports the reason.
-
-        Raises:
-            NotFound: Nobody holds it.
-            NotHeld: Somebody holds it, but not with the token of the request (0 means any).
-        """
-        held = self.holder_for_operator(txn, request)
-        return self.revoke_grant(txn, request.namespace, request.name, held, request.reason)
-
-    def holder_for_operator(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def holder_for_operator(self, txn: DomainTxn, request: TokenRequest) -> KeyValue:
         """Return the holder record for an operator's request, which may name the expected token.
 
         Raises:
@@ -367,7 +322,7 @@ class GrantQueue:
             if decode_holder(held.value).owner.startswith(owners):
                 self.revoke_grant(txn, namespace, name, held, reason)
 
-    def cancel(self, txn: DomainTxn, request: Any) -> Struct:
+    def cancel(self, txn: DomainTxn, request: TicketRequest) -> Struct:
         """Cancel a ticket: leave the queue, or release the grant if it was granted already."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
         held = txn.get(self.holder_key(namespace, name))
@@ -383,7 +338,7 @@ class GrantQueue:
         """Return whether a waiter can be granted as soon as a holder's grant ends."""
         return True
 
-    def _require_holder(self, txn: DomainTxn, request: Any) -> KeyValue:
+    def _require_holder(self, txn: DomainTxn, request: Claim) -> KeyValue:
         """Return the holder record if it matches the request's session, owner and token."""
         held = txn.get(self.holder_key(request.namespace, request.name))
         if is_held_by(held, request):
@@ -419,17 +374,16 @@ class GrantQueue:
         return self._result(txn.revision, True)
 
     def _grant_next_waiter(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Hand a free grant over to the first waiter; return its holder record, None if none waits.
-
-        If the first waiter wants a lock set that is not free yet, return its waiter record instead.
-        """
-        first = txn.scan(*self.waiters(namespace, name), limit=1)
-        if not first:
+        """Grant a free grant to the first waiter; return its holder record, None if none waits."""
+        first = self.first_waiter(txn, namespace, name)
+        if first is None:
             return None
-        record = first[0]
-        waiter = decode_waiter(record.value)
-        if waiter.permits or waiter.also:
-            return self._grant_readers_and_sets(txn, namespace, name)
+        return self._make_sole_holder(txn, namespace, name, first, decode_waiter(first.value))
+
+    def _make_sole_holder(
+        self, txn: DomainTxn, namespace: str, name: str, record: KeyValue, waiter: SetWaiter
+    ) -> KeyValue:
+        """Take a waiter out of the queue and grant it; return its holder record."""
         self._dequeue(txn, namespace, name, record, waiter)
         txn.delete(self.ticket_key(namespace, name, waiter.ticket))
         holder = holder_of(waiter, txn.meta.clock_ms)
@@ -454,36 +408,6 @@ class GrantQueue:
         held = txn.get(self._key("holder", namespace, name, ticket.lease, owner))
         assert held is not None, "a granted ticket has a holder record"
         return held
-
-    # Hooks for lock sets and for "readers", who share a lock; see `lock_queue`.
-
-    def _acquire_set(self, txn: DomainTxn, request: Any) -> TicketState:
-        """Acquire several locks at once, or join the queues of all."""
-        raise NotImplementedError
-
-    def _shares(self, txn: DomainTxn, request: Any) -> bool:
-        """Return whether the request's owner is a shared holder already."""
-        return False
-
-    def _grant_next_if_no_sharers(
-        self, txn: DomainTxn, namespace: str, name: str
-    ) -> KeyValue | None:
-        """Grant a shared lock to the next waiter if its last holder has gone.
-
-        Returns:
-            The shared marker if sharers remain; otherwise what `_grant_next_waiter` returns.
-        """
-        raise NotImplementedError
-
-    def _join_readers(
-        self, txn: DomainTxn, namespace: str, name: str, holder: Holder, session: int
-    ) -> int:
-        """Add a shared holder at once and return its token; 0 if it has to queue."""
-        raise NotImplementedError
-
-    def _grant_readers_and_sets(self, txn: DomainTxn, namespace: str, name: str) -> KeyValue | None:
-        """Grant the leading readers, or a lock set; return like `_grant_next_waiter`."""
-        raise NotImplementedError
 
     def _explain_wait(
         self, txn: DomainTxn, namespace: str, name: str, waiter_key: bytes = b""
@@ -544,3 +468,68 @@ class GrantQueue:
         key = self.ticket_key(namespace, name, ticket)
         txn.put(key, encode(TicketRecord(state, 0, reason)), session)
         txn.set_timer(key, ENDED_TICKET_KEPT_MS)
+
+
+class ExclusiveQueue(GrantQueue):
+    """Grants that have one holder at a time, such as leaderships."""
+
+    def acquire(
+        self,
+        txn: DomainTxn,
+        request: Acquire,
+        *,
+        reason: str = "",
+        value: bytes = b"",
+        holds: Sequence[Guard] = (),
+    ) -> TicketState:
+        """Grant at once or join the queue; for an existing ticket, return its state.
+
+        Args:
+            txn: The entry's transaction.
+            request: Who asks for which grant.
+            reason: What the owner needs the grant for; operators see it.
+            value: What the owner proclaims once it holds the grant.
+            holds: The grants that the owner keeps while it waits.
+
+        Raises:
+            SessionNotFound: The session has ended.
+            AlreadyExists: The ticket belongs to another session.
+            WouldDeadlock: This owner already holds or awaits the grant, or waiting would close a
+                cycle of waiters.
+        """
+        namespace, name, session = request.namespace, request.name, request.session
+        client = session_record(txn, session)
+        held_key = self.holder_key(namespace, name)
+        held = txn.get(held_key)
+        holder = NOBODY if held is None else decode_holder(held.value)
+        ticket_key = self.ticket_key(namespace, name, request.ticket)
+        # A sole holder's ticket has no record of its own.
+        earlier = txn.get(ticket_key) or (held if holder.ticket == request.ticket else None)
+        if earlier is not None:
+            return self._existing_ticket(txn, request, earlier.lease)
+        owner_key = self._key("owner", namespace, name, session, request.owner)
+        is_holder = held is not None and held.lease == session and holder.owner == request.owner
+        if is_holder or txn.get(owner_key):
+            raise waits_for_itself(request.owner, name)
+        if held is None:
+            # `on_lease_end` may still be pending for the last holder: waiters come first.
+            held = self._grant_next_waiter(txn, namespace, name)
+        waiter = Waiter(*waiter_fields(request, client, txn.meta.clock_ms, reason, value))
+        if held is None:
+            held = txn.put(held_key, encode(holder_of(waiter, txn.meta.clock_ms)), session)
+            return TicketState(request.ticket, GRANTED, token=held.create_revision)
+        if request.timeout_ms is not None and request.timeout_ms <= 0:
+            return self._not_waiting(txn, request)
+        return self._enqueue(txn, request, waiter, ticket_key, owner_key, holds)
+
+    def proclaim(self, txn: DomainTxn, request: ElectionProclaim) -> Struct:
+        """Change the value of a grant; the token, the holder's create revision, stays.
+
+        Raises:
+            NotHeld: The caller does not hold it with this token.
+        """
+        held = self._require_holder(txn, request)
+        holder = decode_sole_holder(held.value)
+        holder.value = request.value
+        txn.put(held.key, encode_sole_holder(holder), held.lease)
+        return self._result(txn.revision, True)
