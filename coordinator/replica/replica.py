@@ -8,6 +8,18 @@ The caller drives it. Every call is cheap, and none blocks:
 3. Call ``apply`` until it returns False.
 
 Each callback passed to ``propose`` or ``read`` runs once, inside one of these calls.
+
+To switch to the state machine of a snapshot, the caller keeps this order:
+
+1. Offer the snapshot to the consensus core. If it accepts, call `stop_applying` at once.
+2. Record the snapshot durably in the log, and replace the state database with it.
+3. Call `take_over`, and only then `Order.persisted` for the append that carried the snapshot.
+
+Between 1 and 3 the replica answers from the old state, which is a valid past state.
+
+A state that differs from the majority's is replaced without the consensus core. The log stays,
+because it is intact and other members rely on it. `freeze` stops applying; `rebuild` switches to
+another member's state, and skips the entries that this state contains.
 """
 
 from __future__ import annotations
@@ -26,6 +38,7 @@ from coordinator.replica.effects import (
     Proposal,
     Read,
     ReadDone,
+    envelope_of,
     envelopes_of,
     no_leader,
     refuse_late,
@@ -38,7 +51,13 @@ from coordinator.state.machine.requests import Outcome
 from coordinator.state.machine.runs import apply_run
 from coordinator.wire.command import FORMAT
 from coordinator.wire.raft import Entry, EntryType
-from coordinator_sdk.errors import CoordinatorError, Exhausted, NotApplied, Unavailable
+from coordinator_sdk.errors import (
+    CoordinatorError,
+    Exhausted,
+    NotApplied,
+    OutcomeUnknown,
+    Unavailable,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -53,6 +72,8 @@ SINGLE_ENTRIES_MAX: Final = 16
 """Limit on entries that `Replica.apply` applies outside a run, so its caller can check the time."""
 PAUSE_MS: Final = 1000
 """A longer gap between ticks means that the process was stalled."""
+REBUILD: Final = b"rebuild"
+"""Context of a MSG_SNAP that carries a state requested for a rebuild; the core must not see it."""
 _answer_all_of = attrgetter("answer_all")
 _sequence_of = attrgetter("sequence")
 
@@ -394,7 +415,7 @@ class Replica:
             self._publishing = None
         return applied
 
-    def drop_slices(self) -> None:
+    def _drop_slices(self) -> None:
         """Abandon a half-applied large entry, or finish publishing one that is fully applied."""
         self._finish_publishing()
         self._steps = None
@@ -462,3 +483,95 @@ class Replica:
         waiting = self._awaiting_apply
         while waiting and waiting[0][0] <= index:
             self.answer(waiting.popleft()[1], None)
+
+    # Replacing the state.
+
+    def stop_applying(self) -> None:
+        """Drop what is committed but not applied: the snapshot contains it.
+
+        Call this in the same step in which the core accepted the snapshot. The core then has
+        the snapshot's configuration, so no older configuration change may reach it; and it commits
+        nothing more until the snapshot is installed.
+        """
+        # A half-applied large entry is abandoned: reads of the old state do not see it.
+        self._drop_slices()
+        receipts = [self._receipt] if self._entries else []
+        receipts += [receipt for _, receipt in self._committed]
+        self._committed.clear()
+        self._entries = []
+        for receipt in receipts:
+            self.order.applied(receipt)
+
+    def take_over(self, machine: Machine) -> None:
+        """Switch to the machine built from the snapshot that the core has accepted.
+
+        Proposals whose entries the snapshot contains are answered from the machine's request table,
+        or with `OutcomeUnknown` if they have no request id. Reads that waited for those entries are
+        answered too. Notifying watchers is left to the caller. The replica must not lead.
+
+        Args:
+            machine: Replaces the replica's machine; it is at a later index.
+        """
+        assert machine.index > self.machine.index, (machine.index, self.machine.index)
+        assert not self.has_committed, "nothing is applied once a snapshot was taken"
+        self._switch_to(machine)
+
+    def freeze(self, refusal: CoordinatorError) -> None:
+        """Stop applying, and abandon a half-applied large entry.
+
+        Args:
+            refusal: The error for the reads that are waiting.
+        """
+        self.is_frozen = True
+        self._drop_slices()
+        waiting = [read.done for read in (*self._asked_reads, *self._reads)]
+        waiting += [done for _, done, _ in self._awaiting_apply]
+        self._asked_reads, self._reads = [], []
+        self._awaiting_apply.clear()
+        for done in waiting:
+            done(refusal)
+
+    def rebuild(self, machine: Machine) -> None:
+        """Replace a diverged state with that of another member; the log stays as it is.
+
+        The replica must be frozen, and must not lead.
+
+        Args:
+            machine: Replaces the replica's machine. It is at the same index, or at a later one that
+                is committed here too.
+        """
+        index = machine.index
+        assert self.is_frozen, "nothing may be applied meanwhile"
+        assert self.machine.index <= index <= self.standing.committed, index
+        if self._entries:
+            self._position = max(0, index + 1 - self._entries[0].index)
+        self._switch_to(machine)
+
+    def _switch_to(self, machine: Machine) -> None:
+        self.is_frozen = False
+        machine.on_fault = self.machine.on_fault
+        self.machine = machine
+        self.order.continue_from(machine)
+        self.clock.stop_leading()
+        self.clock = self.clock.for_machine(machine)
+        self.clock.set_time(self.now_ms)
+        for proposal in self.order.claim_until(machine.index):
+            if proposal.done is not None:
+                self.answer(proposal.done, _skipped_outcome(machine, proposal))
+        self._answer_reads(machine.index)
+
+
+def _skipped_outcome(machine: Machine, proposal: Proposal) -> Outcome:
+    """Return the outcome of a proposal whose index was skipped by a snapshot."""
+    if not proposal.client:
+        return machine.refusal(
+            OutcomeUnknown(
+                "this member fell behind and caught up by a snapshot: the change may have been "
+                "applied; only a request id would tell"
+            )
+        )
+    outcome = machine.earlier_outcome(envelope_of(proposal, machine.clock_ms))
+    if outcome is not None:
+        return outcome
+    # The table keeps every outcome that a client may still ask for, so it was not applied.
+    return machine.refusal(superseded())

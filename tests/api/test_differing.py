@@ -96,7 +96,7 @@ async def test_clients_of_a_diverged_member_fail_over(tmp_path: Path) -> None:
             await until(lambda: member.node.group.comparison.index > 0)
             refused: list[object] = []
             member.node.on_refusal.append(refused.append)
-            member.node.machine.chain = bytes(16)
+            member.node.machine.hash_chain.value = bytes(16)
             while not refused or member.node.refusal is not None:
                 await client.kv.put("a", "2")
             assert client.endpoint != cluster.url(name)

@@ -52,4 +52,4 @@ class Alteration:
         self.cluster.counts["altered states"] += 1
         self.cluster.note(f"{host.name}: the state is altered")
         self.altered[node.member_id] = None
-        node.machine.chain = self.rng.randbytes(16)
+        node.machine.hash_chain.value = self.rng.randbytes(16)

@@ -25,7 +25,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from coordinator.replica import install
+from coordinator.replica.replica import REBUILD, Replica
 from coordinator.storage.errors import StorageError
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ class Installation:
             await snapshot.installer.abort()
             raise StorageError("another snapshot is being installed")
         replica = self._booted.replica
-        if message.context == install.REBUILD:
+        if message.context == REBUILD:
             return await self._rebuild(snapshot)
         raw = self._booted.order.raw
         raw.step(message)
@@ -90,7 +90,7 @@ class Installation:
             self._schedule()
             await snapshot.installer.abort()
             return False
-        install.stop_applying(replica)
+        replica.stop_applying()
         self._offered = snapshot
         self._done = asyncio.get_running_loop().create_future()
         self._schedule()
@@ -109,7 +109,7 @@ class Installation:
             await snapshot.installer.abort()
             return False
         try:
-            await self._replacement.replace(snapshot, install.rebuild)
+            await self._replacement.replace(snapshot, Replica.rebuild)
         except BaseException as error:
             self._on_failure(error)  # The member has no state database; a restart recovers.
             raise
@@ -129,7 +129,7 @@ class Installation:
         assert append.snapshot is not None
         assert append.snapshot.metadata.index == snapshot.index
         try:
-            await self._replacement.replace(snapshot, install.take_over)
+            await self._replacement.replace(snapshot, Replica.take_over)
         except BaseException as error:
             if not done.done():
                 done.set_exception(StorageError(f"the installation failed: {error}"))

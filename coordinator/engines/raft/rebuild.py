@@ -13,7 +13,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from coordinator.raft import StateType
-from coordinator.replica import install
+from coordinator.replica.replica import REBUILD
 from coordinator.wire.peer import StateWanted
 from coordinator.wire.raft import Message, MessageType, Snapshot, SnapshotMetadata
 from coordinator_sdk.errors import Unavailable
@@ -97,7 +97,7 @@ class Rebuild:
         if not self._is_out_of_service:
             self._leave_service(now_ms)
         if self._reported_index != self._machine.differs_from:
-            install.freeze(self._replica, self._announce())
+            self._replica.freeze(self._announce())
         if raw.is_leader and now_ms < self._leads_until_ms:
             return
         if raw.raft.state != StateType.FOLLOWER:
@@ -158,6 +158,6 @@ class Rebuild:
             self._raw.id,
             self._raw.term,
             snapshot=Snapshot(b"", metadata),
-            context=install.REBUILD,
+            context=REBUILD,
         )
         self._sender.send(message, lambda delivered: None)

@@ -17,7 +17,6 @@ from coordinator.engines.shared.snapshots import SnapshotWriter
 from coordinator.node.group import Group, LogUnusable
 from coordinator.node.membership.bootstrap import publication
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
-from coordinator.replica import install
 from coordinator.state.machine import formats
 from coordinator.wire.command import FORMAT
 from coordinator.wire.etcd_texts import BAD_TRANSFEREE
@@ -310,7 +309,7 @@ class SharedGroup(Group):
             place = place_of(await store.load_meta())
         finally:
             await store.close()
-        install.stop_applying(replica)
+        replica.stop_applying()
         if machine.index == replica.machine.index:
             await installer.abort()  # The missed batches contained no entries.
             order.restart(place)
@@ -318,9 +317,9 @@ class SharedGroup(Group):
         replica.is_frozen = True
 
         def take_over(replica: Replica, machine: Machine) -> None:
-            install.stop_applying(replica)
+            replica.stop_applying()
             order.restart(place)
-            install.take_over(replica, machine)
+            replica.take_over(machine)
 
         try:
             await self._replacement.replace(ReceivedSnapshot(machine, installer), take_over)

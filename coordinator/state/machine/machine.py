@@ -15,7 +15,6 @@ from __future__ import annotations
 import struct
 from collections import deque
 from dataclasses import dataclass, field
-from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -31,6 +30,7 @@ from coordinator.state.machine import commands, formats, membership, restore
 from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.clock import ClockJump
 from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.hash_chain import HashChain, link_header
 from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
 from coordinator.state.machine.runs import plain_puts
 from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
@@ -45,7 +45,7 @@ from coordinator_sdk.protocol.kv import KeyValue, Put
 from coordinator_sdk.protocol.requests import BaseRequest, answer_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator, Sequence
+    from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 
     from coordinator.state.machine.members import Member
     from coordinator.state.machine.membership import Decision
@@ -54,10 +54,6 @@ HOOKS_PER_ENTRY: Final = 1000
 """Limit on ``on_lease_end`` calls per entry; the rest wait for `LeaseContinue` entries."""
 SWEEP_PER_ENTRY: Final = 256
 """Superseded versions that every entry drops, while there are any below the compact revision."""
-CHAINS_KEPT: Final = 8192
-"""Minimum number of recent entries whose hash chain is kept, for comparison with other members."""
-CHAIN_BYTES: Final = 16
-_KEPT_BYTES: Final = CHAINS_KEPT * CHAIN_BYTES
 NOSPACE: Final = "NOSPACE"
 """The alarm that the quota is used up."""
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
@@ -70,7 +66,6 @@ _NOSPACE_FORMAT: Final = 5  # The alarm NOSPACE blocks the commands that use spa
 _SORTED_AUTH_FORMAT: Final = 6  # Changes of users, roles and API keys are hashed in sorted order.
 
 _encode = msgspec.msgpack.Encoder().encode
-_position = struct.Struct(">QQQI").pack
 _digest_bytes = struct.Struct(">Q").pack
 _counts = struct.Struct(">QIII").pack
 _NOTHING: Final = Commit(0, [])
@@ -161,10 +156,7 @@ class Machine:
         self.quota_bytes = DEFAULT_QUOTA_BYTES
         self.format = OLDEST
         """The cluster's format: the newest that every member understands."""
-        self.chain = bytes(CHAIN_BYTES)
-        self._chains = bytearray()
-        """The values of `chain` after recent entries, concatenated: separate small objects would
-        keep the memory around them from being freed."""
+        self.hash_chain = HashChain()
         self.effects: list[bytes] = []
         """The current entry's changes outside the keyspace, which `note_effect` collects."""
         self.differs_from = 0
@@ -204,7 +196,7 @@ class Machine:
     def begin(self, index: int, term: int, conf_state: ConfState) -> None:
         """Initialize the machine of a new cluster at its first snapshot."""
         self.index, self.term, self.conf_state = index, term, conf_state
-        self._chains += self.chain
+        self.hash_chain.restart(self.chain)
 
     def meta(self) -> dict[str, object]:
         """Return the metadata that the state database keeps beside rows and records."""
@@ -239,8 +231,7 @@ class Machine:
         self.term = meta["applied_term"]
         self.clock_ms = meta["clock_ms"]
         self.clock_jump = ClockJump(*meta.get("leap", ()))
-        self.chain = meta["chain"]
-        self._chains += self.chain
+        self.hash_chain.restart(meta["chain"])
         self.differs_from = meta.get("differs_from", 0)
         self.quota_bytes = meta["quota_bytes"]
         self.format = meta.get("format", OLDEST)
@@ -446,8 +437,7 @@ class Machine:
         From format 2 on it also covers the clock, leases, timers, clients and all other state.
         """
         keyspace = self.keyspace
-        position = _position(self.index, keyspace.revision, keyspace.digest, len(digests))
-        parts = [self.chain, position]
+        parts = [link_header(self.index, keyspace.revision, keyspace.digest, len(digests))]
         parts += (encoded,) if encoded else map(_digest_bytes, digests)
         if outcome is not None and outcome.error is not None:
             parts.append(outcome.error[0].encode())
@@ -456,14 +446,7 @@ class Machine:
             if self.effects:
                 parts += self.effects
                 self.effects = []
-        # Hash in one call: several calls cost more than the hashing itself.
-        self.chain = chain = blake2b(b"".join(parts), digest_size=CHAIN_BYTES).digest()
-        self._keep_chains(chain)
-
-    def _keep_chains(self, chains: bytes) -> None:
-        self._chains += chains
-        if len(self._chains) >= 2 * _KEPT_BYTES:
-            del self._chains[:_KEPT_BYTES]
+        self.hash_chain.extend((b"".join(parts),))
 
     def counts(self) -> bytes:
         """Return the clock and the numbers of leases, timers and clients, for the hash chain."""
@@ -472,10 +455,10 @@ class Machine:
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
 
-    def finish_run(self, last: Entry, chains: list[bytes]) -> None:
+    def finish_run(self, last: Entry, links: Iterable[bytes]) -> None:
         """Advance index, term and hash chain past a run; see `apply_run`."""
-        self.index, self.term, self.chain = last.index, last.term, chains[-1]
-        self._keep_chains(b"".join(chains))
+        self.index, self.term = last.index, last.term
+        self.hash_chain.extend(links)
 
     def note_effect(self, *facts: object) -> None:
         """Include a change outside the keyspace in the hash chain."""
@@ -485,26 +468,27 @@ class Machine:
     def mark_damaged(self) -> None:
         """Mark this state as damaged, by a hash chain that matches no other member's."""
         self.differs_from = self.index
-        self.chain = blake2b(self.chain + b"damaged", digest_size=CHAIN_BYTES).digest()
-        self._chains.clear()
-        self._chains += self.chain
+        self.hash_chain.mix(b"damaged")
+        self.hash_chain.restart(self.chain)
+
+    @property
+    def chain(self) -> bytes:
+        """The hash chain after the last applied entry."""
+        return self.hash_chain.value
 
     def chain_at(self, index: int) -> bytes | None:
         """Return the hash chain after an entry; None if it is not applied yet, or is too old."""
-        end = len(self._chains) - (self.index - index) * CHAIN_BYTES
-        return (
-            bytes(self._chains[end - CHAIN_BYTES : end]) if 0 < end <= len(self._chains) else None
-        )
+        return self.hash_chain.earlier(self.index - index)
 
     @property
     def first_chain(self) -> int:
         """The earliest entry after which the hash chain is still known."""
-        return self.index + 1 - len(self._chains) // CHAIN_BYTES
+        return self.index + 1 - self.hash_chain.kept
 
     def extend_chain_with_auth(self) -> None:
         """Include a change of users, roles or API keys in the hash chain."""
         effects = self.auth.take_effects(is_sorted=self.format >= _SORTED_AUTH_FORMAT)
-        self.chain = blake2b(self.chain + effects, digest_size=CHAIN_BYTES).digest()
+        self.hash_chain.mix(effects)
 
     def apply_conf_change(self, entry: Entry, decision: Decision, conf_state: ConfState) -> Applied:
         """Apply a configuration change, or record that it was refused.

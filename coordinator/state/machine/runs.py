@@ -8,9 +8,7 @@ not plain, or is refused, ends the run and goes through `Machine.apply`.
 
 from __future__ import annotations
 
-from hashlib import blake2b
-from itertools import count
-from struct import Struct as Layout
+from itertools import count, repeat
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -18,6 +16,7 @@ import msgspec
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.state.keyspace.runs import write_run
 from coordinator.state.machine.applied import AppliedRun
+from coordinator.state.machine.hash_chain import link_header
 from coordinator.state.machine.requests import RECORDS_PER_CLIENT, StoredOutcome
 from coordinator.wire.command import UnknownCommand
 from coordinator.wire.raft import Entry, EntryType
@@ -38,10 +37,7 @@ RUN_BYTES: Final = 262_144
 _TAG_END: Final = 512
 """How many bytes of an entry are searched for the command's tag; the sender's fields come first."""
 _NORMAL: Final = EntryType.NORMAL
-_position = Layout(">QQQI").pack
 _encode = msgspec.msgpack.Encoder().encode
-_begin_link: Final = blake2b(digest_size=16).copy
-"""Returns a hasher for the next link of the hash chain; copying is faster than constructing one."""
 
 
 class BeforeRun:
@@ -124,14 +120,9 @@ def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> A
     machine.audit_log.note(revision, envelope, operation, machine.clock_ms)
     if outcomes is not None:
         machine.requests.used(envelope.client, outcomes, last.index)
-    chain, chains, counts = machine.chain, [], machine.counts()
-    positions = map(_position, count(first.index), count(revision), run.digests, run.counts)
-    for position, digests in zip(positions, run.row_digests, strict=False):
-        link = _begin_link()
-        link.update(chain + position + digests + counts)
-        chain = link.digest()
-        chains.append(chain)
-    machine.finish_run(last, chains)
+    headers = map(link_header, count(first.index), count(revision), run.digests, run.counts)
+    links = map(b"".join, zip(headers, run.row_digests, repeat(machine.counts()), strict=False))
+    machine.finish_run(last, links)
     return AppliedRun(run.changes, [result for _, _, result, _ in writes])
 
 

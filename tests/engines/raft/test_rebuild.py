@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from coordinator.node.environment import SystemEnvironment
-from coordinator.replica import install
+from coordinator.replica.replica import REBUILD
 from coordinator.storage.errors import MetadataDamaged
 from coordinator.storage.stream import read_snapshot
 from coordinator.wire.raft import ConfState, decode_message, encode_message
@@ -55,8 +55,8 @@ async def state(leader: Member) -> list[bytes]:
 
 async def rebuild(target: Target, leader: Member) -> None:
     """Bring a state that was asked for to a member."""
-    install.freeze(target.replica, Unavailable("rebuilt"))
-    message = msgspec.structs.replace(decode_message(target.head()), context=install.REBUILD)
+    target.replica.freeze(Unavailable("rebuilt"))
+    message = msgspec.structs.replace(decode_message(target.head()), context=REBUILD)
     sink = target.receiver.open(LEADER, encode_message(message))
     for chunk in await state(leader):
         await sink.write(chunk)
@@ -146,6 +146,6 @@ async def test_pending_reads_are_refused_once_the_state_diverges(tmp_path: Path)
     target.replica.turn()
     target.replica.read(answers.append)
     refusal = Unavailable("wrong")
-    install.freeze(target.replica, refusal)
+    target.replica.freeze(refusal)
     assert answers == [refusal, refusal]
     await target.stop()

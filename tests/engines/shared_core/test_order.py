@@ -20,7 +20,6 @@ from coordinator.engines.shared.core.ports import (
     LogRewound,
     LogUnreachable,
 )
-from coordinator.replica import install
 from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.entry import granted_at
@@ -433,9 +432,9 @@ def test_a_snapshot_replaces_trimmed_batches():
     fresh = HandReplica(cluster, 3)
     fresh.database = other.database
     fresh.start()
-    install.stop_applying(sleeper.replica)
+    sleeper.replica.stop_applying()
     sleeper.order.restart(fresh.order.place)
-    install.take_over(sleeper.replica, fresh.machine)
+    sleeper.replica.take_over(fresh.machine)
     assert isinstance(error_of(lost), OutcomeUnknown)
     for request in requests:
         sleeper.order.answer(request, LogUnreachable("too late"))

@@ -50,7 +50,7 @@ def pass_every_guard(check: Any) -> Any:
 def forget_timers_at_restart(load: Any) -> Any:
     def mutant(self: Machine, meta: dict[str, Any]) -> None:
         load(self, meta)
-        self.chain = bytes(16)
+        self.hash_chain.value = bytes(16)
 
     return mutant
 

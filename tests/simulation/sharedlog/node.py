@@ -25,7 +25,6 @@ from coordinator.engines.shared.core.ports import (
 from coordinator.node.loop import TurnLoop
 from coordinator.node.persistence import machine_batch
 from coordinator.node.snapshots.loading import load_machine
-from coordinator.replica import install
 from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.replica.replica import Replica
 from coordinator.storage.stream import read_header, read_snapshot
@@ -220,10 +219,10 @@ class SharedNode:
         """Go on with the snapshot that counts: the log was trimmed above this state."""
         await self._fetch()
         machine, place = await self._loaded()
-        install.stop_applying(self.replica)
+        self.replica.stop_applying()
         self.order.restart(place)
         if machine.index > self.machine.index:
-            install.take_over(self.replica, machine)
+            self.replica.take_over(machine)
         self._loop.schedule()
 
     async def _ask(self, request: LogRequest) -> None:

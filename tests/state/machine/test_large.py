@@ -4,7 +4,6 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from coordinator.replica.install import freeze
 from coordinator.replica.replica import SINGLE_ENTRIES_MAX
 from coordinator.state.keyspace.ranges import drain
 from coordinator.state.keyspace.records import USER, Events
@@ -170,7 +169,7 @@ def test_watchers_get_all_events_of_an_applied_entry():
     begin(member, Delete(b"k/", b"k0"))
     while not told:
         member.replica.apply()
-    freeze(member.replica, Unavailable("test"))
+    member.replica.freeze(Unavailable("test"))
     assert sum(told) == COUNT
 
 

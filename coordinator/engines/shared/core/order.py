@@ -451,7 +451,7 @@ class SharedOrder:
     def restart(self, place: LogPlace) -> None:
         """Continue after a snapshot, because batches that this replica needs were trimmed.
 
-        Call it after `coordinator.replica.install.stop_applying` and right before ``take_over``,
+        Call it after `Replica.stop_applying` and right before ``take_over``,
         then follow the log from the new ``follow_after``. This replica's writes in flight become in
         doubt.
         """
