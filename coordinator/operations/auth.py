@@ -354,15 +354,15 @@ def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
     roles = [] if user is None else roles_of(store, user, caller.scope)
     held_roles = [store.roles[role] for role in roles if role in store.roles]
     return Identity(
-        caller.actor,
-        roles,
-        restriction_of(caller.scope),
-        caller.expires_ms,
-        now_ms(),
-        store.enabled,
-        [permission for role in held_roles for permission in role.keys],
-        [permission for role in held_roles for permission in role.domains],
-        node.config.insecure_open,
+        user=caller.actor,
+        roles=roles,
+        scope=restriction_of(caller.scope),
+        expires_ms=caller.expires_ms,
+        clock_ms=now_ms(),
+        enabled=store.enabled,
+        keys=[permission for role in held_roles for permission in role.keys],
+        domains=[permission for role in held_roles for permission in role.domains],
+        insecure_open=node.config.insecure_open,
     )
 
 

@@ -107,16 +107,16 @@ def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[li
             names.update(dict.fromkeys(_held(titles, batch)))
         infos.append(
             SessionInfo(
-                record.session,
-                record.ttl_ms,
-                0,
-                record.application,
-                record.host,
-                record.pid,
-                record.actor,
-                record.opened_ms,
-                record.metadata,
-                list(names),
+                session=record.session,
+                ttl_ms=record.ttl_ms,
+                remaining_ms=0,
+                application=record.application,
+                host=record.host,
+                pid=record.pid,
+                actor=record.actor,
+                opened_ms=record.opened_ms,
+                metadata=record.metadata,
+                holds=list(names),
             )
         )
     yield infos

@@ -57,17 +57,17 @@ class EventLog:
         self._last_id = id = self._last_id + 1
         self._latest[key] = id
         self._events[id] = ClusterEvent(
-            id,
-            time_ms,
-            happening.kind,
-            happening.level,
-            happening.what[:TEXT_MAX],
-            count,
-            first_ms,
-            revision,
-            domain,
-            namespace,
-            happening.name,
+            id=id,
+            time_ms=time_ms,
+            kind=happening.kind,
+            level=happening.level,
+            what=happening.what[:TEXT_MAX],
+            count=count,
+            first_ms=first_ms,
+            revision=revision,
+            domain=domain,
+            namespace=namespace,
+            name=happening.name,
         )
         self._trim(time_ms)
 

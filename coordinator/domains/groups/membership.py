@@ -96,14 +96,14 @@ class GroupQueue(GrantQueue):
         roster = _Roster(txn, namespace, name, GroupRecord(request.size, parts=request.parts))
         _check_same_shape(roster.group, request)
         holder = Holder(
-            request.owner,
-            request.ticket,
-            txn.meta.clock_ms,
-            request.reason,
-            client.application,
-            client.host,
-            client.pid,
-            b"",
+            owner=request.owner,
+            ticket=request.ticket,
+            since_ms=txn.meta.clock_ms,
+            reason=request.reason,
+            application=client.application,
+            host=client.host,
+            pid=client.pid,
+            value=b"",
         )
         place = MemberTicket(GRANTED, txn.revision, "", session, request.owner)
         roster.add(request.ticket, place)

@@ -73,17 +73,18 @@ def _member(
         return None
     holder = decode_holder(held.value)
     return GroupPlace(
-        place.rank,
-        model.member_token(place, held),
-        place.session,
-        place.owner,
-        ticket,
-        holder.since_ms,
-        bool(group.generation) and place.has_arrived(group.generation, group.next_barrier),
-        holder.reason,
-        holder.application,
-        holder.host,
-        holder.pid,
+        rank=place.rank,
+        token=model.member_token(place, held),
+        session=place.session,
+        owner=place.owner,
+        ticket=ticket,
+        since_ms=holder.since_ms,
+        has_arrived=bool(group.generation)
+        and place.has_arrived(group.generation, group.next_barrier),
+        reason=holder.reason,
+        application=holder.application,
+        host=holder.host,
+        pid=holder.pid,
     )
 
 

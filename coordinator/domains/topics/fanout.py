@@ -230,14 +230,14 @@ class LiveSubscription:
         shown = self.positions(POSITIONS_SHOWN_MAX)
         lag = self.lag(outstanding)
         return SubscriptionInfo(
-            request.namespace,
-            request.pattern,
-            request.name,
-            request.session,
-            self.peer,
-            shown,
-            lag,
-            request.headers,
+            namespace=request.namespace,
+            pattern=request.pattern,
+            name=request.name,
+            session=request.session,
+            peer=self.peer,
+            positions=shown,
+            lag=lag,
+            headers=request.headers,
         )
 
 

@@ -145,12 +145,22 @@ def apply_timer_fire(txn: EntryTxn, command: TimerFire) -> None:
         txn.machine.fire_timer(txn, command.key, record)
 
 
+# A registration's result carries a boolean as text in ``agent``. It is stored, so the texts stay.
+_KNOWN_CLIENT = "known"
+_NEW_CLIENT = "new"
+
+
 def apply_client_register(txn: EntryTxn, command: ClientRegister) -> ClientRegister:
     """Register a client id; an id that is registered already keeps its outcomes."""
     check_id(command.client, "client")
     requests = txn.machine.requests
     is_known = not requests.register(command.client, txn.meta.index, txn.meta.actor, txn.format)
-    return ClientRegister(command.client, "known" if is_known else "new")
+    return ClientRegister(command.client, _KNOWN_CLIENT if is_known else _NEW_CLIENT)
+
+
+def was_registered(result: ClientRegister) -> bool:
+    """Return whether the cluster already had the client of an `apply_client_register` result."""
+    return result.agent == _KNOWN_CLIENT
 
 
 def apply_clients_seen(txn: EntryTxn, command: ClientsSeen) -> None:

@@ -222,21 +222,21 @@ def group_view(
         under_way += len(decode_items(batch.value))
         sessions.add(batch.lease)
     return ConsumerGroupInfo(
-        namespace,
-        name,
-        group.pattern,
-        group.start,
-        group.ack_within_ms,
-        group.tries,
-        group.ordered_by,
-        group.created_ms,
-        under_way,
-        len(sessions),
-        group.waiting,
-        group.dead,
-        group.since_ms,
-        group.headers,
-        group.hold,
+        namespace=namespace,
+        name=name,
+        pattern=group.pattern,
+        start=group.start,
+        ack_within_ms=group.ack_within_ms,
+        tries=group.tries,
+        ordered_by=group.ordered_by,
+        created_ms=group.created_ms,
+        under_way=under_way,
+        members=len(sessions),
+        waiting=group.waiting,
+        dead=group.dead,
+        since_ms=group.since_ms,
+        headers=group.headers,
+        hold=group.hold,
     )
 
 
@@ -301,13 +301,13 @@ def _letter(stored: KeyValue) -> DeadLetter:
     dead = decode_dead(stored.value)
     message = topics.decode_message(dead.message)
     return DeadLetter(
-        letter_id(stored.key),
-        dead.item.topic,
-        dead.item.sequence,
-        dead.item.tries,
-        dead.item.reason,
-        dead.died_ms,
-        message.timestamp_ms,
-        message.payload,
-        message.headers,
+        id=letter_id(stored.key),
+        topic=dead.item.topic,
+        sequence=dead.item.sequence,
+        tries=dead.item.tries,
+        reason=dead.item.reason,
+        died_ms=dead.died_ms,
+        published_ms=message.timestamp_ms,
+        payload=message.payload,
+        headers=message.headers,
     )

@@ -52,19 +52,19 @@ def range_of(m: Message) -> Range:
 
 def _range_of(m: Message, revision: int) -> Range:
     return Range(
-        m.key,
-        m.range_end,
-        m.limit,
-        revision,
-        m.sort_order,
-        m.sort_target,
-        m.keys_only,
-        m.count_only,
-        m.min_mod_revision,
-        m.max_mod_revision,
-        m.min_create_revision,
-        m.max_create_revision,
-        m.serializable,
+        key=m.key,
+        range_end=m.range_end,
+        limit=m.limit,
+        revision=revision,
+        sort_order=m.sort_order,
+        sort_target=m.sort_target,
+        keys_only=m.keys_only,
+        count_only=m.count_only,
+        min_mod_revision=m.min_mod_revision,
+        max_mod_revision=m.max_mod_revision,
+        min_create_revision=m.min_create_revision,
+        max_create_revision=m.max_create_revision,
+        serializable=m.serializable,
     )
 
 
