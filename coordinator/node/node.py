@@ -8,6 +8,11 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from coordinator import __version__
+from coordinator.node.clients.connected_clients import ConnectedClients
+from coordinator.node.clients.freshness import Freshness
+from coordinator.node.clients.turns import Turns
+from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.faults.disk_stall import DiskStall
@@ -16,13 +21,8 @@ from coordinator.node.housekeeping import Housekeeping
 from coordinator.node.loop import TurnLoop
 from coordinator.node.membership.bootstrap import publication
 from coordinator.node.persistence import Persistence
-from coordinator.node.serving.connected_clients import ConnectedClients
-from coordinator.node.serving.freshness import Freshness
-from coordinator.node.serving.refusals import refusal_of
-from coordinator.node.serving.turns import Turns
-from coordinator.node.serving.watch_catchup import WatchCatchup
-from coordinator.node.status import status_of
 from coordinator.replica.effects import VALID_MS, Proposal, refused_retry
+from coordinator.state.keyspace.records import USER
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator.state.machine import membership
 from coordinator.state.machine.commands import LARGE
@@ -32,6 +32,7 @@ from coordinator.wire.command import FORMAT, LeaseExpire, TimerFire
 from coordinator.wire.culprit import culprit_of
 from coordinator_sdk.errors import (
     CoordinatorError,
+    NoSpace,
     NotApplied,
     NotFound,
     OutcomeUnknown,
@@ -39,6 +40,7 @@ from coordinator_sdk.errors import (
     Unavailable,
     error_from_wire,
 )
+from coordinator_sdk.protocol.cluster import ClusterStatusResult
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -56,7 +58,7 @@ if TYPE_CHECKING:
     from coordinator.state.keyspace.records import Events
     from coordinator.state.machine.machine import Machine
     from coordinator.storage.backup import BackupStatus
-    from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
+    from coordinator_sdk.protocol.cluster import MemberInfo
     from coordinator_sdk.protocol.kv import Event
 
 _log = logging.getLogger("coordinator.node")
@@ -326,7 +328,7 @@ class Node:
             sent_ms: When the client sent the request, on this member's clock; 0 if unknown.
             in_doubt: Whether an earlier attempt of the same request may have been applied.
         """
-        refusal = refusal_of(self, body, client, sequence)
+        refusal = self._refusal_of(body, client, sequence)
         if refusal is not None:
             error = refused_retry(refusal) if in_doubt else refusal
             done(Outcome(self.revision, None, (error.code, error.message, error.details)))
@@ -338,6 +340,22 @@ class Node:
         proposal.until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
         proposal.in_doubt = in_doubt
         self.group.propose(proposal)
+
+    def _refusal_of(self, body: Any, client: int, sequence: int) -> NotApplied | None:
+        """Return the error that refuses a command now; None if it may be proposed or forwarded.
+
+        A full disk refuses only on the leader, and never a retry that was already applied, which
+        stores nothing more.
+        """
+        if self.refusal is not None:
+            return self.refusal
+        if not self.is_disk_full or type(body) not in self.machine.consuming:
+            return None
+        if not self.replica.standing.is_leader or self.machine.requests.has(client, sequence):
+            return None
+        if self.group.has_successor:
+            return Unavailable("the disk of this member is full; another one takes over")
+        return NoSpace("the disk of this member is full; free some space", limit="disk")
 
     @property
     def has_fast_path(self) -> bool:
@@ -485,7 +503,46 @@ class Node:
 
     def status(self) -> ClusterStatusResult:
         """Return the status of this member."""
-        return status_of(self)
+        standing = self.replica.standing
+        keyspace = self.keyspace
+        return ClusterStatusResult(
+            cluster=self.cluster_id,
+            member=self.member_id,
+            name=self.name,
+            version=__version__,
+            leader=self.group.leader,
+            role=standing.role,
+            term=standing.term,
+            index=standing.last_index,
+            applied_index=self.machine.index,
+            revision=keyspace.revision,
+            compact_revision=keyspace.compact_revision,
+            live_keys=keyspace.key_count(USER),
+            bytes_used=keyspace.bytes_used,
+            bytes_quota=self.machine.quota_bytes,
+            alarms=self.alarms(),
+            watches=len(self.hub),
+            leases=len(keyspace.leases),
+            uptime_ms=self.uptime_ms,
+            commit_index=standing.committed,
+            format=self.machine.format,
+            reads_format=FORMAT,
+            differs_from=self.group.comparison.diverged_at(self.member_id),
+            engine=self.group.engine,
+            behind=self.group.behind,
+        )
+
+    def client_urls(self, *, others_only: bool = False) -> list[str]:
+        """Return the client URLs of all members, this one's first."""
+        own = self.member_id
+        members = self.machine.members
+        # Each member rotates the list to its own id, so that failovers spread over the members.
+        order = sorted(members, key=lambda member: (member < own, member))
+        urls = [] if others_only else list(self.config.advertise_client_urls)
+        for member in order:
+            if member != own:
+                urls += [url for url in members[member].client_urls if url not in urls]
+        return urls
 
     @property
     def peer_credentials(self) -> TlsCredentials | None:

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import pytest_asyncio
 
-from coordinator.node.serving import connected_clients
+from coordinator.node.clients import connected_clients
 from tests.api.member import Running, few, running
 
 

@@ -11,7 +11,7 @@ import pytest
 from msgspec import Struct
 
 from coordinator.api.registry import Change, ListQuery, Operation
-from coordinator.node.serving.turns import READERS_MAX, Turns
+from coordinator.node.clients.turns import READERS_MAX, Turns
 from coordinator.state.keyspace import SYSTEM, USER
 from coordinator_sdk.errors import InvalidRequest, NotApplied
 from coordinator_sdk.protocol import audit, kv, maintenance

@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.api import reading
 from coordinator.api.reading import LARGE_KEYS, read_range
-from coordinator.node.serving.turns import READERS_MAX
+from coordinator.node.clients.turns import READERS_MAX
 from coordinator.operations import audit
 from coordinator.operations.audit import blame
 from coordinator.state.keyspace import USER, ranges

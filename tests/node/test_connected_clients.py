@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.node.serving.connected_clients import GOODBYE_MS, ConnectedClients
+from coordinator.node.clients.connected_clients import GOODBYE_MS, ConnectedClients
 from coordinator.state.machine import requests
 from coordinator.wire.command import FORMAT, ClientsSeen, MemberPublish
 from coordinator_sdk.errors import NoLeader

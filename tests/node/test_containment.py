@@ -6,8 +6,8 @@ import pytest
 
 from coordinator.domains.schedules import model as schedules
 from coordinator.domains.topics.planned.records import Due
+from coordinator.node.clients.turns import Turns
 from coordinator.node.containment import FAILURES_MAX, TEXT_MAX, Containment, Subject
-from coordinator.node.serving.turns import Turns
 from coordinator.wire import systemkey
 
 

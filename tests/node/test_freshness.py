@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.node.clients.freshness import Freshness
 from coordinator.node.environment import SystemEnvironment
-from coordinator.node.serving.freshness import Freshness
 from coordinator_sdk.errors import CoordinatorError, NoLeader
 
 

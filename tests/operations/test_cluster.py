@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from coordinator.node.status import client_urls
 from coordinator.replica.effects import VALID_MS
 from coordinator.state.machine.members import Member
 from coordinator_sdk.errors import OutcomeUnknown
@@ -126,8 +125,8 @@ async def test_the_greeting_lists_the_urls_of_all_members(member: Running) -> No
     for number, url in others.items():
         table[number] = Member(number, "", [url], 1, 1)
     try:
-        assert client_urls(node) == [*own, "http://a:1", "http://b:1"]
-        assert client_urls(node, others_only=True) == ["http://a:1", "http://b:1"]
+        assert node.client_urls() == [*own, "http://a:1", "http://b:1"]
+        assert node.client_urls(others_only=True) == ["http://a:1", "http://b:1"]
         async with member.web_socket(greet=False) as socket:
             hello = await socket.greet()
             assert hello.endpoints == [*own, "http://a:1", "http://b:1"]

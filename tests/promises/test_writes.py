@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from coordinator.node.clients.connected_clients import ConnectedClients
 from coordinator.node.node import Node
-from coordinator.node.serving.connected_clients import ConnectedClients
 from coordinator.state.machine import requests
 from coordinator.state.machine.commands import LARGE
 from coordinator.state.machine.requests import CLIENT_BYTES_MAX, LARGE_RESULT_BYTES_MAX, Outcome

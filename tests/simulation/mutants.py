@@ -33,10 +33,10 @@ from coordinator.engines.raft.keepalive import Keepalive
 from coordinator.engines.shared.core.appending import BatchAppender
 from coordinator.engines.shared.core.order import SharedOrder
 from coordinator.engines.shared.core.validation import BatchValidator
+from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.faults.comparison import Comparison
 from coordinator.node.node import Node
 from coordinator.node.persistence import Persistence
-from coordinator.node.serving.watch_catchup import WatchCatchup
 from coordinator.raft import follower, leader
 from coordinator.raft.log import RaftLog
 from coordinator.raft.tracker import ProgressTracker

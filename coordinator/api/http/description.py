@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.routing import BaseRoute
 
-    from coordinator.node.serving.turns import Turns
+    from coordinator.node.clients.turns import Turns
 
 INTRODUCTION: Final = """\
 Services, fair fenced locks, elections and topics on one replicated, revisioned keyspace.

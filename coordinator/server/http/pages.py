@@ -21,7 +21,6 @@ from fastapi import Request, Response
 from fastapi.responses import RedirectResponse
 
 import coordinator
-from coordinator.node.status import client_urls
 
 SECURITY_HEADERS = {
     "x-content-type-options": "nosniff",
@@ -166,7 +165,7 @@ class Pages:
         if _HASHED.fullmatch(path):
             headers["cache-control"] = "public, max-age=31536000, immutable"
         if file_path.suffix == ".html":
-            members = client_urls(request.app.state.node, others_only=True)
+            members = request.app.state.node.client_urls(others_only=True)
             host = request.headers.get("host", "")
             may_style = self._prefix == MANUAL or file_path.stem == EXPLORER
             headers["content-security-policy"] = content_policy(

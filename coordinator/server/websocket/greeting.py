@@ -17,7 +17,7 @@ from coordinator import __version__
 from coordinator.api.dispatch import refusal
 from coordinator.api.field_rules import invalid
 from coordinator.api.grants import NewGrants
-from coordinator.node.status import client_urls
+from coordinator.state.machine.commands import was_registered
 from coordinator_sdk.errors import (
     ClusterMismatch,
     CoordinatorError,
@@ -198,8 +198,7 @@ class Greeting:
             self._connection.fail(self._id, refusal(outcome.error))
             return
         client: ClientRegister = outcome.result
-        # In the result, ``agent`` is "known" if the cluster still had this client, else "new".
-        is_known = bool(self._hello.client) and client.agent == "known"
+        is_known = bool(self._hello.client) and was_registered(client)
         self._answer(outcome.revision, client.client, is_known=is_known)
 
     def _stay_without_space(self) -> bool:
@@ -221,19 +220,21 @@ class Greeting:
     ) -> None:
         self._is_answered = True
         node, limits = self._connection.node, self._connection.limits
+        leaderless_ms, reached = alone
         result = HelloResult(
-            PROTOCOL_VERSION,
-            client,
-            is_known,
-            node.cluster_id,
-            node.member_id,
-            node.name,
-            f"coordinator/{__version__}",
-            FEATURES,
-            client_urls(node),
-            limits.request_bytes,
-            limits.in_flight,
-            *alone,  # ``leaderless_ms`` and ``reached``
+            version=PROTOCOL_VERSION,
+            client=client,
+            resumed=is_known,
+            cluster=node.cluster_id,
+            member=node.member_id,
+            member_name=node.name,
+            server=f"coordinator/{__version__}",
+            features=FEATURES,
+            endpoints=node.client_urls(),
+            max_request_bytes=limits.request_bytes,
+            max_in_flight=limits.in_flight,
+            leaderless_ms=leaderless_ms,
+            reached=reached,
         )
         node.connected_clients.connected(self._connection, client)
         self._connection.greeted(self._id, revision, result)

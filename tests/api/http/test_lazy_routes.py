@@ -17,7 +17,7 @@ from msgspec import Struct
 from coordinator.api.http import description, models
 from coordinator.api.http.lazy_routes import LazyRouter, lazy_endpoints
 from coordinator.api.http.routes import new_router
-from coordinator.node.serving.turns import Turns
+from coordinator.node.clients.turns import Turns
 from tests.api.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

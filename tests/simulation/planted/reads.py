@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.node.serving.watch_catchup import WatchCatchup
+from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.watch import WatchHub
 from tests.replica.raw import order_of

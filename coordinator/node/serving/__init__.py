@@ -1,1 +1,0 @@
-"""Support for serving clients: reads, watches, and early refusal of commands."""
