@@ -24,16 +24,17 @@ BEGIN = "<!-- compiled: written by `python -m tests.bench.compiled` -->"
 END = "<!-- end of compiled -->"
 
 COMPILED: Final = (
-    *("etcd/http2/connection.py", "etcd/http2/headers.py"),
-    *("grpc/frames.py", "grpc/hpack_decoder.py", "keyspace/*.py", "node/loop.py", "raft/*.py"),
-    *("replica/entry.py", "replica/machine.py", "replica/raft_order.py", "replica/replica.py"),
+    *("server/etcd/http2/connection.py", "server/etcd/http2/headers.py"),
+    *("net/grpc/frames.py", "net/grpc/hpack_decoder.py", "state/keyspace/*.py"),
+    *("node/loop.py", "raft/*.py", "state/machine/entry.py", "state/machine/machine.py"),
+    *("engines/raft/order.py", "replica/replica.py"),
     *("storage/group.py", "storage/segments.py", "storage/wal.py"),
 )
 INTERPRETED: Final = {
-    "keyspace/__init__.py": "does nothing but import",
-    "keyspace/records.py": "defines structs, of which mypyc ignores `array_like=True`",
-    "keyspace/runs.py": "does little but make structs, and is slower compiled",
-    "keyspace/space.py": "derives from a class that has a metaclass",
+    "state/keyspace/__init__.py": "does nothing but import",
+    "state/keyspace/records.py": "defines structs, of which mypyc ignores `array_like=True`",
+    "state/keyspace/runs.py": "does little but make structs, and is slower compiled",
+    "state/keyspace/space.py": "derives from a class that has a metaclass",
     "raft/__init__.py": "does nothing but import",
     "raft/ready.py": "defines structs, of which mypyc ignores `gc=False`",
     "raft/storage.py": "the replica's log derives from it, and is not compiled",
