@@ -103,7 +103,7 @@ class Node:
         self.on_tick: list[Callable[[], None]] = []
         """Called several times a second; exceptions are contained."""
         self.on_changes: Callable[[int, Events], None] | None = None
-        """Called with each revision and its events, except those that `Replica.on_run` gets."""
+        """Called with each revision and its events, except those that `Replica.on_batch` gets."""
         self._loop: TurnLoop
         self.refusal: NotApplied | None = None
         """The error that all requests get at the moment; None while the member serves them."""
@@ -133,7 +133,7 @@ class Node:
         self.keyspace = booted.machine.keyspace
         self.hub = WatchHub(self.keyspace.log, self.keyspace.compact_revision)
         self.hub.on_listener_error = partial(self.containment.report, "Following changes")
-        self.replica.on_run = self.hub.publish_run
+        self.replica.on_batch = self.hub.publish_batch
         self._housekeeping = Housekeeping.of(self.machine, self.config)
         self._persistence = Persistence(
             booted, entries_kept=self.config.snapshot_count, on_failure=self._fail

@@ -101,7 +101,7 @@ class Order(Protocol):
     def claim(self, entry: Entry) -> Proposal | None:
         """Remove and return the local proposal that waits for an applied entry, if any."""
 
-    def claim_run(self, entries: list[Entry]) -> list[Proposal | None]:
+    def claim_batch(self, entries: list[Entry]) -> list[Proposal | None]:
         """Like `claim`, for consecutive entries; empty if no proposal waits for any of them."""
 
     def claim_until(self, index: int) -> list[Proposal]:

@@ -47,8 +47,8 @@ from coordinator.replica.effects import (
 )
 from coordinator.state.machine import formats
 from coordinator.state.machine.applied import Applied
+from coordinator.state.machine.batches import apply_batch
 from coordinator.state.machine.requests import Outcome
-from coordinator.state.machine.runs import apply_run
 from coordinator.wire.command import FORMAT
 from coordinator.wire.raft import Entry, EntryType
 from coordinator_sdk.errors import (
@@ -69,7 +69,7 @@ if TYPE_CHECKING:
 QUEUE_MAX: Final = 65_536
 """Limit on proposals queued for the next turn."""
 SINGLE_ENTRIES_MAX: Final = 16
-"""Limit on entries that `Replica.apply` applies outside a run, so its caller can check the time."""
+"""Limit on entries that `Replica.apply` applies singly, so that its caller can check the time."""
 PAUSE_MS: Final = 1000
 """A longer gap between ticks means that the process was stalled."""
 REBUILD: Final = b"rebuild"
@@ -96,8 +96,8 @@ class Replica:
         ask_again: Retries a refused proposal that is in doubt; only its request id can show whether
             an earlier try was applied.
         on_callback_error: Receives the exceptions of callbacks, which would else stop the member.
-        on_run: Called instead of ``on_events`` for a run of revisions, with the first revision and
-            the events of each. If None, ``on_events`` is called per revision.
+        on_batch: Called instead of ``on_events`` for a batch of revisions, with the first revision
+            and the events of each. If None, ``on_events`` is called per revision.
         refused: Number of this member's proposals refused or given up before they were applied.
     """
 
@@ -121,7 +121,7 @@ class Replica:
         self.is_frozen = False
         self.ask_again: Callable[[Proposal], None] | None = None
         self.on_callback_error: Callable[[Exception], None] | None = None
-        self.on_run: Callable[[int, list[Events]], None] | None = None
+        self.on_batch: Callable[[int, list[Events]], None] | None = None
         self.refused = 0
         self._on_events = on_events
         self._patience_ms = patience_ms
@@ -132,8 +132,8 @@ class Replica:
         self._asked_reads: list[Read] = []
         self._awaiting_apply: deque[tuple[int, ReadDone, int]] = deque()
         self._committed: deque[tuple[list[Entry], Any]] = deque()
-        # The batch being applied: its entries, how many are done, the order's receipt for it, and
-        # the remaining slices of a large entry.
+        # The delivery being applied: its entries, how many are done, the order's receipt for it,
+        # and the remaining slices of a large entry.
         self._entries: list[Entry] = []
         self._position = 0
         self._receipt: Any = None
@@ -357,7 +357,7 @@ class Replica:
         end = min(position + entries_max, count)
         while position < end:
             if position + 1 < end:
-                if self._apply_run(end):
+                if self._apply_batch(end):
                     position = self._position
                     continue
                 end = min(end, position + SINGLE_ENTRIES_MAX)
@@ -369,14 +369,14 @@ class Replica:
             self.order.applied(self._receipt)
         return self.has_committed
 
-    def _apply_run(self, end: int) -> bool:
-        """Apply the next plain commands as one run; False if the next entry is not plain."""
+    def _apply_batch(self, end: int) -> bool:
+        """Apply the next plain commands as one batch; False if the next entry is not plain."""
         start = self._position
-        run = apply_run(self.machine, self._entries, start, end)
-        if run is None:
+        batch = apply_batch(self.machine, self._entries, start, end)
+        if batch is None:
             return False
-        self._position += len(run.changes)
-        self._applied_run(self._entries[start : self._position], run.changes, run.results)
+        self._position += len(batch.changes)
+        self._applied_batch(self._entries[start : self._position], batch.changes, batch.results)
         return True
 
     def _apply_slice(self) -> bool:
@@ -443,18 +443,20 @@ class Replica:
         if self._awaiting_apply:
             self._answer_reads(entry.index)
 
-    def _applied_run(self, entries: list[Entry], changes: list[Events], results: list[Any]) -> None:
-        """Publish the events of a run, then answer its proposals and the waiting reads."""
+    def _applied_batch(
+        self, entries: list[Entry], changes: list[Events], results: list[Any]
+    ) -> None:
+        """Publish the events of a batch, then answer its proposals and the waiting reads."""
         first = changes[0][0][1].kv.mod_revision
-        if len(changes) == 1 or self.on_run is None:
+        if len(changes) == 1 or self.on_batch is None:
             for revision, events in enumerate(changes, first):
                 for _ in self._on_events(revision, events) or ():
                     pass
         else:
-            self.on_run(first, changes)
+            self.on_batch(first, changes)
         answers: list[tuple[int, int, Any]] = []
         answer_all: AnswerBatch | None = None
-        proposals = self.order.claim_run(entries)
+        proposals = self.order.claim_batch(entries)
         if proposals and None not in proposals:
             callbacks = dict.fromkeys(map(_answer_all_of, proposals))
             if len(callbacks) == 1 and None not in callbacks:

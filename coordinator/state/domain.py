@@ -123,11 +123,11 @@ class DomainTxn(Protocol):
 
 
 class PlainView(Protocol):
-    """The system keyspace as it is before a run of plain commands; see `DomainCommand.plain`.
+    """The system keyspace as it is before a batch of plain commands; see `DomainCommand.plain`.
 
     Attributes:
         life: As in `DomainTxn`.
-        clock_ms: The cluster's clock, the same for the whole run.
+        clock_ms: The cluster's clock, the same for the whole batch.
     """
 
     life: int
@@ -144,11 +144,11 @@ class PlainView(Protocol):
 
 PlainWrite = tuple[bytes, bytes, Any, Sequence[bytes]]
 """The whole effect of a plain command: the key and value that it writes, its result, and the keys
-that it deletes, which existed before the run."""
+that it deletes, which existed before the batch."""
 
 PlainWriter = Callable[[Any, int], PlainWrite | None]
 """Returns the write of a command at a revision; None if the command is not plain, which ends the
-run.
+batch.
 
 Each call must treat the writes returned earlier as applied.
 """
@@ -166,8 +166,8 @@ class DomainCommand:
             release something, or must work in an emergency.
         since: The cluster format that it needs. The request declares the formats of its later
             fields, in ``fields_since``.
-        plain: Begins a run of commands that each write one record, and may delete others. A run has
-            the same effect as calling ``apply`` for each, but is faster.
+        plain: Begins a batch of commands that each write one record, and may delete others. A
+            batch has the same effect as calling ``apply`` for each, but is faster.
     """
 
     apply: Callable[[DomainTxn, Any], Any]

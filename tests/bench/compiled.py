@@ -33,7 +33,7 @@ COMPILED: Final = (
 INTERPRETED: Final = {
     "state/keyspace/__init__.py": "does nothing but import",
     "state/keyspace/records.py": "defines structs, of which mypyc ignores `array_like=True`",
-    "state/keyspace/runs.py": "does little but make structs, and is slower compiled",
+    "state/keyspace/batches.py": "does little but make structs, and is slower compiled",
     "state/keyspace/space.py": "derives from a class that has a metaclass",
     "raft/__init__.py": "does nothing but import",
     "raft/ready.py": "defines structs, of which mypyc ignores `gc=False`",

@@ -127,7 +127,7 @@ class HubWalk:
             self.hub.publish(commit.revision, commit.events)
 
     @step(3, entries=st.lists(changes, min_size=1, max_size=4))
-    def publish_run(self, entries) -> None:
+    def publish_batch(self, entries) -> None:
         """Revisions that follow each other are delivered together."""
         run = []
         for entry in entries:
@@ -142,7 +142,7 @@ class HubWalk:
                 self.history[commit.revision] = commit.events
                 run.append(commit.events)
         if run:
-            self.hub.publish_run(self.stored.keyspace.revision + 1 - len(run), run)
+            self.hub.publish_batch(self.stored.keyspace.revision + 1 - len(run), run)
 
     @step(
         4,

@@ -292,7 +292,7 @@ MUTANTS: dict[str, Mutant] = {
     "skip events": Mutant(WatchHub, "publish", reads.skip_events),
     "write over the last message": Mutant(TopicEnd, "__init__", topics.write_over_the_last_message),
     "skip events of a run": Mutant(
-        WatchHub, "publish_run", reads.skip_events_of_a_run, profile=MANY_WRITES
+        WatchHub, "publish_batch", reads.skip_events_of_a_run, profile=MANY_WRITES
     ),
     "join between slices": Mutant(
         WatchHub, "_settle", reads.join_while_one_is_told_of, profile=SLICES

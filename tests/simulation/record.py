@@ -107,7 +107,7 @@ class Record:
         machine = replica.machine
         self._applied(replica, entry, machine.chain, machine.keyspace.revision, what.events)
 
-    def applied_run(self, replica: Replica, entries: list[Entry], changes: list[Events]) -> None:
+    def applied_batch(self, replica: Replica, entries: list[Entry], changes: list[Events]) -> None:
         """Take note of entries that a member has just applied at once."""
         kind = "messages" if changes[0][0][0] == SYSTEM else "puts"
         self.counts[f"runs of {kind}"] += len(changes) > 1
@@ -202,10 +202,10 @@ def recording(record: Record) -> Iterator[None]:
         record.applied(replica, entry, what)
         applied_before(replica, entry, what)
 
-    def applied_run(
+    def applied_batch(
         replica: Replica, entries: list[Entry], changes: list[Events], results: list[Any]
     ) -> None:
-        record.applied_run(replica, entries, changes)
+        record.applied_batch(replica, entries, changes)
         applied_run_before(replica, entries, changes, results)
 
     def in_slices(
@@ -265,7 +265,7 @@ def recording(record: Record) -> Iterator[None]:
         (RaftOrder, "__init__", begin),
         (Outbox, "add", add),
         (node_module.Node, "_report_fault", fault),
-        (Replica, "_applied_run", applied_run),
+        (Replica, "_applied_batch", applied_batch),
         (Replica, "_in_slices", in_slices),
     ]
     before = [getattr(owner, name) for owner, name, _ in observers]

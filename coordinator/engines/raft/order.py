@@ -174,7 +174,7 @@ class RaftOrder:
         self._replica.refuse(proposal, superseded())
         return None
 
-    def claim_run(self, entries: list[Entry]) -> list[Proposal | None]:
+    def claim_batch(self, entries: list[Entry]) -> list[Proposal | None]:
         """Do what `claim` does, for entries that follow each other."""
         term = entries[0].term
         if term != entries[-1].term:

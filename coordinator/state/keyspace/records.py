@@ -82,8 +82,8 @@ class Commit(Struct):
     """For each event, the digest of the row that it wrote or deleted; see `row_digest`."""
 
 
-class WrittenRun(Struct, gc=False):
-    """The result of `write_run`: consecutive revisions that wrote one key each."""
+class WrittenBatch(Struct, gc=False):
+    """The result of `write_batch`: consecutive revisions that wrote one key each."""
 
     changes: list[Events]
     """The events of each."""

@@ -133,7 +133,7 @@ class WatchHub:
         if self._waiting:
             self._wake(self._waiting.pop(revision + 1, ()))
 
-    def publish_run(self, first: int, changes: Sequence[Events]) -> None:
+    def publish_batch(self, first: int, changes: Sequence[Events]) -> None:
         """Deliver consecutive revisions; each watcher gets one item for all of them.
 
         Args:
@@ -141,7 +141,7 @@ class WatchHub:
             changes: The events of each revision.
         """
         assert first == self.revision + 1, "every revision is published once, in order"
-        if self._waiting or self._deriving:  # A watch may start mid-run, or need derived keys.
+        if self._waiting or self._deriving:  # A watch may start mid-batch, or need derived keys.
             for revision, events in enumerate(changes, first):
                 self.publish(revision, events)
             return

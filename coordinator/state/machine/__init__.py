@@ -6,8 +6,8 @@ revision if it changed a key, and none otherwise. A large entry is applied in sl
 milliseconds. Nobody sees it half done, because reads in between are answered from history.
 
 Simple puts and publishes, which are most of what busy clients send, are applied in batches by
-`runs.apply_run`, and watches get one item for the whole batch. A `DomainCommand` declares whether
-its command can be part of a batch.
+`batches.apply_batch`, and watches get one item for the whole batch. A `DomainCommand` declares
+whether its command can be part of a batch.
 
 **Expiry.** The state measures no time. The leader measures leases and timers with its monotonic
 clock (`coordinator.replica.deadlines`), and proposes an entry for what is due. A lease's expiry,

@@ -24,8 +24,8 @@ class Applied(Struct, gc=False):
     events: Events
 
 
-class AppliedRun(Struct, gc=False):
-    """The result of applying a run of entries, each of which made one revision."""
+class AppliedBatch(Struct, gc=False):
+    """The result of applying a batch of entries, each of which made one revision."""
 
     changes: list[Events]
     """The events of each entry."""

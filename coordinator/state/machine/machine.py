@@ -28,11 +28,11 @@ from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
 from coordinator.state.machine import commands, formats, membership, restore
 from coordinator.state.machine.applied import Applied
+from coordinator.state.machine.batches import plain_puts
 from coordinator.state.machine.clock import ClockJump
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.hash_chain import HashChain, link_header
 from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
-from coordinator.state.machine.runs import plain_puts
 from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
 from coordinator.state.machine.timers import LeaseListener, TimerRecord, TimerTable
 from coordinator.wire import systemkey
@@ -107,7 +107,7 @@ class Machine:
         self.rules = dict(CORE_RULES)
         """The permission rule of each command and query."""
         self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
-        """Per command that `apply_run` accepts: its space, and the function that begins a run."""
+        """Per command that `apply_batch` accepts: its space, and the function to begin a batch."""
         self.since = dict(formats.CORE)
         """The format that introduced each command or field, unless that was the first format."""
         for domain in domains:
@@ -175,7 +175,7 @@ class Machine:
             if command.is_consuming:
                 self.consuming |= {kind}
             if command.plain is not None:
-                assert command.is_consuming, "a run checks the quota"
+                assert command.is_consuming, "a batch checks the quota"
                 self.plain[kind] = SYSTEM, command.plain
             if command.since > OLDEST:
                 self.since[kind] = command.since
@@ -455,8 +455,8 @@ class Machine:
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
 
-    def finish_run(self, last: Entry, links: Iterable[bytes]) -> None:
-        """Advance index, term and hash chain past a run; see `apply_run`."""
+    def finish_batch(self, last: Entry, links: Iterable[bytes]) -> None:
+        """Advance index, term and hash chain past a batch; see `apply_batch`."""
         self.index, self.term = last.index, last.term
         self.hash_chain.extend(links)
 

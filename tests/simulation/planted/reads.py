@@ -17,13 +17,13 @@ def skip_events(publish: Any) -> Any:
     return mutant
 
 
-def skip_events_of_a_run(publish_run: Any) -> Any:
+def skip_events_of_a_run(publish_batch: Any) -> Any:
     """Watchers see the last revision of a run only."""
 
     def mutant(self: WatchHub, first: int, changes: Any) -> None:
         last = first + len(changes) - 1
         self.revision = self.latest = last - 1
-        publish_run(self, last, changes[-1:])
+        publish_batch(self, last, changes[-1:])
 
     return mutant
 

@@ -9,8 +9,8 @@ import pytest
 from coordinator.domains import DOMAINS, apis
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.state.machine.applied import Applied
+from coordinator.state.machine.batches import apply_batch
 from coordinator.state.machine.machine import Machine
-from coordinator.state.machine.runs import apply_run
 from coordinator.wire.command import FORMAT, Envelope, QuotaSet
 from coordinator.wire.raft import ConfState, Entry
 from coordinator_sdk.protocol.auth import (
@@ -197,7 +197,7 @@ def test_runs_give_the_same_result_as_the_general_path(format: int, has_users: b
         judge, machine = machine_of(format), machine_of(format)
         entries, position = log.entries, 0
         while position < len(entries):
-            run = apply_run(machine, entries, position, len(entries))
+            run = apply_batch(machine, entries, position, len(entries))
             if run is not None:
                 for result, events in zip(run.results, run.changes, strict=True):
                     applied = judge.apply(entries[position])

@@ -540,7 +540,7 @@ class SharedOrder:
         """Remove and return the own proposal that awaits an applied entry, if there is one."""
         return self._in_flight.pop(entry.index, None)
 
-    def claim_run(self, entries: list[Entry]) -> list[Proposal | None]:
+    def claim_batch(self, entries: list[Entry]) -> list[Proposal | None]:
         """Like `claim`, for consecutive entries; empty if no proposal is in flight."""
         if not self._in_flight:
             return []

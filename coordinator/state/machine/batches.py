@@ -1,9 +1,9 @@
-"""The fast path for runs of plain commands, which are most of what a busy cluster writes.
+"""The fast path for batches of plain commands, which are most of what a busy cluster writes.
 
 A plain command writes one record without a lease, may delete others, and returns only its own
-result. Most puts and publishes are plain. `apply_run` leaves state, outcomes and hash chain exactly
-as `coordinator.state.machine.machine.Machine.apply` would; tests compare the two. A command that is
-not plain, or is refused, ends the run and goes through `Machine.apply`.
+result. Most puts and publishes are plain. `apply_batch` leaves state, outcomes and hash chain
+exactly as `Machine.apply` would; tests compare the two. A command that is not plain, or is refused,
+ends the batch and goes through `Machine.apply`.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from coordinator.state.keyspace.batches import write_batch
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
-from coordinator.state.keyspace.runs import write_run
-from coordinator.state.machine.applied import AppliedRun
+from coordinator.state.machine.applied import AppliedBatch
 from coordinator.state.machine.hash_chain import link_header
 from coordinator.state.machine.requests import RECORDS_PER_CLIENT, StoredOutcome
 from coordinator.wire.command import UnknownCommand
@@ -32,20 +32,20 @@ if TYPE_CHECKING:
     from coordinator.wire.command import Envelope
     from coordinator_sdk.protocol.kv import KeyValue
 
-RUN_BYTES: Final = 262_144
-"""Approximate limit on the bytes that one run writes; watchers get a run in one item."""
+BATCH_BYTES: Final = 262_144
+"""Approximate limit on the bytes that one batch writes; watchers get a batch in one item."""
 _TAG_END: Final = 512
 """How many bytes of an entry are searched for the command's tag; the sender's fields come first."""
 _NORMAL: Final = EntryType.NORMAL
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class BeforeRun:
-    """The records of one space as they are before a run; a `coordinator.state.domain.PlainView`.
+class BeforeBatch:
+    """The records of one space as they are before a batch; a `coordinator.state.domain.PlainView`.
 
     Attributes:
         life: The revision at which a restored cluster began; 0 if it was never restored.
-        clock_ms: The cluster's clock, the same for the whole run.
+        clock_ms: The cluster's clock, the same for the whole batch.
     """
 
     __slots__ = ("_store", "clock_ms", "get", "life")
@@ -63,8 +63,8 @@ class BeforeRun:
         return store.last(start, end, limit) if reverse else store.first(start, end, limit)
 
 
-def plain_puts(before: BeforeRun) -> PlainWriter:
-    """Begin a run of puts."""
+def plain_puts(before: BeforeBatch) -> PlainWriter:
+    """Begin a batch of puts."""
     record_of = before.get
 
     def write(put: Put, revision: int) -> PlainWrite | None:
@@ -78,7 +78,9 @@ def plain_puts(before: BeforeRun) -> PlainWriter:
     return write
 
 
-def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> AppliedRun | None:
+def apply_batch(
+    machine: Machine, entries: list[Entry], start: int, end: int
+) -> AppliedBatch | None:
     """Apply the next plain commands, as long as they have the same type and client.
 
     Args:
@@ -108,22 +110,22 @@ def apply_run(machine: Machine, entries: list[Entry], start: int, end: int) -> A
         # The clock only advances here, which is harmless if `Machine.apply` gets the entry later.
         machine.advance_clock(envelope.clock_ms)
     space, begin = plain
-    write = begin(BeforeRun(machine, machine.keyspace.stores[space]))
+    write = begin(BeforeBatch(machine, machine.keyspace.stores[space]))
     writes = _accept(machine, envelope, outcomes, write, entries[start:end])
     if not writes:
         return None
-    run = write_run(machine.keyspace, space, writes, machine.clock_ms)
+    batch = write_batch(machine.keyspace, space, writes, machine.clock_ms)
     last = entries[start + len(writes) - 1]
-    machine.changes.versions += run.rows
+    machine.changes.versions += batch.rows
     revision = machine.keyspace.revision + 1 - len(writes)
     operation = str(kind.__struct_config__.tag)
     machine.audit_log.note(revision, envelope, operation, machine.clock_ms)
     if outcomes is not None:
         machine.requests.used(envelope.client, outcomes, last.index)
-    headers = map(link_header, count(first.index), count(revision), run.digests, run.counts)
-    links = map(b"".join, zip(headers, run.row_digests, repeat(machine.counts()), strict=False))
-    machine.finish_run(last, links)
-    return AppliedRun(run.changes, [result for _, _, result, _ in writes])
+    headers = map(link_header, count(first.index), count(revision), batch.digests, batch.counts)
+    links = map(b"".join, zip(headers, batch.row_digests, repeat(machine.counts()), strict=False))
+    machine.finish_batch(last, links)
+    return AppliedBatch(batch.changes, [result for _, _, result, _ in writes])
 
 
 def _accept(
@@ -133,13 +135,13 @@ def _accept(
     write: PlainWriter,
     entries: list[Entry],
 ) -> list[PlainWrite]:
-    """Collect a run's writes and store its outcomes; ``first`` is the first entry's envelope."""
+    """Collect a batch's writes and store its outcomes; ``first`` is the first entry's envelope."""
     keyspace, requests, decode = machine.keyspace, machine.requests, machine.codec.decode
     client, clock_ms, origin, actor = first.client, first.clock_ms, first.origin, first.actor
     kind, has_tiny_results = type(first.body), type(first.body) is Put
     refusal_of = machine.authorize if machine.auth.enabled else None
     revision, format = keyspace.revision, machine.format
-    room = min(machine.quota_bytes - keyspace.bytes_used, RUN_BYTES)
+    room = min(machine.quota_bytes - keyspace.bytes_used, BATCH_BYTES)
     records = {} if outcomes is None else outcomes.records
     floor = 0 if outcomes is None else outcomes.floor
     writes: list[PlainWrite] = []
@@ -195,7 +197,7 @@ def _accept(
 
 
 def _can_begin(machine: Machine, envelope: Envelope[Any], outcomes: ClientOutcomes | None) -> bool:
-    """Return whether the state allows a run to begin with a command."""
+    """Return whether the state allows a batch to begin with a command."""
     keyspace, client = machine.keyspace, envelope.client
     compacted = keyspace.compact_revision
     if (

@@ -1,6 +1,6 @@
 """Writes many keys of one space in one loop, each in a revision of its own.
 
-Pure. `write_run` leaves the keyspace exactly as a `Transaction` for each revision would.
+Pure. `write_batch` leaves the keyspace exactly as a `Transaction` for each revision would.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from .records import (
     DIGEST_WEIGHTS,
     OVERHEAD_BYTES,
     Version,
-    WrittenRun,
+    WrittenBatch,
     row_digest,
 )
 from .space import DIGESTS_MAX
@@ -37,19 +37,19 @@ _begin_digest: Final = blake2b(digest_size=8).copy
 _digest_bytes = Layout(">Q").pack
 
 
-def write_run(
+def write_batch(
     keyspace: Keyspace,
     space: int,
     writes: Sequence[tuple[bytes, bytes, Any, Sequence[bytes]]],
     clock_ms: int,
-) -> WrittenRun:
+) -> WrittenBatch:
     """Write keys without leases, one per revision; each write may also delete other keys.
 
     Args:
         keyspace: The keyspace; no transaction is open.
         space: The space that all the keys are in.
         writes: At least one of: key, value, a result that is ignored here, and the keys to delete
-            in the same revision. Those must exist, have no lease, and not be written by this run.
+            in the same revision. Those must exist, have no lease, and not be written by this batch.
         clock_ms: The timestamp of their entries.
 
     Returns:
@@ -61,8 +61,8 @@ def write_run(
         digests.clear()
     supersede = keyspace.superseded.append
     first, total, added_bytes, history_bytes = keyspace.revision + 1, keyspace.digest, 0, 0
-    run = WrittenRun([], [], [], [1] * len(writes), [])
-    changes, rows, totals, row_digests = run.changes, run.rows, run.digests, run.row_digests
+    batch = WrittenBatch([], [], [], [1] * len(writes), [])
+    changes, rows, totals, row_digests = batch.changes, batch.rows, batch.digests, batch.row_digests
     sizes = []
     for revision, (key, value, _, deleted) in enumerate(writes, first):
         old = live.get(key)
@@ -98,8 +98,8 @@ def write_run(
         changes.append([(space, Event(_PUT, new, old))])
         rows.append((revision, 0, space, key, created, version, 0, value))
         if deleted:
-            run.counts[revision - first] += len(deleted)
-            total, tombstones, freed = _delete(keyspace, run, space, revision, total, deleted)
+            batch.counts[revision - first] += len(deleted)
+            total, tombstones, freed = _delete(keyspace, batch, space, revision, total, deleted)
             added_bytes += tombstones
             history_bytes += tombstones + freed
             size += 2 * tombstones + freed
@@ -111,23 +111,23 @@ def write_run(
     keyspace.history_bytes += history_bytes
     keyspace.log.extend(first, changes, sizes)
     keyspace.times.note(clock_ms, first)
-    return run
+    return batch
 
 
 def _delete(
     keyspace: Keyspace,
-    run: WrittenRun,
+    batch: WrittenBatch,
     space: int,
     revision: int,
     total: int,
     keys: Sequence[bytes],
 ) -> tuple[int, int, int]:
-    """Delete keys in the last revision of a run.
+    """Delete keys in the last revision of a batch.
 
     Returns:
         The keyspace's new digest (``total``), and the bytes of the tombstones and of the records.
     """
-    store, events, tombstones, freed = keyspace.stores[space], run.changes[-1], 0, 0
+    store, events, tombstones, freed = keyspace.stores[space], batch.changes[-1], 0, 0
     for sub, key in enumerate(keys, 1):
         old = store.live.pop(key)
         size, old_size = len(key) + OVERHEAD_BYTES, len(key) + len(old.value) + OVERHEAD_BYTES
@@ -144,9 +144,9 @@ def _delete(
         store.deleted_keys.insert(key)
         digest = store.digests.pop(key, None) or row_digest(old)
         total = (total - digest * DIGEST_WEIGHTS[space]) & DIGEST_MASK
-        run.row_digests[-1] += _digest_bytes(digest)
+        batch.row_digests[-1] += _digest_bytes(digest)
         events.append((space, Event(_DELETE, KeyValue(key, 0, revision), old)))
-        run.rows.append((revision, sub, space, key, 0, 0, 0, b""))
+        batch.rows.append((revision, sub, space, key, 0, 0, 0, b""))
         tombstones += size
         freed += old_size
     return total, tombstones, freed
