@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.cli.errors import CommandError, UsageError
-from coordinator.node.membership.dns import DnsFailed, MalformedAnswer, Resolver
+from coordinator.node.membership.resolver import DnsFailed, InvalidDomainName, Resolver
 from coordinator.node.membership.srv import srv_urls
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ async def endpoints_of(
             if urls:
                 return urls
             failures += failed
-    except MalformedAnswer as error:
+    except InvalidDomainName as error:
         raise UsageError(f"--discovery-srv: {domain!r}: {error}") from None
     if failures:
         raise CommandError(f"--discovery-srv: {failures[0]}")

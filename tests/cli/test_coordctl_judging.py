@@ -14,7 +14,7 @@ from coordinator.cli.coordctl import build_parser
 from coordinator.cli.errors import CommandError
 from coordinator.cli.global_flags import context_of
 from coordinator.cli.past import moment_of
-from coordinator.node.membership.dns import Srv
+from coordinator.node.membership.resolver import Srv
 from coordinator_sdk.protocol.cluster import ClusterStatusResult, MemberInfo
 from coordinator_sdk.protocol.maintenance import Alarm
 from coordinator_sdk.protocol.monitoring import ClusterFinding

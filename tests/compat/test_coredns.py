@@ -12,10 +12,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import dns.name
 import pytest
 
 from coordinator.domains import apis
-from coordinator.node.membership.dns import decode_name, encode_name
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Access, KeyPermission
 from coordinator_sdk.protocol.kv import prefix_end
@@ -50,7 +50,7 @@ class Resolver:
         """Ask over TCP; gives the status, and the answers of that type."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self._port)
         try:
-            question = encode_name(name) + struct.pack("!2H", TYPES[kind], 1)
+            question = dns.name.from_text(name).to_digestable() + struct.pack("!2H", TYPES[kind], 1)
             message = struct.pack("!6H", 7, 0x100, 1, 0, 0, 0) + question
             writer.write(len(message).to_bytes(2, "big") + message)
             size = int.from_bytes(await reader.readexactly(2), "big")
@@ -68,6 +68,12 @@ class Resolver:
                 found.append(_value(kind, answer, at, length))
             at += length
         return flags & 15, sorted(found)
+
+
+def decode_name(message: bytes, at: int) -> tuple[str, int]:
+    """Return the name at a position of a message, and the position after it."""
+    name, size = dns.name.from_wire(message, at)
+    return name.to_text(omit_final_dot=True).lower(), at + size
 
 
 def _value(kind: str, answer: bytes, at: int, length: int) -> Any:

@@ -8,7 +8,9 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
-from coordinator.node.membership.dns import Srv, encode_name
+import dns.name
+
+from coordinator.node.membership.resolver import Srv
 
 
 class NameServer:
@@ -55,7 +57,7 @@ class NameServer:
         body = b""
         for record in found or ():
             data = struct.pack("!3H", record.priority, record.weight, record.port)
-            data += encode_name(record.target)
+            data += dns.name.from_text(record.target).to_digestable()
             body += b"\xc0\x0c" + struct.pack("!2HIH", 33, 1, 60, len(data)) + data
         # A record of another kind comes first: whoever asks has to step over it.
         text = b"\xc0\x0c" + struct.pack("!2HIH", 16, 1, 60, 3) + b"\x02hi"

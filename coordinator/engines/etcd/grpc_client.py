@@ -1,6 +1,6 @@
 """A minimal gRPC client that multiplexes all calls over one HTTP/2 connection.
 
-It shares frames and messages with the server side of etcd's API (`coordinator.etcd`).
+It shares frames and messages with the server side of etcd's API (`coordinator.net.grpc`).
 """
 
 from __future__ import annotations

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import http.client
-import io
 import json
 import logging
+import socket
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs, quote, urlsplit
 
 from coordinator.config import ConfigError
@@ -21,6 +23,7 @@ from coordinator_sdk.trust import dialling_context, readable_pem
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Sequence
+    from urllib.parse import SplitResult
 
     from coordinator.config import Config
 
@@ -215,42 +218,47 @@ async def _request(
     parts = urlsplit(endpoint)
     is_secure = parts.scheme == "https"
     assert parts.hostname is not None
-    reader, writer = await asyncio.open_connection(
-        sock=await connect(parts.hostname, parts.port or (443 if is_secure else 80)),
-        ssl=tls if is_secure else None,
-        server_hostname=parts.hostname if is_secure else None,
-    )
+    with await connect(parts.hostname, parts.port or (443 if is_secure else 80)) as connected:
+        # The thread gets a descriptor of its own, so that none is closed while it is in use.
+        duplicate = connected.dup()
+        executor = ThreadPoolExecutor(1, "discovery")
+        exchange = executor.submit(_exchange, duplicate, parts, method, target, body, tls)
+        exchange.add_done_callback(lambda _: duplicate.close())
+        executor.shutdown(wait=False)
+        try:
+            status, text = await asyncio.wrap_future(exchange)
+        finally:
+            # A thread cannot be cancelled, but this ends its wait after a timeout or a signal.
+            with contextlib.suppress(OSError):
+                connected.shutdown(socket.SHUT_RDWR)
+    if len(text) > ANSWER_BYTES_MAX:
+        raise ValueError("the answer is too long")
     try:
-        head = (
-            f"{method} {target} HTTP/1.1\r\nHost: {parts.netloc.rpartition('@')[2]}\r\n"
-            f"Connection: close\r\nContent-Type: application/json\r\nContent-Length: {len(body)}"
-        )
-        writer.write(f"{head}\r\n\r\n".encode() + body)
-        data = b""
-        while chunk := await reader.read(65_536):
-            data += chunk
-            if len(data) > ANSWER_BYTES_MAX:
-                raise ValueError("the answer is too long")
-    finally:
-        writer.close()
-    # HTTPResponse reads from a socket, so the complete response is wrapped to look like one.
-    response = http.client.HTTPResponse(cast("Any", _Received(data)), method=method)
-    response.begin()
-    text = response.read()
-    try:
-        return response.status, json.loads(text)
+        return status, json.loads(text)
     except ValueError:
-        return response.status, None
+        return status, None
 
 
-class _Received:
-    """Received bytes, posing as a socket for `http.client`."""
-
-    def __init__(self, data: bytes) -> None:
-        self._data = data
-
-    def makefile(self, mode: str) -> io.BytesIO:
-        return io.BytesIO(self._data)
+def _exchange(
+    connected: socket.socket,
+    url: SplitResult,
+    method: str,
+    target: str,
+    body: bytes,
+    tls: ssl.SSLContext | None,
+) -> tuple[int, bytes]:
+    """Send a request on a connected socket, and return the status and the body. Blocks."""
+    host = url.netloc.rpartition("@")[2]
+    headers = {"Host": host, "Connection": "close", "Content-Type": "application/json"}
+    connected.setblocking(True)
+    if url.scheme == "https" and tls is not None:
+        connected = tls.wrap_socket(connected, server_hostname=url.hostname)
+    with connected:
+        connection = http.client.HTTPConnection(host)
+        connection.sock = connected
+        connection.request(method, target, body, headers)
+        with connection.getresponse() as response:
+            return response.status, response.read(ANSWER_BYTES_MAX + 1)
 
 
 def _tls(config: Config, discovery: DiscoveryToken) -> ssl.SSLContext | None:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from coordinator.config import ConfigError
-from coordinator.node.membership.dns import DnsFailed, MalformedAnswer, Resolver
 from coordinator.node.membership.initial_cluster import InitialCluster
+from coordinator.node.membership.resolver import DnsFailed, InvalidDomainName, Resolver
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -52,7 +52,7 @@ async def discover_srv(
             urls = await _member_urls(config, resolver, accepts_partial=accepts_partial)
             mine = await _own_urls(advertised_peer_urls(config), urls)
             return _cluster(config, urls, mine)
-        except MalformedAnswer as error:
+        except InvalidDomainName as error:
             raise ConfigError([f"--discovery-srv {config.discovery_srv}: {error}"]) from None
         except (DnsFailed, socket.gaierror) as error:
             if str(error) != logged:

@@ -139,7 +139,9 @@ async def answering(*answers: bytes) -> AsyncIterator[str]:
     left = list(answers)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await reader.readuntil(b"\r\n\r\n")
+        head = await reader.readuntil(b"\r\n\r\n")
+        # Closing with an unread body would reset the connection.
+        await reader.readexactly(int(head.partition(b"Content-Length:")[2].split()[0]))
         writer.write(left.pop(0) if len(left) > 1 else left[0])
         await writer.drain()
         writer.close()
@@ -183,6 +185,20 @@ async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptu
     assert len(told) == 5
     assert all("http://127.0.0.1:1 can't be queried" in line for line in told)
     assert f"{server}: the cluster has no leader; retrying" in told[1]
+
+
+async def test_cancelled_discovery_closes_its_connection():
+    """Cancelling discovery ends a request that a silent server never answers."""
+    accepted: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = asyncio.Queue()
+    server = await asyncio.start_server(lambda *ends: accepted.put_nowait(ends), "127.0.0.1", 0)
+    async with server:
+        endpoint = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+        meeting = asyncio.ensure_future(come(DiscoveryToken((endpoint,), TOKEN), 1))
+        reader, writer = await accepted.get()
+        await reader.readuntil(b"}")
+        meeting.cancel()
+        assert await reader.read() == b""
+        writer.close()
 
 
 async def test_an_expired_token_ends_the_wait():

@@ -4,23 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from typing import Any
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
+from dns.message import make_query
 
 from coordinator.config import Config, ConfigError
 from coordinator.node.membership.bootstrap import founder
-from coordinator.node.membership.dns import (
+from coordinator.node.membership.resolver import (
     DnsFailed,
-    MalformedAnswer,
+    InvalidDomainName,
     Resolver,
     Srv,
-    decode_answer,
-    decode_name,
-    encode_name,
-    encode_question,
     system_servers,
 )
 from coordinator.node.membership.srv import discover_srv
@@ -147,7 +143,8 @@ async def test_truncated_answers_are_fetched_over_tcp():
 async def test_forged_datagrams_are_ignored():
     """Datagrams that do not answer the query are ignored until the answer arrives."""
     async with name_server({PLAIN: LOOPBACK}) as server:
-        server.noise = [b"", b"\0" * 12, server.answer(encode_question(1 << 15, "x.test"), "udp")]
+        other = server.answer(make_query("x.test", "SRV").to_wire(), "udp")
+        server.noise = [b"", b"\0" * 12, other]
         assert await Resolver([server.address]).srv(PLAIN) == tuple(LOOPBACK)
 
 
@@ -182,32 +179,42 @@ async def test_discovery_retries_until_dns_answers(caplog: pytest.LogCaptureFixt
     )
 
 
-@given(st.binary(max_size=80))
-def test_arbitrary_bytes_do_not_break_the_dns_parser(data: bytes):
-    """Any bytes are either an answer or malformed, and parsing them terminates."""
-    question = encode_question(7, "a.test")
-    for message in (data, question[:2] + b"\x81\x80\0\1\0\2\0\0\0\0" + question[12:] + data):
-        try:
-            decode_answer(message, 7, "a.test")
-        except MalformedAnswer:
-            pass
+@pytest.mark.parametrize("record", [b"\xc0\xff", b"\x7fa", b"\x01", b"\xc0\x0c\0\x21"])
+async def test_malformed_answers_are_failures(record: bytes, monkeypatch: pytest.MonkeyPatch):
+    """An answer with a name that points ahead, or that ends early, fails the lookup."""
+    async with name_server({}) as server:
+
+        def answer(question: bytes, how: str) -> bytes:
+            flags = b"\x83\x80" if how == "udp" else b"\x81\x80"
+            return question[:2] + flags + b"\0\1\0\1\0\0\0\0" + question[12:] + record
+
+        monkeypatch.setattr(server, "answer", answer)
+        with pytest.raises(DnsFailed, match=f"port {server.address[1]}: "):
+            await Resolver([server.address]).srv(PLAIN)
 
 
-@pytest.mark.parametrize(
-    "message", [b"\xc0\x00", b"\xc0\x05\0", b"\x01a\xc0\x00", b"\x7fa", b"\x01"]
-)
-def test_looping_or_truncated_dns_names_are_refused(message: bytes):
-    """A name that points at itself or ahead, or ends early, is refused."""
-    with pytest.raises(MalformedAnswer):
-        decode_name(message, 0)
+async def test_a_closed_port_is_reported_as_refused():
+    """A name server that does not run fails with the system's error, not with a timeout."""
+    with socket.socket(type=socket.SOCK_DGRAM) as taken:
+        taken.bind(("127.0.0.1", 0))
+        address = taken.getsockname()
+        taken.connect(address)  # The port stays reserved, but accepts nothing from others.
+        with pytest.raises(DnsFailed, match="refused"):
+            await Resolver([address]).srv(PLAIN)
 
 
-def test_dns_names_round_trip():
-    """A name is encoded and decoded; an invalid name is refused."""
-    assert decode_name(encode_name("Infra0.example.com."), 0) == ("infra0.example.com", 20)
-    for wrong in ("", "a..b", "a" * 64, "é.com", ".".join(["a" * 60] * 5)):
-        with pytest.raises(MalformedAnswer):
-            encode_name(wrong)
+async def test_targets_are_normalized():
+    """Targets are lowercase without a trailing dot, and the root as a target is no member."""
+    records = [Srv("Infra0.example.com.", 1), Srv(".", 2)]
+    async with name_server({PLAIN: records}) as server:
+        assert await Resolver([server.address]).srv(PLAIN) == (Srv("infra0.example.com", 1),)
+
+
+@pytest.mark.parametrize("name", ["", "a..b", "a" * 64, "é.com", ".".join(["a" * 60] * 5)])
+async def test_invalid_names_are_refused(name: str):
+    """An invalid name is refused before any name server is asked."""
+    with pytest.raises(InvalidDomainName):
+        await Resolver([]).srv(name)
 
 
 def test_name_servers_are_read_from_resolv_conf(tmp_path):

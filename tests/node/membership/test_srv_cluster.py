@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.node.membership.dns import Srv
+from coordinator.node.membership.resolver import Srv
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from tests.node.nameserver import name_server
 
 ASKING = """
 import runpy, sys
-from coordinator.node.membership import dns
+from coordinator.node.membership import resolver
 host, port, module, *words = sys.argv[1:]
-dns.system_servers = lambda: [(host, int(port))]
+resolver.system_servers = lambda: [(host, int(port))]
 sys.argv = [module, *words]
 runpy.run_module(module, run_name="__main__")
 """
