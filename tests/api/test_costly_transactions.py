@@ -1,10 +1,12 @@
 """A transaction that would hold up every member, or could not be answered, is refused first."""
 
 import base64
+import random
 from contextlib import nullcontext
 
 import pytest
 
+from coordinator.state.keyspace.key_ranges import KeyRanges
 from coordinator.state.keyspace.scan_limit import (
     RETURNED_BYTES_MAX,
     SCANNED_KEYS_MAX,
@@ -84,13 +86,34 @@ async def test_reads_that_would_exhaust_memory_are_refused(connection, first, re
     check_scan_limit(connection.node.keyspace, Txn(success=[first, read], failure=[read]))
 
 
+async def test_an_unrelated_deletion_changes_nothing(connection):
+    """Reads of a range's first key stay cheap unless the transaction deletes in that range."""
+    first_keys = [Txn(success=[Range(b"k", b"l", limit=1)] * 30)] * 30
+    check_scan_limit(connection.node.keyspace, Txn(success=[Delete(b"x", b"\0"), *first_keys]))
+
+
+def test_key_ranges_agree_with_a_list_of_ranges():
+    """The union that finds overlapping writes answers as a scan of all its ranges would."""
+    rng, keys = random.Random(1), [bytes([number]) for number in range(30)]
+    for _ in range(300):
+        added = [(rng.choice(keys), rng.choice(keys)) for _ in range(rng.randrange(5))]
+        union = KeyRanges()
+        for lower, upper in added:
+            union.add(lower, upper)
+        covered = [key for key in keys if any(lower <= key < upper for lower, upper in added)]
+        assert [key for key in keys if key in union] == covered
+        lower, upper = sorted(rng.sample(keys, 2))
+        assert union.overlaps(lower, upper) == any(lower <= key < upper for key in covered)
+
+
+@pytest.mark.parametrize("revision", [0, 2])
 @pytest.mark.parametrize("format", [5, 6])
-async def test_data_that_arrives_after_the_first_check_counts(format):
+async def test_data_that_arrives_after_the_first_check_counts(format, revision):
     """The limit is checked again when the transaction is applied, from format 6 on."""
     node = Small().node
     node.machine.format = format
     node.execute(Put(b"large", bytes(1 << 20)))
-    txn = Txn(success=[Put(b"z"), *[Range(b"large")] * 100])
+    txn = Txn(success=[Put(b"z"), *[Range(b"large", revision=revision)] * 100])
     with pytest.raises(InvalidRequest, match="bytes in total") if format == 6 else nullcontext():
         assert node.execute(txn).succeeded
 

@@ -27,6 +27,7 @@ from coordinator_sdk.protocol.kv import (
 )
 
 from . import refusals
+from .key_ranges import KeyRanges
 from .records import SPACES
 
 OPS_MAX: Final = 128
@@ -196,7 +197,7 @@ def _check_compare(compare: Compare, at: str) -> None:
         raise _unknown(at + "result", compare.result)
 
 
-def _check_writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_Interval]]:
+def _check_writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], KeyRanges]:
     """Return the keys that a branch puts and the intervals it deletes; reject any overlap.
 
     As in etcd, the puts of a nested transaction are compared with the deletes of this level and
@@ -204,7 +205,10 @@ def _check_writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_
     of one transaction may put the same key. Recursion is as deep as the nesting, which the limit
     of operations bounds.
     """
-    deletes = [_interval(op) for op in branch if type(op) is Delete]
+    deletes = KeyRanges()
+    for op in branch:
+        if type(op) is Delete:
+            deletes.add(*_interval(op))
     puts: dict[bytes, None] = {}
     for number, op in enumerate(branch):
         if type(op) is not Txn:
@@ -213,15 +217,15 @@ def _check_writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_
         then_puts, then_deletes = _check_writes(op.success, f"{here}.success")
         else_puts, else_deletes = _check_writes(op.failure, f"{here}.failure")
         for key in (*then_puts, *else_puts):
-            if key in puts or _in_any(key, deletes):
+            if key in puts or key in deletes:
                 raise InvalidRequest(texts.DUPLICATE_KEY, field=here)
         puts |= then_puts
         puts |= else_puts
-        deletes += then_deletes
-        deletes += else_deletes
+        deletes.update(then_deletes)
+        deletes.update(else_deletes)
     for number, op in enumerate(branch):
         if type(op) is Put:
-            if op.key in puts or _in_any(op.key, deletes):
+            if op.key in puts or op.key in deletes:
                 raise InvalidRequest(texts.DUPLICATE_KEY, field=f"{at}[{number}].key")
             puts[op.key] = None
     return puts, deletes
@@ -230,10 +234,6 @@ def _check_writes(branch: list[_Op], at: str) -> tuple[dict[bytes, None], list[_
 def _interval(op: Delete) -> _Interval:
     # An end of b"\0" ("from key on") makes an interval that contains nothing, as in etcd.
     return op.key, op.range_end or op.key + b"\0"
-
-
-def _in_any(key: bytes, intervals: list[_Interval]) -> bool:
-    return any(lower <= key < upper for lower, upper in intervals)
 
 
 def _negative(field: str) -> InvalidRequest:

@@ -20,13 +20,14 @@ from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.kv import Delete, KeyValue, Put, Range, SortTarget, Txn
 
 from .execute import walk
+from .key_ranges import KeyRanges
 from .ranges import CHUNK_KEYS, wants_last
 from .records import USER, upper_bound
 from .selection import wanted
 from .space import Space
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from coordinator_sdk.protocol.kv import Compare
 
@@ -66,8 +67,8 @@ def check_scan_limit(keyspace: Keyspace, txn: Txn, *, with_history: bool = True)
     Args:
         keyspace: The state before the transaction.
         txn: The transaction.
-        with_history: Whether reads of a named revision count. They depend on how far this member
-            has swept its history, so they are left out when the transaction is applied.
+        with_history: Whether deleted keys count as scanned. Their number depends on how far this
+            member has swept its history, so they are left out when the transaction is applied.
 
     Raises:
         InvalidRequest: It names the limit.
@@ -75,16 +76,17 @@ def check_scan_limit(keyspace: Keyspace, txn: Txn, *, with_history: bool = True)
     puts: list[Put] = []
     scans: list[Compare | Range | Delete] = []
     reads: list[Range] = []
-    has_deletes = False
+    deletes = KeyRanges()
     for op in walk(txn):
         if isinstance(op, Put):
             puts.append(op)
             continue
         if isinstance(op, Range):
-            if op.revision > 0 and not with_history:
-                continue
+            if 0 < op.revision < keyspace.compact_revision:
+                continue  # It is refused if its branch runs.
             reads += () if op.count_only else (op,)
-        has_deletes |= isinstance(op, Delete)
+        if isinstance(op, Delete):
+            deletes.add(*_deleted_range(keyspace, op))
         scans += [each for each in (op.compare if isinstance(op, Txn) else (op,)) if each.range_end]
     # So few scans or reads can't exceed limits that grow with the data.
     if len(scans) <= PASSES_MAX and len(reads) <= BRANCHES:
@@ -92,44 +94,57 @@ def check_scan_limit(keyspace: Keyspace, txn: Txn, *, with_history: bool = True)
     own = _OwnPuts(puts)
     count = Space.count_all if with_history else Space.count
     stored = sum(count(store, b"", None) for store in keyspace.stores)
-    scanned = sum(_keys_scanned(keyspace, part, own, has_deletes) for part in scans)
+    scanned = sum(_keys_scanned(keyspace, part, own, deletes, count) for part in scans)
     if scanned > (limit := max(SCANNED_KEYS_MAX, PASSES_MAX * stored)):
         raise _refusal(f"its ranges cover {scanned:,} keys in total", limit)
-    limit = max(RETURNED_BYTES_MAX, BRANCHES * (keyspace.bytes_used + RETURNED_KEY_BYTES * stored))
+    live_bytes = keyspace.bytes_used - keyspace.history_bytes
+    limit = max(RETURNED_BYTES_MAX, BRANCHES * (live_bytes + RETURNED_KEY_BYTES * stored))
     returned = 0
     for read in reads if len(reads) > BRANCHES else ():
-        returned += own.within(read)[1] + _bytes_read(
-            keyspace.stores[read.space], read, has_deletes
-        )
+        returned += own.within(read)[1] + _bytes_read(keyspace.stores[read.space], read, deletes)
         if returned > limit:
             raise _refusal(f"its reads return over {returned:,} bytes in total", limit)
 
 
 def _keys_scanned(
-    keyspace: Keyspace, part: Compare | Range | Delete, own: _OwnPuts, has_deletes: bool
+    keyspace: Keyspace,
+    part: Compare | Range | Delete,
+    own: _OwnPuts,
+    deletes: KeyRanges,
+    count_past: Callable[[Space, bytes, bytes | None], int],
 ) -> int:
     written, _ = own.within(part)
     if not isinstance(part, Range):
         return written + keyspace.stores[USER].count(*_bounds(part))
     store = keyspace.stores[part.space]
     if part.revision:
-        return written + store.count_all(*_bounds(part))
+        return written + count_past(store, *_bounds(part))
     if part.count_only:
         return 0
     count = written + store.count(*_bounds(part))
-    return min(count, part.limit + 1) if _takes_an_end(part, has_deletes) else count
+    return min(count, part.limit + 1) if _takes_an_end(part, deletes) else count
 
 
-def _takes_an_end(read: Range, has_deletes: bool) -> bool:
+def _deleted_range(keyspace: Keyspace, delete: Delete) -> tuple[bytes, bytes]:
+    """Return a deletion's range; one without an upper bound ends after the last stored key."""
+    lower, upper = _bounds(delete)
+    if upper is None:
+        last = keyspace.stores[USER].last(lower, None, 1)
+        upper = last[0].key + b"\0" if last else lower
+    return lower, upper
+
+
+def _takes_an_end(read: Range, deletes: KeyRanges) -> bool:
     """Return whether a read returns the first or last keys that are stored now, and no others."""
-    return not has_deletes and not read.revision and (wanted(read) > 0 or wants_last(read))
+    is_limited = not read.revision and (wanted(read) > 0 or wants_last(read))
+    return is_limited and not deletes.overlaps(*_bounds(read))
 
 
-def _bytes_read(store: Space, read: Range, has_deletes: bool) -> int:
+def _bytes_read(store: Space, read: Range, deletes: KeyRanges) -> int:
     """Return what the stored keys that a read may return count, at most."""
     lower, upper = _bounds(read)
     versions: Iterable[KeyValue | Version | None]
-    if _takes_an_end(read, has_deletes):
+    if _takes_an_end(read, deletes):
         versions = (store.last if wants_last(read) else store.first)(lower, upper, read.limit)
     elif read.revision > 0:
         keys = chain.from_iterable(store.all_chunks(lower, upper, CHUNK_KEYS))
