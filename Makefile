@@ -153,6 +153,10 @@ new-domain: $(DEV_STAMP) ## Generate a working, tested domain: NAME=barriers ABO
 ci: ## What the build server runs
 	@exec .ci/run
 
+.PHONY: test-nightly
+test-nightly: ## What takes too long for `make ci`: PARTS="simulator mutations fuzzing drills programs"
+	@exec .ci/nightly $(PARTS)
+
 # ---------------------------------------------------------------- measuring and hunting
 
 .PHONY: bench
@@ -194,7 +198,7 @@ soak: $(DEV_STAMP) ## Run many seeds and print what happened: SEEDS=100 FROM=1 J
 	@$(BIN)/python -m tests.simulation --seeds $(if $(SEEDS),$(SEEDS),100) --from $(if $(FROM),$(FROM),1) --jobs $(if $(JOBS),$(JOBS),1) $(if $(RESUME),--resume "$(RESUME)") $(ARGS)
 
 .PHONY: mutants
-mutants: $(DEV_STAMP) ## Plant mistakes in the simulator and hunt them: SEEDS=100 NAME="lose rows"
+mutants: $(DEV_STAMP) ## Check that the simulator detects each mutation: SEEDS=100 NAME="lose rows"
 	@$(BIN)/python -m tests.simulation --seeds $(if $(SEEDS),$(SEEDS),100) --mutants $(if $(NAME),"$(NAME)")
 
 .PHONY: raft-referee

@@ -2,7 +2,6 @@
 
 import gc
 import os
-import time
 from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
 from typing import Any
@@ -38,19 +37,12 @@ settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 
 FIRST = {"contract": -2.0, "simulation": -1.0}
 """Folders whose tests come before all others."""
-BEGAN = time.monotonic()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Take what tests run on, and for how long."""
+    """Add the options for what tests run on."""
     parser.addoption("--engine", default="raft", help="raft, memory, etcd, postgres")
     parser.addoption("--forked", action="store_true", help="fork the servers of slow tests, too")
-    parser.addoption(
-        "--long-seconds",
-        type=float,
-        default=float("inf"),
-        help="for how long tests begin that take minutes; later ones are skipped",
-    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -111,13 +103,6 @@ def no_contained_failures(request: pytest.FixtureRequest) -> Iterator[None]:
         yield
     if "caplog" not in request.fixturenames:
         assert not failures or request.node.get_closest_marker("provokes_failures"), failures[0]
-
-
-@pytest.fixture
-def time_for_long_tests(pytestconfig: pytest.Config) -> None:
-    """Skip the test if tests have run for as long as ``--long-seconds`` says."""
-    if time.monotonic() - BEGAN > pytestconfig.getoption("long_seconds"):
-        pytest.skip("there was no time left: make test-full")
 
 
 @pytest.fixture(scope="session")

@@ -1,13 +1,14 @@
 #!/bin/sh
 # Gets programs that others made for etcd, for `make compat`: none is installed, so none starts by itself.
 #   compat_applications.sh FOLDER [NAME...]     all of them, 1.9 GB, or those that are named
-# A program that can't be fetched is reported, and its tests skip.
+# A program that can't be fetched is reported, and the exit status is 1.
 set -eu
 
 folder=${1:-.data/compat-clients}
 [ $# = 0 ] || shift
 names=${*:-dynamo kubernetes mooncake node patroni rabbitmq seaweedfs tooz traefik}
 python=${PYTHON:-python3}
+status=0
 
 # One folder for each, rebuilt when its install command changes.
 make_one() {
@@ -23,8 +24,9 @@ make_one() {
         rm "$folder/$name.log"
     else
         rm -rf "${folder:?}/$name"
-        echo "compat-applications: $name could not be had; the tests that use it will skip:"
+        echo "compat-applications: $name could not be installed:"
         tail -n 3 "$folder/$name.log"
+        status=1
     fi
 }
 
@@ -64,3 +66,4 @@ for name in $names; do
     *) echo "compat-applications: there is no $name" && exit 2 ;;
     esac
 done
+exit "$status"

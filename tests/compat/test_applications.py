@@ -39,7 +39,13 @@ async def outcome(name: str, folder: Path, installed: Path, serve: Sequence[str 
     return msgspec.json.decode((folder / "checks.json").read_bytes(), type=Checks)
 
 
-@pytest.mark.parametrize("name", APPLICATIONS)
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=() if application.quick else pytest.mark.nightly)
+        for name, application in APPLICATIONS.items()
+    ],
+)
 async def test_an_application_behaves_as_on_etcd(
     name: str, tmp_path: Path, repository: Path, record_property: Callable[[str, object], None]
 ) -> None:

@@ -14,7 +14,7 @@ from coordinator_sdk.testing import CoordinatorProcess
 
 HERE = Path(__file__).parent / "clients"
 
-pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.nightly, pytest.mark.process, pytest.mark.timeout(600)]
 
 
 @pytest.fixture

@@ -13,9 +13,6 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 PRODUCT = ("coordinator/", "sdk/coordinator_sdk/")
 """What is installed."""
 
-OWN = (*PRODUCT, "examples/", "tools/", "tests/", "alembic/")
-"""What is written here."""
-
 PURE = (
     "coordinator/wire/",
     "coordinator/raft/",
@@ -101,12 +98,3 @@ def functions(tree: ast.AST, prefix: str = "") -> Iterator[tuple[str, Function]]
 def classes(tree: ast.AST) -> Iterator[ast.ClassDef]:
     """Walk every class."""
     return (node for node in ast.walk(tree) if isinstance(node, ast.ClassDef))
-
-
-def body_lines(function: Function) -> int:
-    """Count the lines of a function from `def` on, its docstring left out."""
-    total = (function.end_lineno or function.lineno) - function.lineno + 1
-    first = function.body[0]
-    if ast.get_docstring(function, clean=False) is not None:
-        total -= (first.end_lineno or first.lineno) - first.lineno + 1
-    return total

@@ -18,9 +18,16 @@ from tests.shape.source import ROOT
 
 RULES = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"]
 LAYERS = next(c["layers"] for c in RULES["contracts"] if c["type"] == "layers")
-ROOMS = re.findall(r"\w+", " ".join(LAYERS))
+PACKAGES = re.findall(r"\w+", " ".join(LAYERS))
+STATE = ("machine", "grants", "access", "sessions", "keyspace")
+ENGINES = ("raft", "shared", "shared/core", "etcd", "postgres")
 MODULES = [
-    *(f"coordinator/{room}/__init__.py" for room in ROOMS),
+    *(f"coordinator/{package}/__init__.py" for package in PACKAGES),
+    *(f"coordinator/state/{folder}/__init__.py" for folder in STATE),
+    "coordinator/state/domain.py",
+    *(f"coordinator/engines/{folder}/__init__.py" for folder in ENGINES),
+    "coordinator/net/grpc/__init__.py",
+    "coordinator/server/etcd/__init__.py",
     "coordinator/storage/state.py",
     "coordinator/raft/core.py",
     "coordinator/api/routes.py",
@@ -57,7 +64,7 @@ def lint(
     shutil.copy(ROOT / rules, folder / "rules.toml")
     for path, code in {**SKELETON, **(planted or {})}.items():
         (folder / path).parent.mkdir(parents=True, exist_ok=True)
-        (folder / path).write_text(f'"""A room."""\n{code}\n')
+        (folder / path).write_text(f'"""A module."""\n{code}\n')
     return subprocess.run(
         [sys.executable, "-c", LINT, "--no-cache", "--config", "rules.toml"],
         cwd=folder,
@@ -83,10 +90,21 @@ def test_a_clean_skeleton_keeps_every_import_contract(tmp_path: Path) -> None:
         ("coordinator/state/sessions/clock.py", "import random", "core is pure"),
         ("coordinator/domains/locks/model.py", "import os", "core is pure"),
         ("sdk/coordinator_sdk/protocol/frames.py", "import websockets", "core is pure"),
-        ("coordinator/raft/core.py", "import coordinator.config", "rooms are stacked"),
-        ("coordinator/state/keyspace/index.py", "import coordinator.raft", "rooms are stacked"),
-        ("coordinator/node/loop.py", "import coordinator.domains", "rooms are stacked"),
-        ("coordinator/extra/__init__.py", "", "rooms are stacked"),
+        ("coordinator/raft/core.py", "import coordinator.config", "those below"),
+        (
+            "coordinator/state/keyspace/index.py",
+            "import coordinator.raft",
+            "those below",
+        ),
+        ("coordinator/node/loop.py", "import coordinator.engines", "those below"),
+        ("coordinator/api/routes.py", "import coordinator.server", "those below"),
+        (
+            "coordinator/state/grants/queue.py",
+            "import coordinator.state.machine",
+            "stacked",
+        ),
+        ("coordinator/node/loop.py", "import coordinator.domains", "those below"),
+        ("coordinator/extra/__init__.py", "", "those below"),
         (
             "coordinator/domains/locks/api.py",
             "import coordinator.domains.services.model",

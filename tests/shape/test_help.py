@@ -74,12 +74,15 @@ def test_no_example_is_left_over() -> None:
 
 
 def test_the_reference_names_every_command() -> None:
-    """docs/reference/coordctl.md, or a page for one noun, has each command of coordctl."""
-    pages = [ROOT / "docs/reference/coordctl.md", *(ROOT / "docs").rglob("*.md")]
-    text = "\n".join(page.read_text(encoding="utf-8") for page in pages)
+    """The reference has each command as a command line, or as a row of the page on coordctl."""
+    text = (ROOT / "docs/reference/coordctl.md").read_text(encoding="utf-8")
+    first_cells = re.findall(r"^\| (.*?) \|", text, re.MULTILINE)
+    rows = [f"coordctl {code}" for cell in first_cells for code in re.findall(r"`(.+?)`", cell)]
+    pages = [page.read_text(encoding="utf-8") for page in (ROOT / "docs/reference").glob("*.md")]
+    lines = "\n".join([*pages, *rows])
     missing = [
         parser.prog
         for parser in commands(PROGRAMS["coordctl"])
-        if not re.search(rf"\b{re.escape(parser.prog.partition(' ')[2])}\b", text)
+        if not re.search(rf"\b{re.escape(parser.prog)}(?![\w-])", lines)
     ]
     assert missing == []

@@ -6,8 +6,8 @@ import subprocess
 from tests.shape.source import ROOT, files
 
 PROMISED = (
-    "run test test-full check fix ci bench drill sim soak raft-referee cluster demo dist "
-    "system-deps clean lock dashboard fuzz-parsers fuzz-requests"
+    "run test test-full test-nightly check fix ci bench drill sim soak raft-referee cluster demo "
+    "dist system-deps clean lock dashboard fuzz-parsers fuzz-requests"
 ).split()
 
 MAKEFILE = (ROOT / "Makefile").read_text(encoding="utf-8")
@@ -46,7 +46,7 @@ def test_pages_name_only_targets_that_exist() -> None:
     unknown = [
         f"{path}: make{command}"
         for path in files()
-        if path.endswith(".md") or path == ".ci/run"
+        if path.endswith(".md") or path.startswith(".ci/")
         for command in commands(path)
         for word in command.split()
         if re.fullmatch("[a-z][a-z-]*", word) and word not in TARGETS

@@ -32,7 +32,7 @@ def test_lost_vote_is_found():
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.usefixtures("time_for_long_tests")
+@pytest.mark.nightly
 @pytest.mark.parametrize("name", MUTANTS)
 def test_planted_mistake_is_found(name: str):
     """Each classic mistake, planted, is found within a few dozen seeds."""
@@ -69,7 +69,7 @@ def test_instrumentation_is_removed_afterwards():
     from coordinator.replica.replica import Replica
 
     def replaced() -> list[object]:
-        of_replica = [Replica._applied, Replica._applied_run, Replica.set_leading, Replica.turn]
+        of_replica = [Replica._applied, Replica._applied_batch, Replica.set_leading, Replica.turn]
         of_replica.append(Replica._in_slices)
         of_order = [RaftOrder.persisted, RaftOrder.__init__]
         of_node = [node.Node._report_fault, persistence.CUT_CHECK_ENTRIES]

@@ -22,6 +22,7 @@ def test_seed_keeps_every_promise(seed: int):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
+@pytest.mark.nightly
 def test_enough_happens_in_seeds_and_they_are_reproducible(capsys: pytest.CaptureFixture[str]):
     """A few dozen seeds cover as many events as the page on testing demands, nothing breaks, and a
     seed gives the same run under any hash seed of the process."""

@@ -74,6 +74,7 @@ def test_seeds_differ():
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
+@pytest.mark.nightly
 def test_enough_happens_in_a_few_dozen_seeds(capsys: pytest.CaptureFixture[str]):
     """A few dozen seeds cover as many events as the page on testing demands, and nothing breaks."""
     assert floors()["crashes"] > 0

@@ -1,0 +1,38 @@
+# What .ci/run and .ci/nightly share. Sourced from the root of the checkout.
+
+export PYTHONUNBUFFERED=1
+# Here a missing browser, or a dashboard that can't be built, is a failure.
+export COORDINATOR_REQUIRE_BROWSER=1
+
+# Recorded data from outside the repository, if a folder of it lies beside the checkout.
+if [ -z "${CONFORMANCE_DIR:-}" ] && [ -d ../shared/conformance ]; then
+    CONFORMANCE_DIR=$(cd ../shared/conformance && pwd)
+    export CONFORMANCE_DIR
+fi
+
+cores=$(getconf _NPROCESSORS_ONLN)
+reports=$PWD/.data/reports
+rm -rf "$reports"
+mkdir -p "$reports"
+
+heading() {
+    printf '\n==== %s (after %d s)\n' "$1" "$SECONDS"
+}
+
+# tested PART TARGET ARGS [VARIABLE=VALUE...]: runs a make target of tests, and keeps its report.
+# What fails is run once more, alone; the summary names it, and limits how many may need that.
+tested() {
+    local part=$1 target=$2 arguments=$3
+    local options="-o junit_family=xunit1 -o cache_dir=$reports/$part-cache --junitxml=$reports/$part"
+    heading "$part"
+    if ! make "$target" ARGS="$arguments $options.xml" "${@:4}" </dev/null; then
+        heading "$part: the failed tests once more, alone"
+        make "$target" "${@:4}" </dev/null \
+            ARGS="$arguments -n 0 --last-failed --last-failed-no-failures=none $options-rerun.xml"
+    fi
+}
+
+summarize() {
+    heading "summary"
+    .venv/bin/python -m tools.ci_report "$reports"
+}

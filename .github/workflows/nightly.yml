@@ -1,0 +1,33 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  nightly:
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments:
+          - ci
+          - test-nightly PARTS=simulator
+          - test-nightly PARTS=mutations
+          - test-nightly PARTS=fuzzing
+          - test-nightly PARTS=drills
+          - test-nightly PARTS=programs
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The compatibility tests run released commits.
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v2 # It installs etcd, PostgreSQL and other programs.
+      - run: make ${{ matrix.arguments }}

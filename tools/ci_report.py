@@ -1,0 +1,105 @@
+"""Summarize the JUnit reports of a CI run, and fail it if it has proved less than it should.
+
+A skipped test fails the run unless its reason is in ``tests/allowed_skips.toml``. A test that
+passed only when it was run again is named, and more than `RERUNS_MAX` of those fail the run.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+import tomllib
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+from xml.etree import ElementTree
+
+ALLOWED_SKIPS: Final = Path(__file__).resolve().parent.parent / "tests" / "allowed_skips.toml"
+RERUN_SUFFIX: Final = "-rerun"
+RERUNS_MAX: Final = 3
+
+
+@dataclass
+class Summary:
+    """The outcomes of all parts of a run; a test is named with its part.
+
+    Attributes:
+        rerun: Tests that failed, and then passed alone.
+        skipped: The reason of each skipped test.
+    """
+
+    passed: int = 0
+    failed: list[str] = field(default_factory=list)
+    rerun: list[str] = field(default_factory=list)
+    skipped: dict[str, str] = field(default_factory=dict)
+
+    def add_part(self, report: Path) -> None:
+        """Add the report of one part, and that of its rerun if there is one."""
+        rerun_report = report.with_stem(report.stem + RERUN_SUFFIX)
+        reruns = _outcomes(rerun_report) if rerun_report.exists() else {}
+        for test, (outcome, reason) in _outcomes(report).items():
+            name = f"{report.stem}: {test}"
+            if outcome == "skipped":
+                self.skipped[name] = reason
+            elif outcome == "passed":
+                self.passed += 1
+            elif reruns.get(test) == ("passed", ""):
+                self.passed += 1
+                self.rerun.append(name)
+            else:
+                self.failed.append(name)
+
+
+def _outcomes(report: Path) -> dict[str, tuple[str, str]]:
+    """Return the outcome of each test in a report, and the reason if it was skipped."""
+    outcomes: dict[str, tuple[str, str]] = {}
+    for case in ElementTree.parse(report).iter("testcase"):
+        test = f"{case.get('classname')}::{case.get('name')}"
+        if case.find("failure") is not None or case.find("error") is not None:
+            outcomes[test] = "failed", ""
+        elif (skipped := case.find("skipped")) is not None:
+            # A module that is skipped as a whole has its reason in the element's text.
+            is_module = skipped.get("message") == "collection skipped"
+            reason = skipped.text if is_module else skipped.get("message")
+            outcomes.setdefault(test, ("skipped", reason or ""))
+        else:  # A test that fails in its teardown is listed twice, and stays failed.
+            outcomes.setdefault(test, ("passed", ""))
+    return outcomes
+
+
+def main(folder: Path) -> int:
+    """Print the summary of the reports in a folder, and return the exit status."""
+    summary = Summary()
+    for report in sorted(folder.glob("*.xml")):
+        if not report.stem.endswith(RERUN_SUFFIX):
+            summary.add_part(report)
+    allowed = tomllib.loads(ALLOWED_SKIPS.read_text(encoding="utf-8"))["skip"]
+    problems = [f"failed: {name}" for name in summary.failed]
+    explained: Counter[str] = Counter()
+    for name, reason in summary.skipped.items():
+        entries = (
+            entry
+            for entry in allowed
+            if re.search(entry["tests"], name) and re.search(entry["reason"], reason)
+        )
+        if (entry := next(entries, None)) is None:
+            problems.append(f"skipped, but not listed in {ALLOWED_SKIPS.name}: {name}: {reason}")
+        else:
+            explained[entry["why"]] += 1
+    if len(summary.rerun) > RERUNS_MAX:
+        problems.append(f"{len(summary.rerun)} tests needed a rerun; at most {RERUNS_MAX} may")
+    if not summary.passed:
+        problems.append(f"no test has passed according to the reports in {folder}")
+    for why, count in explained.items():
+        print(f"{count} skipped: {why}")
+    for name in summary.rerun:
+        print(f"passed only in a rerun: {name}")
+    for problem in problems:
+        print(problem)
+    print(f"{summary.passed} passed, {len(summary.failed)} failed, {len(summary.skipped)} skipped")
+    return 1 if problems else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(Path(sys.argv[1])))
