@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 
 UnusedT = TypeVar("UnusedT", bound="WarnsIfUnused")
 
+_OWN_PACKAGES = ("coordinator_sdk", "coordinator_sdk._base", "coordinator_sdk._topics")
+"""The packages whose frames lie between a user's call and `warn_if_unused`."""
+
 
 class WarnsIfUnused:
     """Base of objects that do nothing until they are awaited, entered or iterated over."""
@@ -62,7 +65,7 @@ def _is_executing(code: CodeType, line: int) -> bool:
 def warn_if_unused(thing: UnusedT) -> UnusedT:
     """Record the user's line that created an object, for its warning, and return the object."""
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and frame.f_globals.get("__package__") == __package__:
+    while frame is not None and frame.f_globals.get("__package__") in _OWN_PACKAGES:
         frame = frame.f_back
     return set_creation_site(thing, frame, is_sync=False)
 
