@@ -571,3 +571,9 @@ class Cache(WarnsIfUnused):
 def _next_due() -> float:
     """Return when the copies of this process are next to be confirmed."""
     return (math.floor(now() / CONFIRM_SECONDS - _PHASE) + 1 + _PHASE) * CONFIRM_SECONDS
+
+
+# Names of earlier releases, which programs may still use.
+ASK_AGAIN_SECONDS = RETRY_SECONDS
+ASK_AGAIN_SECONDS_MAX = RETRY_SECONDS_MAX
+TORN_SECONDS = CATCH_UP_SECONDS

@@ -8,6 +8,7 @@ import json
 import random
 from typing import TYPE_CHECKING, Any
 
+from ._base import work as _work
 from ._base.arguments import check_timeout, check_ttl
 from ._base.work import Work, enclosing_jobs, error_text
 from ._connection.calls import note_failure
@@ -424,3 +425,8 @@ class Jobs(Grants[JobInfo]):
             Conflict: The job is running, or has run again since.
         """
         return await self._link.call(JobForget(self._namespace, name, token))
+
+
+# Names of earlier releases, which programs may still use.
+ERROR_CHARACTERS_MAX = _work.ERROR_CHARACTERS_MAX
+FOR_EVER = NO_TIMEOUT

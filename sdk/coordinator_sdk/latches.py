@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from ._base.arguments import check_timeout, to_str_list
 from ._connection.process import process_facts
 from ._grants.queries import Grants
+from ._parts.timeouts import NO_TIMEOUT
 from ._streaming.callback_stream import wait_for_item
 from .errors import AcquireTimeout
 from .protocol.latches import (
@@ -136,3 +137,7 @@ class Latches(Grants[LatchInfo]):
             A result whose ``changed`` is false if no party had arrived.
         """
         return await self._link.call(LatchReset(self._namespace, name))
+
+
+# Names of earlier releases, which programs may still use.
+FOR_EVER = NO_TIMEOUT

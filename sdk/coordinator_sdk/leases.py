@@ -8,7 +8,7 @@ import contextlib
 from ._base.arguments import check_ttl, to_milliseconds
 from ._base.unused_warnings import warn_if_unused
 from ._connection.calls import LEAVE_SECONDS
-from ._connection.renewal import LOST, Renewal
+from ._connection.renewal import LOST, LeaseRenewals, Renewal
 from ._parts.pages import fetch_all_pages
 from ._parts.part import ClientPart
 from .errors import CoordinatorError, LeaseNotFound
@@ -70,18 +70,21 @@ class Lease:
         """Read its remaining time and, with ``keys``, the keys attached to it."""
         return await self._leases.ttl(self.id, keys=keys)
 
-    def _start_renewing(self, sent_at: float) -> None:
-        link = self._leases._link
-        self._renewal = link.renewals.add(self.id, self.ttl, sent_at, self._on_renewal_change)
-        link.schedule_check_by(self._renewal.next_at)
+    def _start_renewing(self, renewals: LeaseRenewals, sent_at: float) -> None:
+        self._renewal = renewals.add(self.id, self.ttl, sent_at, self._on_renewal_change)
+        self._leases._link.schedule_check_by(self._renewal.next_at)
 
     def _on_renewal_change(self, renewal: Renewal) -> None:
         if renewal.state == LOST:
             self._stop_renewing()
 
     def _stop_renewing(self) -> None:
-        self._leases._link.renewals.remove(self.id)
+        self._leases._drop(self.id)
         self.lost.set()
+
+    # Names of earlier releases. They have no docstrings, which keeps them out of the manual.
+    keep = _start_renewing
+    release_renewal = _stop_renewing
 
     async def __aenter__(self) -> Lease:
         return self
@@ -90,7 +93,7 @@ class Lease:
         if not self.lost.is_set():
             self._stop_renewing()  # without an answer it expires with its TTL
             with contextlib.suppress(CoordinatorError):
-                await self._leases._link.call_uncancellable(LeaseRevoke(self.id), LEAVE_SECONDS)
+                await self._leases._leave(self.id)
 
     def __repr__(self) -> str:
         return f"<Lease {self.id:016x} ttl={self.ttl:g} {self.state}>"
@@ -156,5 +159,15 @@ class Leases(ClientPart):
         )
         granted = Lease(self, result.lease, result.ttl_ms / 1000)
         if keepalive:
-            granted._start_renewing(sent_at)
+            granted._start_renewing(self._link.renewals, sent_at)
         return granted
+
+    def _drop(self, lease: int) -> None:
+        self._link.renewals.remove(lease)
+
+    async def _leave(self, lease: int) -> None:
+        await self._link.call_uncancellable(LeaseRevoke(lease), LEAVE_SECONDS)
+
+    # Names of earlier releases. They have no docstrings, which keeps them out of the manual.
+    drop = _drop
+    leave = _leave

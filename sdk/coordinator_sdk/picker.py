@@ -290,3 +290,7 @@ class Pick:
 
     def __del__(self) -> None:
         self.end(is_error=None)
+
+
+# Names of earlier releases, which programs may still use.
+ASIDE_SECONDS = EJECT_SECONDS

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ._base import work as _work
 from ._base.arguments import check_ttl, to_milliseconds
 from ._base.work import Work, error_text
 from ._grants.grants import Grant
@@ -183,9 +184,14 @@ class Worker:
         """Log an unexpected error of the worker's task, and fail callers that still wait for it."""
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.error("%s has ended", task.get_name(), exc_info=error)
+        self._end()
+
+    def _end(self, _: object = None) -> None:
         if not self.joined.done():
             self.joined.set_exception(ClientClosed("the client has been closed"))
             self.joined.exception()  # nobody need await it
+
+    end = _end  # Its name in earlier releases.
 
 
 class Schedules(ServingPart, Grants[ScheduleInfo]):
@@ -347,3 +353,9 @@ def interval_of(every: Any) -> str:
             f"every: expected a cron expression or whole seconds, got {every!r}", field="every"
         )
     return f"{int(seconds)}s"
+
+
+# Names of earlier releases, which programs may still use.
+AGAIN_SECONDS = RETRY_SECONDS
+ERROR_CHARACTERS_MAX = _work.ERROR_CHARACTERS_MAX
+REFUSED_SECONDS = RETRY_DENIED_SECONDS

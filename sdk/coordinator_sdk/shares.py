@@ -271,3 +271,7 @@ class Share(WarnsIfUnused):
             loop, holdings = self._link.own_loop, self._holdings
             if not loop.is_closed():
                 loop.call_soon_threadsafe(lambda: loop.create_task(holdings.close()))
+
+
+# Names of earlier releases, which programs may still use.
+AGAIN_SECONDS = RETRY_SECONDS

@@ -801,3 +801,7 @@ def _make_client(*endpoints: str, **options: Any) -> _client.Client:
 
 def _close(portal: Portal, *exc: object) -> None:
     portal.close()
+
+
+# Names of earlier releases, which programs may still use.
+TakenT = AcquirableT

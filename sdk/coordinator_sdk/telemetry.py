@@ -162,3 +162,7 @@ def _import_optional(name: str, package: str) -> Any:
         return import_module(name)
     except ImportError as error:
         raise ImportError(f"{error}: pip install {package}") from None
+
+
+# Names of earlier releases, which programs may still use.
+SECONDS = BUCKET_SECONDS

@@ -328,3 +328,7 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
         self._pickers.clear()
         while self._caches:
             self._caches.popitem()[1].close()
+
+
+# Names of earlier releases, which programs may still use.
+BROKEN_OFF = CONNECTION_DROPPED

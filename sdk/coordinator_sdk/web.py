@@ -348,3 +348,8 @@ def _by_name(functions: Any, field: str, service: str) -> dict[str, Function]:
 def _is_reloading() -> bool:
     """Whether this is a development server that restarts whenever the code changes."""
     return "--reload" in sys.argv or sys.argv[1:2] == ["dev"]
+
+
+# Names of earlier releases, which programs may still use.
+AGAIN_SECONDS = RESTART_SECONDS
+AGAIN_SECONDS_MAX = RESTART_SECONDS_MAX

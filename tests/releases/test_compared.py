@@ -10,11 +10,13 @@ import pytest
 from coordinator.domains import DOMAINS
 from coordinator_sdk.protocol.requests import ChangeRequest, tagged_requests
 from tests.releases.answers import missing
-from tests.releases.released import FORMATS, run, unpack
+from tests.releases.released import FORMATS, Release, run, unpack
+from tests.releases.sdk_names import Graph, vanished
 
 pytestmark = pytest.mark.process
 
 SURFACE = str(Path(__file__).with_name("surface.py"))
+SDK_NAMES = str(Path(__file__).with_name("sdk_names.py"))
 FIELDS = """
 import json
 from coordinator.domains import DOMAINS
@@ -63,6 +65,32 @@ def test_sdk_calls_flags_and_errors_stay_compatible(tmp_path: Path) -> None:
         if part not in demands
     ]
     assert [*changed, *demanded] == []
+
+
+@pytest.fixture(scope="module")
+def current_names() -> Graph:
+    """Return the names of the current SDK."""
+    done = run(SDK_NAMES, "--imported")
+    assert done.returncode == 0, done.stderr
+    graph: Graph = json.loads(done.stdout)
+    return graph
+
+
+def test_no_sdk_name_vanishes(release: Release, current_names: Graph) -> None:
+    """Every name without an underscore that a release's SDK offered still exists: in its modules,
+    in their classes, and in the classes that those return."""
+    done = release.run(SDK_NAMES)
+    assert done.returncode == 0, done.stderr
+    released = json.loads(done.stdout)
+    assert "revoke" in released["coordinator_sdk.leases:Lease"]
+    assert vanished(released, current_names) == []
+
+
+def test_a_private_class_may_be_renamed_but_keeps_its_names() -> None:
+    """A class is identified by how a program reaches it, not by its own name."""
+    before: Graph = {"sdk": {"open": ["sdk._a:Old"]}, "sdk._a:Old": {"read": [], "close": []}}
+    after: Graph = {"sdk": {"open": ["sdk._b:New"]}, "sdk._b:New": {"read": []}}
+    assert vanished(before, after) == ["sdk.open.close"]
 
 
 def test_which_response_differences_count_as_changes() -> None:

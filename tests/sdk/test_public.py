@@ -89,7 +89,8 @@ def public_members(owner: Any) -> list[tuple[str, Any]]:
 
 
 def test_everything_public_is_documented() -> None:
-    """Every public class, method and property has a docstring."""
+    """Every public class, method and property has a docstring, except the aliases for earlier
+    releases, which the manual must not show."""
     silent = []
     for name in coordinator_sdk.__all__:
         member = getattr(coordinator_sdk, name)
@@ -97,7 +98,7 @@ def test_everything_public_is_documented() -> None:
             silent += [path for path, inner in public_members(member) if not inspect.getdoc(inner)]
             if not member.__doc__:
                 silent.append(name)
-    assert silent == []
+    assert silent == ["Lease.keep", "Lease.release_renewal"]
 
 
 @pytest.mark.parametrize(

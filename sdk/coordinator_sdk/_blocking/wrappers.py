@@ -42,7 +42,8 @@ class SyncWrapper(Generic[InnerT]):
         super().__init_subclass__(**options)
         if covers is not None:
             for name, method in inspect.getmembers(covers, inspect.iscoroutinefunction):
-                if not name.startswith("_") and name not in vars(cls):
+                # A private method may have a public alias from an earlier release.
+                if "_" not in (name[0], method.__name__[0]) and name not in vars(cls):
                     setattr(cls, name, blocking(method))
 
     def __init__(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from .kv import Id
-from .requests import RepeatableRequest
+from .requests import RepeatableRequest, tagged_requests
 
 
 class Blame(RepeatableRequest["BlameResult"], tag="cluster.blame"):
@@ -145,3 +145,7 @@ class GrantHistoryResult(Struct, array_like=True):
     grants: list[PastGrant]
     compact_revision: int = 0
     more: bool = False
+
+
+# Names of earlier releases, which programs may still use.
+REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

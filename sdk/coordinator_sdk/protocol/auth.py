@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import fields as fields_of
 
 from .kv import Id
-from .requests import ChangeRequest, RepeatableRequest
+from .requests import ChangeRequest, RepeatableRequest, tagged_requests
 
 ROOT = "root"
 """The user and the role that may do everything."""
@@ -424,3 +424,7 @@ class ApiKeyListResult(Struct, array_like=True):
     """Answer to `ApiKeyList`, sorted by id."""
 
     keys: list[ApiKeyInfo]
+
+
+# Names of earlier releases, which programs may still use.
+REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

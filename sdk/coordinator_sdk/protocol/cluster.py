@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from .kv import Id
-from .requests import ChangeRequest, RepeatableRequest, StreamRequest
+from .requests import ChangeRequest, RepeatableRequest, StreamRequest, tagged_requests
 
 PROTOCOL_VERSION = 1
 """Version of frames and structs. Fields and operations are added without raising it."""
@@ -358,3 +358,7 @@ class SlowListResult(Struct, array_like=True):
 
     requests: list[SlowRequest]
     since_ms: int = 0
+
+
+# Names of earlier releases, which programs may still use.
+REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from ..errors import InvalidRequest
 from .kv import Guard, Id, Txn, TxnResult
-from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest
+from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest, tagged_requests
 from .tickets import (
     Awaited,
     GrantHolder,
@@ -223,3 +223,7 @@ class LockListResult(Struct, array_like=True):
 
     locks: list[LockInfo]
     next: str = ""
+
+
+# Names of earlier releases, which programs may still use.
+REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

@@ -7,7 +7,7 @@ from typing import ClassVar
 from msgspec import Struct
 
 from .kv import Id
-from .requests import ChangeRequest, RepeatableRequest, StreamRequest
+from .requests import ChangeRequest, RepeatableRequest, StreamRequest, tagged_requests
 from .tickets import ChangeResult, ListGrants
 
 PASSING = "passing"
@@ -217,3 +217,7 @@ class ServiceListResult(Struct, array_like=True):
 
     services: list[ServiceSummary]
     next: str = ""
+
+
+# Names of earlier releases, which programs may still use.
+REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

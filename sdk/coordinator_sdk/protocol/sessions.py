@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from .kv import Id, LeaseRevokeResult
-from .requests import ChangeRequest, RepeatableRequest
+from .requests import ChangeRequest, RepeatableRequest, tagged_requests
 
 
 class SessionOpen(ChangeRequest["SessionOpenResult"], tag="sessions.open"):
@@ -66,3 +66,7 @@ class SessionListResult(Struct, array_like=True):
 
     sessions: list[SessionInfo]
     next: str = ""
+
+
+# Names of earlier releases, which programs may still use.
+REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

@@ -11,7 +11,7 @@ from typing import ClassVar
 from msgspec import Struct
 
 from .kv import Guard, Id
-from .requests import ChangeRequest, RepeatableRequest, StreamRequest
+from .requests import ChangeRequest, RepeatableRequest, StreamRequest, tagged_requests
 from .tickets import ChangeResult
 
 LATEST = "latest"
@@ -282,3 +282,7 @@ class TopicSubscribersResult(Struct, array_like=True):
     """Answer to `TopicSubscribers`."""
 
     subscriptions: list[SubscriptionInfo]
+
+
+# Names of earlier releases, which programs may still use.
+REQUESTS = tuple(kind for kind in tagged_requests() if kind.__module__ == __name__)

@@ -8,6 +8,7 @@ import pytest
 from msgspec import Raw
 
 from coordinator_sdk import Client, InvalidRequest, LeaseNotFound, NotFound, TopicTruncated
+from coordinator_sdk._connection.clock import now
 from coordinator_sdk._connection.renewal import LOST
 from coordinator_sdk._streaming.streams import MessageStream
 from coordinator_sdk.protocol import topics
@@ -244,6 +245,21 @@ async def test_a_lease_is_kept_alive_until_revoked(server: FakeServer, client: C
     server.cluster.sessions.clear()
     async with asyncio.timeout(50):
         await lost.lost.wait()
+
+
+async def test_lease_methods_of_earlier_releases_work(server: FakeServer, client: Client) -> None:
+    """The aliases start and stop the renewal of a lease, and revoke it."""
+    lease = await client.leases.grant(1.5, keepalive=False)
+    renewals = client._link.renewals
+    lease.keep(renewals, now())
+    await server.until(lambda: server.cluster.renewals >= 1)
+    client.leases.drop(lease.id)
+    assert (renewals.due(now() + 1), lease.lost.is_set()) == ([], False)
+    lease.keep(renewals, now())
+    lease.release_renewal()
+    assert (renewals.due(now() + 1), lease.lost.is_set()) == ([], True)
+    await client.leases.leave(lease.id)
+    assert server.cluster.sessions == {}
 
 
 async def test_a_ttl_must_be_positive(client: Client) -> None:
