@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 UnusedT = TypeVar("UnusedT", bound="WarnsIfUnused")
 
-_OWN_PACKAGES = ("coordinator_sdk", "coordinator_sdk._base", "coordinator_sdk._topics")
+_OWN_PACKAGES = ("coordinator_sdk", "coordinator_sdk._base")
 """The packages whose frames lie between a user's call and `warn_if_unused`."""
 
 
