@@ -804,4 +804,4 @@ def _close(portal: Portal, *exc: object) -> None:
 
 
 # Names of earlier releases, which programs may still use.
-TakenT = AcquirableT
+TakenT = AcquirableT  # type: ignore[misc]
