@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from .._base.work import check_function, check_workers
 from .._connection.failures import TRANSIENT_ERRORS
 from .._parts.part import ServingPart
-from ..consumers import Consumer, group_settings
 from ..errors import CoordinatorError
 from ..sessions import DEFAULT_TTL
+from .consumer import Consumer
+from .settings import group_settings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

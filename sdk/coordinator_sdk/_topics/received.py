@@ -32,9 +32,9 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
     from datetime import datetime
 
-    from ..consumers import Consumer
     from ..protocol.kv import Guard
     from ..sessions import Session
+    from .consumer import Consumer
 
 __all__ = ["ReceivedBatch", "ReceivedMessage"]
 
