@@ -119,14 +119,15 @@ check-dashboard: $(RUN_STAMP)
 	@sh tools/dashboard.sh check
 
 # For a module with a stub, mypy checks only the stub, unless the module is named.
+# import-linter runs without its cache, which gives stale results when two configurations share it.
 .PHONY: check-python
 check-python: $(DEV_STAMP)
 	@$(BIN)/ruff check
 	@$(BIN)/ruff format --check
 	@$(BIN)/mypy
 	@$(BIN)/mypy sdk/coordinator_sdk/sync.py
-	@$(BIN)/lint-imports
-	@$(BIN)/lint-imports --config tools/cycles.toml
+	@$(BIN)/lint-imports --no-cache
+	@$(BIN)/lint-imports --no-cache --config tools/cycles.toml
 	@$(BIN)/python -m pytest -q tests/shape -m "not slow"
 
 # The SDK's types as editors see them.
