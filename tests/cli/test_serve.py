@@ -285,7 +285,7 @@ def test_a_member_listens_on_several_addresses(tmp_path: Path) -> None:
 
 LEAN = """
 import os, signal, sys
-from coordinator.api.http import health
+from coordinator.operations import health
 from coordinator.api.http.lazy_routes import lazy_endpoints
 from coordinator.cli.serve import serve
 from coordinator.config import resolve
