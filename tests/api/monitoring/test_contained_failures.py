@@ -22,7 +22,7 @@ from coordinator.testing import EmbeddedMember
 from coordinator.wire import systemkey
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Internal, InvalidRequest
-from coordinator_sdk.protocol.kv import Watch
+from coordinator_sdk.protocol.kv import Put, Watch
 from coordinator_sdk.protocol.limits import LimitSettle, LimitTake
 from coordinator_sdk.protocol.locks import LockAcquire, LockGet
 from coordinator_sdk.protocol.publishing import PlannedMessageList
@@ -50,6 +50,7 @@ class Rig:
     async def pass_seconds(self, seconds):
         for _ in range(seconds):
             await self.node.pass_time(1000, ())
+            await self.call(Put(b"tick"))  # A shared log has answered by then, too.
 
     async def failures(self):
         await self.pass_seconds(1)
