@@ -44,7 +44,7 @@ def test_an_added_member_takes_part(repository: Path, tmp_path: Path) -> None:
     """A member that is added to them and started as printed takes part."""
     shell = blocks(repository / "docs/howto/cluster.md")
     ready = "until .venv/bin/coordctl --endpoints http://127.0.0.1:12379 get x; do sleep 0.2; done"
-    ports = (12379, 22379, 32379, 42379)
+    ports = (12379, 22379, 32379, 24379)
     with started("\n".join((shell["static.sh"], ready, shell["join.sh"])), tmp_path, ports):
         wait_for(ports, {"a", "b", "c", "d"})
 
