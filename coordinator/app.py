@@ -14,7 +14,6 @@ from starlette.exceptions import HTTPException
 from starlette.routing import Match
 
 from coordinator import __version__
-from coordinator.api.auth.authentication import Authenticator
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.http.description import Description
@@ -23,6 +22,7 @@ from coordinator.api.http.routes import age, router_of
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
 from coordinator.api.limits.settings import Limits, limits_of
+from coordinator.api.login.authentication import Authenticator
 from coordinator.api.monitoring.monitor import Monitor
 from coordinator.api.registry import Operation
 from coordinator.api.totals.follower import TallyFollower

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from coordinator.domains import DOMAINS
-from coordinator.state.access.core_rules import CORE_RULES, INTERNAL_COMMANDS
+from coordinator.state.permissions.core_rules import CORE_RULES, INTERNAL_COMMANDS
 from coordinator_sdk.protocol import auth
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "permissions.md"

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from msgspec import Raw, Struct
 
-from coordinator.api.auth.authorization import authorize
-from coordinator.api.auth.caller import Caller
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.settings import Limits
+from coordinator.api.login.authorization import authorize
+from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import Clocks, stop
 from coordinator.api.trace import TRACE
@@ -38,9 +38,9 @@ from coordinator_sdk.protocol.codec import MSGPACK, Codec
 from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.authentication import Authenticator
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.api.limits.quotas import QuotaUse
+    from coordinator.api.login.authentication import Authenticator
     from coordinator.node.node import Node
     from coordinator.state.grants.queue import GrantQueue
     from coordinator.state.keyspace.watcher import EncodedBatch

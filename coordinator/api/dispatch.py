@@ -15,15 +15,15 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.api.answer_cache import AnswerCache
-from coordinator.api.auth.authentication import address_of
-from coordinator.api.auth.authorization import authorize, redact
-from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import Check, RequestChecks
 from coordinator.api.connection import Connection, OneCall
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.large_changes import COUNTED_CHANGES, SMALL_BYTES, LargeChangeBudget
 from coordinator.api.limits.settings import Limits
 from coordinator.api.listing import Lister
+from coordinator.api.login.authentication import address_of
+from coordinator.api.login.authorization import authorize, redact
+from coordinator.api.login.caller import Caller
 from coordinator.api.monitoring.client_accounts import ClientAccounts
 from coordinator.api.operation_times import OperationTimes
 from coordinator.api.reading import KeyRange, NowView, filled, fresh, past_view

@@ -10,10 +10,10 @@ import asyncio
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.auth.authorization import authorize
-from coordinator.api.auth.caller import Caller
 from coordinator.api.checks import check_between, check_name
 from coordinator.api.field_rules import invalid
+from coordinator.api.login.authorization import authorize
+from coordinator.api.login.caller import Caller
 from coordinator.api.reading import KeyRange, NowView, View
 from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
 from coordinator.api.route import Route

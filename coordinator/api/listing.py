@@ -9,8 +9,8 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.api.answer_cache import AnswerCache
-from coordinator.api.auth.authorization import authorize, redact
 from coordinator.api.field_rules import invalid
+from coordinator.api.login.authorization import authorize, redact
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.api.reading import at_once, in_steps, in_turns, lease_times, past_view
 from coordinator.state.keyspace.ranges import Steps
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from coordinator.api.reading import KeyRange, View
     from coordinator.api.registry import ListQuery
     from coordinator.node.node import Node
-    from coordinator.state.access.rules import Requester
+    from coordinator.state.permissions.rules import Requester
 
 PAGE_BYTES: Final = 1 << 20
 """A page ends at this size, whatever its ``limit``."""

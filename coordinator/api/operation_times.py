@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from time import perf_counter
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from coordinator.api.auth.caller import Caller
+from coordinator.api.login.caller import Caller
 from coordinator.api.slow_requests import SLOW_SECONDS, SlowRequests
 from coordinator.metrics import Histogram
 

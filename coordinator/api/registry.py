@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.caller import Caller
     from coordinator.api.connection import Connection
+    from coordinator.api.login.caller import Caller
     from coordinator.api.reading import KeyRange, View
     from coordinator.api.route import Route
     from coordinator.node.node import Node

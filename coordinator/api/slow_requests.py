@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator_sdk.protocol.cluster import SlowRequest
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.caller import Caller
+    from coordinator.api.login.caller import Caller
 
 SLOW_SECONDS: Final = 0.05
 """Requests that take at least this long are logged."""

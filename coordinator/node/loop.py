@@ -16,7 +16,7 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from coordinator.replica.deadlines import BUSY_CHECK_MS, CHECK_MS
+from coordinator.replica.expiry.deadlines import BUSY_CHECK_MS, CHECK_MS
 from coordinator.storage.record import LogBatch
 
 if TYPE_CHECKING:

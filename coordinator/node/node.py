@@ -53,10 +53,10 @@ if TYPE_CHECKING:
     from coordinator.node.group import OnLeaseTimes
     from coordinator.node.opened import OpenedMember
     from coordinator.replica.replica import Replica
-    from coordinator.state.access.audit_log import AuditRecord
     from coordinator.state.domain import Domain
     from coordinator.state.keyspace.records import Events
     from coordinator.state.machine.machine import Machine
+    from coordinator.state.permissions.audit_log import AuditRecord
     from coordinator.storage.backup import BackupStatus
     from coordinator_sdk.protocol.cluster import MemberInfo
     from coordinator_sdk.protocol.kv import Event

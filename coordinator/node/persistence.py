@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from coordinator.state.access.audit_log import AuditRecord, decode_record
+from coordinator.state.permissions.audit_log import AuditRecord, decode_record
 from coordinator.storage.backup import save_backup
 from coordinator.storage.errors import StorageClosed
 from coordinator.storage.group import LogState

@@ -11,8 +11,8 @@ from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_choice, invalid
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
-from coordinator.state.access.audit_log import AUTH_KEPT, AuditRecord
 from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.state.permissions.audit_log import AUTH_KEPT, AuditRecord
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.audit import Blame, BlameLine, BlameResult
 

@@ -10,19 +10,19 @@ from typing import Any
 
 from msgspec import Struct
 
-from coordinator.api.auth.authentication import Authenticator, now_ms
-from coordinator.api.auth.caller import Caller
-from coordinator.api.auth.credentials.credentials import api_key_text, new_api_secret
-from coordinator.api.auth.credentials.passwords import check_password
 from coordinator.api.checks import refuse_controls
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_count, invalid
+from coordinator.api.login.authentication import Authenticator, now_ms
+from coordinator.api.login.caller import Caller
+from coordinator.api.login.credentials.credentials import api_key_text, new_api_secret
+from coordinator.api.login.credentials.passwords import check_password
 from coordinator.api.registry import Change, Live, Operation, chosen_id
 from coordinator.api.route import Route
 from coordinator.node.node import Node
 from coordinator.operations import login
-from coordinator.state.access.commands import check_action, check_lengths, check_names
-from coordinator.state.access.rights import check_not_logged_out, restriction_of, roles_of
+from coordinator.state.permissions.commands import check_action, check_lengths, check_names
+from coordinator.state.permissions.rights import check_not_logged_out, restriction_of, roles_of
 from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, NotFound
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import (

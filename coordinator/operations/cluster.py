@@ -6,9 +6,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
+from coordinator.api.login.caller import Caller
 from coordinator.api.registry import Change, Live, Operation, chosen_id
 from coordinator.api.route import Route
 from coordinator.node.membership.initial_cluster import peer_url

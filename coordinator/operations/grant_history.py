@@ -16,10 +16,10 @@ from coordinator.api.field_rules import check_choice
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
 from coordinator.operations.audit import authors_of, newest_in_turns
-from coordinator.state.access.audit_log import AuditRecord
 from coordinator.state.grants.grant_records import Holder, decode_ticket
 from coordinator.state.grants.planned_handover import NOT_LEFT
 from coordinator.state.keyspace.records import SYSTEM, Version
+from coordinator.state.permissions.audit_log import AuditRecord
 from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol import audit

@@ -9,11 +9,11 @@ from typing import Annotated
 
 from fastapi import Query, Request, Response
 
-from coordinator.api.auth.authorization import authorize
 from coordinator.api.checks import check_between
 from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.models import Int64
 from coordinator.api.http.routes import ALWAYS, documented, new_router
+from coordinator.api.login.authorization import authorize
 from coordinator.api.totals.metrics import render_largest
 from coordinator.metrics import CONTENT_TYPE
 from coordinator_sdk.protocol.cluster import ClusterStatus

@@ -5,14 +5,14 @@ from __future__ import annotations
 import msgspec
 from fastapi import Request, Response
 
-from coordinator.api.auth.authentication import Authenticator, now_ms
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.credentials import cookie_header, origin_of, request_credential
 from coordinator.api.http.errors import JSON_TYPE, answer_error
 from coordinator.api.http.routes import answer_json, documented, new_router
+from coordinator.api.login.authentication import Authenticator, now_ms
 from coordinator.api.route import Route
-from coordinator.state.access.rights import restriction_of
+from coordinator.state.permissions.rights import restriction_of
 from coordinator_sdk.errors import (
     Conflict,
     CoordinatorError,

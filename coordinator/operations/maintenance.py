@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final
 from fastapi import Request, Response
 from starlette.responses import StreamingResponse
 
-from coordinator.api.auth.authorization import require_root
 from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.routes import ALWAYS, documented, new_router, standing
+from coordinator.api.login.authorization import require_root
 from coordinator.api.reading import fresh
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
 from coordinator.storage.identity import backup_path

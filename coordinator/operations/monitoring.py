@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.auth.authorization import redacted
 from coordinator.api.field_rules import invalid
+from coordinator.api.login.authorization import redacted
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
 from coordinator_sdk.protocol.monitoring import (

@@ -13,10 +13,10 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from coordinator.api.auth.authorization import authorize
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import invalid
 from coordinator.api.listing import list_field
+from coordinator.api.login.authorization import authorize
 from coordinator.api.registry import ListQuery, Live, Operation
 from coordinator.api.route import Route
 from coordinator.state.grants.grant_records import decode_holder
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from coordinator.api.connection import Connection
     from coordinator.api.domain_api import DomainApi
     from coordinator.node.node import Node
-    from coordinator.state.access.rules import Requester
     from coordinator.state.keyspace.space import Space
+    from coordinator.state.permissions.rules import Requester
 
 TEXT_MAX: Final = 200
 """The longest search text, in characters."""

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any, Final
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi, Titles, titles_of
 from coordinator.api.listing import id_of
+from coordinator.api.login.caller import Caller
 from coordinator.api.reading import View, joined, lease_times, read_long
 from coordinator.api.registry import Change, ListQuery, Live, Operation, chosen_id
 from coordinator.api.route import Route

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.auth.authorization import redacted
 from coordinator.api.checks import limit_check
+from coordinator.api.login.authorization import redacted
 from coordinator.api.reading import View, read_long
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route

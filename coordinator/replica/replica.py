@@ -30,7 +30,6 @@ from itertools import count
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.replica.deadlines import LeaderClock
 from coordinator.replica.effects import (
     AnswerBatch,
     Effects,
@@ -45,6 +44,7 @@ from coordinator.replica.effects import (
     refused_retry,
     superseded,
 )
+from coordinator.replica.expiry.deadlines import LeaderClock
 from coordinator.state.machine import formats
 from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.batches import apply_batch

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from coordinator.api.auth.authentication import Authenticator
+    from coordinator.api.login.authentication import Authenticator
     from coordinator.node.node import Node
 
 STREAMS_PER_TICK: Final = 5000

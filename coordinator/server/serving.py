@@ -6,11 +6,11 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from coordinator.api.auth.authentication import Authenticator
-from coordinator.api.auth.origin_check import OriginCheck
 from coordinator.api.connection import Connection
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator.api.limits.quotas import QuotaUse
+from coordinator.api.login.authentication import Authenticator
+from coordinator.api.login.origin_check import OriginCheck
 from coordinator.server.leader_wait import LeaderWait
 from coordinator.server.reauthorizer import Reauthorizer
 from coordinator_sdk.errors import CoordinatorError, NoLeader, Stopping
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Iterator
 
-    from coordinator.api.auth.caller import Caller
     from coordinator.api.dispatch import Dispatcher
     from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
+    from coordinator.api.login.caller import Caller
     from coordinator.net.tls.credentials import TlsCredentials
     from coordinator.server.websocket.connection import WebSocketConnection
 

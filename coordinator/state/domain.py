@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
-from coordinator.state.access.rules import Rule
+from coordinator.state.permissions.rules import Rule
 from coordinator.state.sessions import records
 from coordinator.wire.command import OLDEST
 from coordinator_sdk.protocol.kv import KeyValue

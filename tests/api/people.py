@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
+from coordinator.api.login.caller import Caller
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission

@@ -25,8 +25,8 @@ import uvloop
 from msgspec import Struct
 from websockets.speedups import apply_mask  # type: ignore[import-not-found,unused-ignore]
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.grants import NewGrants
+from coordinator.api.login.caller import Caller
 from coordinator.domains import DOMAINS, apis
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS

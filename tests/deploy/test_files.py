@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
-from coordinator.api.auth.origin_check import PROBED_PATHS
+from coordinator.api.login.origin_check import PROBED_PATHS
 from coordinator.config import setting_fields
 from tests.deploy.image import instructions
 from tests.deploy.programs import program

@@ -17,10 +17,10 @@ import msgspec
 from fastapi import FastAPI
 from msgspec import Struct
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.limits.settings import Limits
+from coordinator.api.login.caller import Caller
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.domains import DOMAINS, apis

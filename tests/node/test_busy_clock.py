@@ -10,7 +10,7 @@ import asyncio
 import pytest
 
 from coordinator.domains.topics import model
-from coordinator.replica.deadlines import WORK_MAX
+from coordinator.replica.expiry.deadlines import WORK_MAX
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.kv import LeaseGrant

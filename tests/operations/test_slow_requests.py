@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.api.auth.caller import Caller
+from coordinator.api.login.caller import Caller
 from coordinator.api.slow_requests import KEPT_MAX, SlowRequests
 from coordinator_sdk.protocol.cluster import SlowList, SlowListResult
 from coordinator_sdk.protocol.kv import LeaseList, Range

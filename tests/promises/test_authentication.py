@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from coordinator.api.auth.caller import Caller
+from coordinator.api.login.caller import Caller
 from coordinator.api.reading import fresh
 from coordinator_sdk.errors import NotApplied, PermissionDenied
 from coordinator_sdk.protocol import auth

@@ -10,7 +10,7 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.services.model import discover
-from coordinator.replica.deadlines import CHECK_MS, DEFERRED_TICKS_MAX
+from coordinator.replica.expiry.deadlines import CHECK_MS, DEFERRED_TICKS_MAX
 from coordinator_sdk.errors import NotHeld
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.services import (

@@ -7,8 +7,8 @@ from msgspec import Struct
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.registry import Change
 from coordinator.api.route import Route
-from coordinator.state.access.rules import OPEN
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.permissions.rules import OPEN
 from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.requests import ChangeRequest

@@ -9,7 +9,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from coordinator.state.access.logouts import LOGOUTS_FORMAT
+from coordinator.state.permissions.logouts import LOGOUTS_FORMAT
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.api.users import COST, PASSWORD
 from tests.releases.released import today, unpack

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from coordinator.state.access.rules import OPEN
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.permissions.rules import OPEN
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict
 from coordinator_sdk.protocol.kv import KeyValue

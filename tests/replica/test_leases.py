@@ -2,7 +2,7 @@
 
 import pytest
 
-from coordinator.replica.deadlines import CHECK_MS, DEFERRED_TICKS_MAX, RETRY_MS, WORK_MAX
+from coordinator.replica.expiry.deadlines import CHECK_MS, DEFERRED_TICKS_MAX, RETRY_MS, WORK_MAX
 from coordinator.state.domain import Meta
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.machine.entry import EntryTxn, granted_at

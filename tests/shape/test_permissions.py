@@ -3,9 +3,9 @@
 import re
 
 from coordinator.domains import DOMAINS, apis
-from coordinator.state.access.core_rules import CORE_RULES, INTERNAL_COMMANDS
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.membership import CHANGES
+from coordinator.state.permissions.core_rules import CORE_RULES, INTERNAL_COMMANDS
 from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.cluster import ClientRegister
 from tools.permission_table import PAGE, with_table

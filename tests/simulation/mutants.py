@@ -40,7 +40,7 @@ from coordinator.node.persistence import Persistence
 from coordinator.raft import follower, leader
 from coordinator.raft.log import RaftLog
 from coordinator.raft.tracker import ProgressTracker
-from coordinator.replica.deadlines import LeaderClock
+from coordinator.replica.expiry.deadlines import LeaderClock
 from coordinator.replica.replica import Replica
 from coordinator.state.grants import deadlocks, fencing
 from coordinator.state.grants.lock_queue import LockQueue

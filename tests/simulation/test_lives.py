@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator.raft.tracker import ProgressTracker
-from coordinator.replica.deadlines import CHECK_MS, LeaderClock
+from coordinator.replica.expiry.deadlines import CHECK_MS, LeaderClock
 from coordinator.state.machine import restore
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.machine import Machine

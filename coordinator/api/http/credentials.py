@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.types import Scope
 
-    from coordinator.api.auth.authentication import Authenticator
-    from coordinator.api.auth.caller import Caller
-    from coordinator.api.auth.origin_check import OriginCheck
     from coordinator.api.limits.connection_slots import ConnectionSlot
+    from coordinator.api.login.authentication import Authenticator
+    from coordinator.api.login.caller import Caller
+    from coordinator.api.login.origin_check import OriginCheck
 
 COOKIE: Final = "coordinator_session"
 CHALLENGE: Final = ("www-authenticate", 'Bearer realm="coordinator"')

@@ -16,12 +16,12 @@ from fastapi import Request, Response
 from msgspec import Struct
 from starlette.responses import StreamingResponse
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.credentials import caller_of, request_credential, tls_of
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.limits.settings import Limits
+from coordinator.api.login.caller import Caller
 from coordinator.api.route import StreamPosition
 from coordinator_sdk.errors import CoordinatorError, Exhausted, Stopping
 from coordinator_sdk.protocol.codec import MSGPACK

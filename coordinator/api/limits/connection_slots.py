@@ -11,10 +11,10 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.auth.caller import Caller
-from coordinator.api.auth.credentials.limiter import network_of
-from coordinator.api.auth.origin_check import is_this_machine
 from coordinator.api.limits.quotas import Quotas, QuotaUse
+from coordinator.api.login.caller import Caller
+from coordinator.api.login.credentials.limiter import network_of
+from coordinator.api.login.origin_check import is_this_machine
 from coordinator_sdk.errors import Exhausted
 
 if TYPE_CHECKING:

@@ -11,18 +11,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
-from coordinator.api.auth.authentication import address_of
-from coordinator.api.auth.credentials.limiter import network_of
-from coordinator.api.auth.origin_check import is_this_machine
-from coordinator.state.access.rights import roles_of
+from coordinator.api.login.authentication import address_of
+from coordinator.api.login.credentials.limiter import network_of
+from coordinator.api.login.origin_check import is_this_machine
+from coordinator.state.permissions.rights import roles_of
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.auth import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.api.auth.caller import Caller
     from coordinator.api.limits.settings import Limits
+    from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
 
 Actor: TypeAlias = tuple[str, str]

@@ -8,7 +8,7 @@ from coordinator.cli import output
 from coordinator.cli.errors import UsageError
 from coordinator.cli.help import EpilogFormatter
 from coordinator.cli.keys import kv
-from coordinator.state.access.commands import explain_useless
+from coordinator.state.permissions.commands import explain_useless
 from coordinator_sdk.auth import ACCESS
 from coordinator_sdk.protocol.auth import (
     ACTIONS,

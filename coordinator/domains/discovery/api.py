@@ -11,7 +11,6 @@ from urllib.parse import quote
 from fastapi import Query as InQuery
 from fastapi import Request, Response
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.models import Int64
@@ -24,6 +23,7 @@ from coordinator.api.http.routes import (
     new_router,
     standing,
 )
+from coordinator.api.login.caller import Caller
 from coordinator.api.reading import KeyRange, View
 from coordinator.api.registry import Change, Query
 from coordinator.api.route import Route

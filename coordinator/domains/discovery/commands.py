@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from coordinator.domains.discovery import model
 from coordinator.domains.discovery.model import MemberRecord, TokenRecord
-from coordinator.state.access.rules import allowed
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.permissions.rules import allowed
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, Conflict, Exhausted
 from coordinator_sdk.protocol.discovery import (

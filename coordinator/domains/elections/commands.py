@@ -7,9 +7,9 @@ They are implemented in `coordinator.state.grants.queue` and
 from __future__ import annotations
 
 from coordinator.domains.elections.model import ELECTIONS
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.planned_handover import HandOver
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
     ElectionCancel,

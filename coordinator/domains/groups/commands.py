@@ -7,8 +7,8 @@ of locks.
 from __future__ import annotations
 
 from coordinator.domains.groups.membership import MEMBERS
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.protocol.groups import (
     GroupArrive,
     GroupFollow,

@@ -6,9 +6,9 @@ from msgspec import Struct
 
 from coordinator.domains.jobs import model
 from coordinator.domains.jobs.model import RUNNERS, RunRecord
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.errors import Conflict, NotFound
 from coordinator_sdk.protocol.jobs import (
     DONE,

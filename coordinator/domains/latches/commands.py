@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from coordinator.domains.latches import model
 from coordinator.domains.latches.model import Arrival, LatchRecord
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.latches import (
     LatchArrive,

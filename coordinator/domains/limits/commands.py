@@ -8,8 +8,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from coordinator.domains.limits.budgets import BUDGETS
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.protocol.limits import (
     LimitCancel,
     LimitGet,

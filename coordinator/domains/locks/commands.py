@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from coordinator.domains.locks.model import LOCKS
 from coordinator.domains.locks.transactions import RULE, apply_txn
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.grants.planned_handover import HandOver
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.protocol.locks import (
     LockAcquire,
     LockCancel,

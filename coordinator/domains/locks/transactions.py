@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from coordinator.domains.locks.model import LOCKS
-from coordinator.state.access.core_rules import may_run
-from coordinator.state.access.rules import Rule, allowed
+from coordinator.state.permissions.core_rules import may_run
+from coordinator.state.permissions.rules import Rule, allowed
 from coordinator_sdk.errors import Conflict
 
 if TYPE_CHECKING:
-    from coordinator.state.access.rules import Requester
     from coordinator.state.domain import DomainTxn
+    from coordinator.state.permissions.rules import Requester
     from coordinator_sdk.protocol.kv import TxnResult
     from coordinator_sdk.protocol.locks import LockTxn
 

@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.model import WORKERS, ScheduleRecord
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound
 from coordinator_sdk.protocol.kv import KeyValue

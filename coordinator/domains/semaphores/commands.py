@@ -9,8 +9,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from coordinator.domains.semaphores.model import SEMAPHORES
-from coordinator.state.access.rules import allowed, listing
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,

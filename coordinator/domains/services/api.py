@@ -7,7 +7,6 @@ from collections.abc import Callable
 
 import msgspec
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.changes import ChangeSource
 from coordinator.api.checks import NAMES, check_between
 from coordinator.api.connection import Connection
@@ -20,6 +19,7 @@ from coordinator.api.field_rules import (
     invalid,
 )
 from coordinator.api.http.routes import HISTORY_ERRORS
+from coordinator.api.login.caller import Caller
 from coordinator.api.reading import KeyRange
 from coordinator.api.registry import Change, ListQuery, Live, chosen_id
 from coordinator.api.route import Route, StreamPosition

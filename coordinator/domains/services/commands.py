@@ -7,8 +7,8 @@ from typing import Any
 from msgspec import Struct
 
 from coordinator.domains.services import model
-from coordinator.state.access.rules import Requester, all_if_empty, allowed, listing
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn, session_record
+from coordinator.state.permissions.rules import Requester, all_if_empty, allowed, listing
 from coordinator_sdk.errors import NotFound, NotHeld
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.services import (

@@ -15,7 +15,6 @@ import msgspec
 from fastapi import Query as InQuery
 from fastapi import Request, Response
 
-from coordinator.api.auth.authorization import authorize
 from coordinator.api.checks import check_struct
 from coordinator.api.field_rules import check_choice
 from coordinator.api.http.credentials import caller_of
@@ -27,6 +26,7 @@ from coordinator.api.http.routes import (
     new_router,
     standing,
 )
+from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import fresh, joined, read_long
 from coordinator.domains.services import model
 from coordinator.domains.services.networks import host_and_port

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.state.access.rules import Requester, Rule, may_use_guard
 from coordinator.state.domain import DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.permissions.rules import Requester, Rule, may_use_guard
 from coordinator_sdk.errors import NotApplied
 from coordinator_sdk.protocol.publishing import TopicPublishMany, TopicPublishManyResult
 from coordinator_sdk.protocol.topics import TopicPublish

@@ -23,9 +23,9 @@ from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.planned import commands as planned
 from coordinator.domains.topics.publish_runs import plain_publishes
 from coordinator.domains.topics.signals import commands as signals
-from coordinator.state.access.rules import Requester, all_if_empty, allowed, listing
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token
+from coordinator.state.permissions.rules import Requester, all_if_empty, allowed, listing
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import SequenceDiffers
 from coordinator_sdk.protocol.topics import (

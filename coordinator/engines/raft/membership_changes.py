@@ -15,8 +15,8 @@ from msgspec import Struct
 
 from coordinator.raft import ProgressState
 from coordinator.replica.effects import dropped, no_leader
-from coordinator.state.access.authorize import authorize_command
 from coordinator.state.machine import membership
+from coordinator.state.permissions.authorize import authorize_command
 from coordinator.wire.etcd_texts import (
     BAD_TRANSFEREE,
     NOT_ENOUGH_STARTED,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from coordinator.replica.deadlines import CHECK_MS
+from coordinator.replica.expiry.deadlines import CHECK_MS
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -1,6 +1,6 @@
 """Authorize the calls of etcd's clients, and re-authorize their open streams.
 
-The rules are in `coordinator.state.access.core_rules`. The dispatcher authorizes calls that
+The rules are in `coordinator.state.permissions.core_rules`. The dispatcher authorizes calls that
 translate to one of our operations; all other calls, and open streams, are authorized here.
 """
 
@@ -9,20 +9,20 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.auth.authentication import now_ms
-from coordinator.api.auth.authorization import authorize
 from coordinator.api.connection import (
     CONNECTION_STREAMS,
     EXPIRY_GRACE_SECONDS,
     EXPIRY_TIMER_MAX_SECONDS,
 )
 from coordinator.api.limits.quotas import QuotaUse
+from coordinator.api.login.authentication import now_ms
+from coordinator.api.login.authorization import authorize
 from coordinator.server.etcd.calls import CallHandler
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.cluster import LeaderMove
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.caller import Caller
+    from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
     from coordinator.server.etcd.calls import Call
     from coordinator.server.serving import Serving

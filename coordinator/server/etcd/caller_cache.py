@@ -8,9 +8,9 @@ from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import INVALID_TOKEN
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.authentication import Authenticator
-    from coordinator.api.auth.caller import Caller
     from coordinator.api.limits.connection_slots import ConnectionSlot
+    from coordinator.api.login.authentication import Authenticator
+    from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
 
 CACHE_SECONDS: Final = 2.0

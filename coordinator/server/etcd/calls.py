@@ -24,7 +24,7 @@ from coordinator_sdk.errors import CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import DeleteResult, LeaseListResult, RangeResult
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.caller import Caller
+    from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
     from coordinator.server.leader_wait import LeaderWait
 

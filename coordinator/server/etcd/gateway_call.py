@@ -10,9 +10,9 @@ from http import HTTPStatus
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.http.credentials import count_connection, origin_of, tls_of
 from coordinator.api.limits.large_changes import SMALL_BYTES
+from coordinator.api.login.caller import Caller
 from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.authorization import REFUSED_IN_STREAM, UNAUTHENTICATED_METHODS
 from coordinator.server.etcd.caller_cache import CallerLookup

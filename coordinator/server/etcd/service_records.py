@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from coordinator.api.auth.authorization import authorize
+from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import fresh, read_range
 from coordinator.api.registry import Change, Live
 from coordinator.domains.services.dns_records import Zone

@@ -15,9 +15,9 @@ import httptools
 from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol, RequestResponseCycle
 
-from coordinator.api.auth.origin_check import is_probed
 from coordinator.api.field_rules import invalid
 from coordinator.api.http.errors import raw_error_response
+from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
 from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.errors import (

@@ -23,10 +23,10 @@ from websockets.http11 import Request as Upgrade
 from websockets.protocol import OPEN
 from websockets.speedups import apply_mask  # type: ignore[import-not-found,unused-ignore]
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.connection import Connection
 from coordinator.api.limits.large_changes import SMALL_BYTES
 from coordinator.api.limits.quotas import QuotaUse
+from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import stop
 from coordinator.api.retries import retry_error

@@ -79,7 +79,6 @@ if TYPE_CHECKING:
 
     from msgspec import Struct
 
-    from coordinator.state.access.rules import Requester
     from coordinator.state.domain import Records
     from coordinator.state.grants.requests import (
         Acquire,
@@ -88,6 +87,7 @@ if TYPE_CHECKING:
         TicketRequest,
         TokenRequest,
     )
+    from coordinator.state.permissions.rules import Requester
     from coordinator_sdk.protocol.elections import ElectionProclaim
     from coordinator_sdk.protocol.kv import Guard, KeyValue
 

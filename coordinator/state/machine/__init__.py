@@ -10,12 +10,12 @@ Simple puts and publishes, which are most of what busy clients send, are applied
 whether its command can be part of a batch.
 
 **Expiry.** The state measures no time. The leader measures leases and timers with its monotonic
-clock (`coordinator.replica.deadlines`), and proposes an entry for what is due. A lease's expiry,
-`commands.apply_lease_expire`, is tagged with that leader's term. It deletes the lease's keys in one
-revision and calls the domains for their records (`machine.Machine.end_lease_hooks`), which is how
-a lock passes to its next waiter. Only a few expiries are in flight at a time, so that other writes
-continue, and a new leader restarts the TTL of every lease. A renewal is not an entry: the leader
-answers it once a quorum has confirmed, after the request arrived, that it still leads.
+clock (`coordinator.replica.expiry.deadlines`), and proposes an entry for what is due. A lease's
+expiry, `commands.apply_lease_expire`, is tagged with that leader's term. It deletes the lease's
+keys in one revision and calls the domains for their records (`machine.Machine.end_lease_hooks`),
+which is how a lock passes to its next waiter. Only a few expiries are in flight at a time, so that
+other writes continue, and a new leader restarts the TTL of every lease. A renewal is not an entry:
+the leader answers it once a quorum has confirmed, after the request arrived, that it still leads.
 
 **Two releases in one cluster.** Each member publishes the newest format of commands that it knows
 (`coordinator.wire.command.MemberPublish`). The lowest of these is the cluster's format

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any, cast
 
-from coordinator.state.access import commands as access_commands
 from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.keyspace import execute
 from coordinator.state.keyspace.check import check_id
@@ -15,6 +14,7 @@ from coordinator.state.machine import membership, restore
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.members import Member
 from coordinator.state.machine.skipping import SKIP_FORMAT
+from coordinator.state.permissions import commands as access_commands
 from coordinator.state.sessions.commands import apply_close, apply_open
 from coordinator.wire.command import (
     AlarmSet,

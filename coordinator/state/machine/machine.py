@@ -19,10 +19,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from coordinator.state.access.audit_log import AuditLog
-from coordinator.state.access.authorize import authorize_command
-from coordinator.state.access.core_rules import CORE_RULES, MEMBERS_ONLY
-from coordinator.state.access.store import AuthStore
 from coordinator.state.domain import Domain, Meta
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
@@ -35,6 +31,10 @@ from coordinator.state.machine.hash_chain import HashChain, link_header
 from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
 from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
 from coordinator.state.machine.timers import LeaseListener, TimerRecord, TimerTable
+from coordinator.state.permissions.audit_log import AuditLog
+from coordinator.state.permissions.authorize import authorize_command
+from coordinator.state.permissions.core_rules import CORE_RULES, MEMBERS_ONLY
+from coordinator.state.permissions.store import AuthStore
 from coordinator.wire import systemkey
 from coordinator.wire.command import FIRST_TIMELINE, OLDEST, CommandCodec, Envelope
 from coordinator.wire.culprit import culprit_of, mark_culprit

@@ -11,9 +11,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from coordinator.api.auth import authentication
-from coordinator.api.auth.authorization import authorize
-from coordinator.api.auth.credentials.keys import private_key
+from coordinator.api.login import authentication
+from coordinator.api.login.authorization import authorize
+from coordinator.api.login.credentials.keys import private_key
 from coordinator.wire.command import LogoutsExpire
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import Reauthenticate

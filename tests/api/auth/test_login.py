@@ -11,7 +11,7 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from coordinator.api.auth.credentials.keys import private_key
+from coordinator.api.login.credentials.keys import private_key
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, LoginResult, Reauthenticate
 from coordinator_sdk.protocol.frames import Failure, Result

@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from coordinator.api.auth import authentication
-from coordinator.api.auth.credentials.keys import private_key
+from coordinator.api.login import authentication
+from coordinator.api.login.credentials.keys import private_key
 from coordinator_sdk.protocol.auth import Identity, Reauthenticate, WhoAmI
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Watch

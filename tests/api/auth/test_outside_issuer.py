@@ -12,9 +12,9 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from coordinator.api.auth.credentials import key_ring
-from coordinator.api.auth.credentials.jwt import TOKEN_BYTES_MAX
-from coordinator.api.auth.credentials.keys import private_key
+from coordinator.api.login.credentials import key_ring
+from coordinator.api.login.credentials.jwt import TOKEN_BYTES_MAX
+from coordinator.api.login.credentials.keys import private_key
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Reauthenticate
 from tests.api.credentials.keys import private_pem, rsa_key, token

@@ -11,12 +11,12 @@ import pytest
 import pytest_asyncio
 from msgspec import Struct, inspect
 
-from coordinator.api.auth.authorization import authorize, require_root
+from coordinator.api.login.authorization import authorize, require_root
 from coordinator.api.monitoring.domain_events import EventDescription
 from coordinator.domains import apis
-from coordinator.state.access.commands import explain_useless
-from coordinator.state.access.rights import Rights
-from coordinator.state.access.rules import Requester
+from coordinator.state.permissions.commands import explain_useless
+from coordinator.state.permissions.rights import Rights
+from coordinator.state.permissions.rules import Requester
 from coordinator_sdk.errors import CoordinatorError, PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.audit import Blame

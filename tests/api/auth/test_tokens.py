@@ -12,8 +12,8 @@ import msgspec
 import pytest
 
 from coordinator.api import connection as connection_module
-from coordinator.api.auth import authentication
 from coordinator.api.connection import Connection
+from coordinator.api.login import authentication
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, LoginResult, Reauthenticate
 from coordinator_sdk.protocol.frames import Failure, Stream
@@ -211,7 +211,7 @@ async def test_require_auth_rejects_remote_clients_until_enabled(
     tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With `--require-auth`, other machines are refused until authentication is on."""
-    from coordinator.api.auth import authentication as edge
+    from coordinator.api.login import authentication as edge
 
     async with running(
         tmp_path_factory.mktemp("first"), require_auth=True, password_cost=10

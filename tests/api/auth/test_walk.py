@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from coordinator.api.auth.caller import Caller
+from coordinator.api.login.caller import Caller
 from coordinator.domains import apis
 from coordinator_sdk.errors import InvalidRequest, Unauthenticated
 from coordinator_sdk.protocol import REQUESTS, auth

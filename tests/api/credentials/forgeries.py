@@ -12,7 +12,7 @@ from typing import Any
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from coordinator.api.auth.credentials.jwt import TOKEN_BYTES_MAX
+from coordinator.api.login.credentials.jwt import TOKEN_BYTES_MAX
 from tests.api.credentials.keys import Private, part, public_bytes, rsa_key, token
 
 

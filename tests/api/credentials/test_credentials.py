@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from coordinator.api.auth.credentials import jwt, shared_secrets
-from coordinator.api.auth.credentials.credentials import Credentials
-from coordinator.api.auth.credentials.key_ring import RETRY_MS
-from coordinator.api.auth.credentials.keys import private_key
-from coordinator.api.auth.credentials.proof import CredentialRefused
-from coordinator.api.auth.credentials.token_key import InvalidKey
+from coordinator.api.login.credentials import jwt, shared_secrets
+from coordinator.api.login.credentials.credentials import Credentials
+from coordinator.api.login.credentials.key_ring import RETRY_MS
+from coordinator.api.login.credentials.keys import private_key
+from coordinator.api.login.credentials.proof import CredentialRefused
+from coordinator.api.login.credentials.token_key import InvalidKey
 from coordinator.config import ConfigError, resolve
 from coordinator.config.tokens import SIMPLE, parse_token_setting
-from coordinator.state.access.store import AuthStore
+from coordinator.state.permissions.store import AuthStore
 from coordinator_sdk.errors import Conflict
 from tests.api.credentials.forgeries import parts_of
 from tests.api.credentials.keys import (
@@ -381,7 +381,7 @@ async def test_keys_are_fetched_off_the_hot_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Keys are fetched in the background; while that fails, the previous ones stay in use."""
-    from coordinator.api.auth.credentials import key_ring as room
+    from coordinator.api.login.credentials import key_ring as room
 
     key = private_key(private_pem(rsa_key("first")), "RS256")
     answers: list[Any] = [InvalidKey("down"), {key.kid: key}, InvalidKey("down")]
@@ -450,7 +450,7 @@ def test_a_certificate_maps_to_a_user_by_its_names() -> None:
 
 async def test_verified_tokens_are_cached(monkeypatch: pytest.MonkeyPatch) -> None:
     """A token is verified once; the cache is bounded, and is invalidated when users change."""
-    from coordinator.api.auth.credentials import credentials as room
+    from coordinator.api.login.credentials import credentials as room
 
     member = Member()
     text = await member.token()

@@ -7,10 +7,10 @@ from functools import cache
 
 import pytest
 
-from coordinator.api.auth.credentials import keys as made
-from coordinator.api.auth.credentials.jwt import Issuer, issue, kid_of, verify
-from coordinator.api.auth.credentials.proof import CredentialRefused
-from coordinator.api.auth.credentials.token_key import InvalidKey, TokenKey
+from coordinator.api.login.credentials import keys as made
+from coordinator.api.login.credentials.jwt import Issuer, issue, kid_of, verify
+from coordinator.api.login.credentials.proof import CredentialRefused
+from coordinator.api.login.credentials.token_key import InvalidKey, TokenKey
 from tests.api.credentials.forgeries import forgeries, parts_of
 from tests.api.credentials.keys import (
     SECRET,

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from coordinator.api.auth.credentials.limiter import (
+from coordinator.api.login.credentials.limiter import (
     ADDRESS_BURST,
     ADDRESS_SECONDS,
     BUCKETS,

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from coordinator.api.auth.credentials import passwords
-from coordinator.api.auth.credentials.passwords import Passwords, hash_password, verify_password
+from coordinator.api.login.credentials import passwords
+from coordinator.api.login.credentials.passwords import Passwords, hash_password, verify_password
 from coordinator_sdk.errors import Exhausted, InvalidRequest
 
 COST = 10

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coordinator.api.auth.credentials.revoked_tokens import PER_USER_MAX, RevokedTokens
+from coordinator.api.login.credentials.revoked_tokens import PER_USER_MAX, RevokedTokens
 
 
 def test_revoked_tokens_are_bounded_per_user_and_expire() -> None:

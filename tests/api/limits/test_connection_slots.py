@@ -12,10 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.limits import connection_slots as slots_module
 from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
+from coordinator.api.login.caller import Caller
 from coordinator_sdk.errors import CoordinatorError, Exhausted
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.frames import Failure

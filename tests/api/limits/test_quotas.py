@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.limits.quotas import Quota, Quotas, QuotaUse
+from coordinator.api.login.caller import Caller
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.frames import Failure

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from coordinator.api.auth.caller import Caller
+from coordinator.api.login.caller import Caller
 from coordinator.domains.limits.refills import Refills
 from coordinator.domains.locks.stuck import StuckLocks
 from coordinator.domains.schedules import due_runs

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct
 from websockets.asyncio.client import connect
 
-from coordinator.api.auth.caller import Caller
+from coordinator.api.login.caller import Caller
 from coordinator.api.registry import Change, Live
 from coordinator.node.node import Node
 from coordinator.state.keyspace import SYSTEM

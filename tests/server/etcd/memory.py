@@ -9,13 +9,13 @@ from typing import Any
 
 import hpack
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.large_changes import LargeChangeBudget
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator.api.limits.quotas import Quotas
 from coordinator.api.limits.settings import Limits
+from coordinator.api.login.caller import Caller
 from coordinator.net.grpc import frames
 from coordinator.operations import auth, cluster, keyspace
 from coordinator.server.etcd.call_metrics import ClientBytes

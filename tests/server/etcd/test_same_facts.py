@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
-from coordinator.api.auth.caller import Caller
+from coordinator.api.login.caller import Caller
 from coordinator.wire.command import AlarmSet
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth, cluster, kv, maintenance

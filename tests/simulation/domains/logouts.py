@@ -6,9 +6,9 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.auth.credentials.proof import Proof
-from coordinator.api.auth.credentials.revoked_tokens import is_logged_out
-from coordinator.state.access import logouts
+from coordinator.api.login.credentials.proof import Proof
+from coordinator.api.login.credentials.revoked_tokens import is_logged_out
+from coordinator.state.permissions import logouts
 from coordinator.wire.command import LogoutsExpire, TokenRevoke
 from coordinator_sdk.protocol.auth import UserAdd
 from tests.simulation.client import Client, Refused

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.replica.deadlines import LeaderClock
+from coordinator.replica.expiry.deadlines import LeaderClock
 from coordinator.state.grants.queue import GrantQueue
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.machine import Machine

@@ -9,8 +9,8 @@ import pytest
 from msgspec import Struct
 
 from coordinator.domains import DOMAINS
-from coordinator.state.access.core_rules import INTERNAL_COMMANDS
 from coordinator.state.machine.machine import Machine
+from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
 from coordinator.wire.command import AlarmSet, LeaseExpire, QuotaSet, TokenKeyAdd
 from coordinator.wire.raft import ConfState
 from coordinator_sdk.errors import (

@@ -7,13 +7,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from coordinator.api.auth.credentials.proof import Proof
-from coordinator.api.auth.credentials.revoked_tokens import is_logged_out
-from coordinator.state.access.logouts import LOGOUTS_MAX
-from coordinator.state.access.records import TOKEN_SCOPE, encode_user
-from coordinator.state.access.store import AuthStore
+from coordinator.api.login.credentials.proof import Proof
+from coordinator.api.login.credentials.revoked_tokens import is_logged_out
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.restore import reset_for_restore
+from coordinator.state.permissions.logouts import LOGOUTS_MAX
+from coordinator.state.permissions.records import TOKEN_SCOPE, encode_user
+from coordinator.state.permissions.store import AuthStore
 from coordinator.wire.command import LogoutsExpire, TokenRevoke
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol import auth

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.state.access.rights import KeyIntervals, Rights, interval_of, matches
+from coordinator.state.permissions.rights import KeyIntervals, Rights, interval_of, matches
 from coordinator_sdk.protocol.auth import Access, DomainPermission, KeyPermission
 
 LETTERS = (b"\0", b"a", b"b", b"\xff")

@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.state.access import audit_log
-from coordinator.state.access.audit_log import decode_record
-from coordinator.state.access.rights import rights_of
 from coordinator.state.machine.restore import reset_for_restore
+from coordinator.state.permissions import audit_log
+from coordinator.state.permissions.audit_log import decode_record
+from coordinator.state.permissions.rights import rights_of
 from coordinator.wire.command import TokenKeyAdd
 from coordinator.wire.raft import Entry
 from coordinator_sdk.errors import Unauthenticated

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coordinator.state.access.records import ApiKeyRecord
-from coordinator.state.access.rights import rights_of
-from coordinator.state.access.store import AuthStore
+from coordinator.state.permissions.records import ApiKeyRecord
+from coordinator.state.permissions.rights import rights_of
+from coordinator.state.permissions.store import AuthStore
 from coordinator_sdk.errors import CoordinatorError, PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission

@@ -5,10 +5,10 @@ from typing import Any, ClassVar
 import pytest
 from msgspec import Struct
 
-from coordinator.state.access.rules import OPEN
 from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine import formats
+from coordinator.state.permissions.rules import OPEN
 from coordinator.wire.command import FORMAT, AlarmSet, MemberPublish
 from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol import REQUESTS

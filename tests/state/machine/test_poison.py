@@ -8,9 +8,9 @@ import pytest
 from msgspec import Struct
 
 from coordinator.domains import DOMAINS
-from coordinator.state.access.rules import OPEN
 from coordinator.state.domain import DomainCommand, DomainTxn
 from coordinator.state.machine.machine import Machine
+from coordinator.state.permissions.rules import OPEN
 from coordinator.wire.command import Envelope
 from coordinator_sdk.errors import Internal
 from tests.replica.commands import a_struct

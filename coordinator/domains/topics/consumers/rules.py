@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.patterns import pattern_prefix
-from coordinator.state.access.core_rules import may_write
-from coordinator.state.access.rules import Requester, Rule, may_use_guard
+from coordinator.state.permissions.core_rules import may_write
+from coordinator.state.permissions.rules import Requester, Rule, may_use_guard
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupFollow,
     ConsumerGroupGet,

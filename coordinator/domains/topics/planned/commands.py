@@ -15,8 +15,8 @@ from coordinator.domains.topics import leftovers, model
 from coordinator.domains.topics.message_ids import duplicate_error
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.planned.records import Delay, Due, PlannedRecord
-from coordinator.state.access.rules import Requester, Rule, allowed, listing
 from coordinator.state.domain import DomainCommand, DomainTxn
+from coordinator.state.permissions.rules import Requester, Rule, allowed, listing
 from coordinator.wire import systemkey
 from coordinator.wire.culprit import mark_culprit
 from coordinator_sdk.errors import NotApplied, NotFound

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from coordinator.domains.topics.patterns import pattern_prefix
-from coordinator.state.access.rules import Rule, allowed
+from coordinator.state.permissions.rules import Rule, allowed
 from coordinator_sdk.protocol.signals import (
     SignalSend,
     TopicListen,

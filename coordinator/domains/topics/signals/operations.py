@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.auth.authentication import address_of
 from coordinator.api.checks import check_between
+from coordinator.api.login.authentication import address_of
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
 from coordinator.domains.topics.patterns import check_pattern

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.replica.deadlines import BUSY_MS, LeaderClock
+from coordinator.replica.expiry.deadlines import BUSY_MS, LeaderClock
 from coordinator.wire.command import LeaseExpire
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from coordinator.replica.deadlines import ProposeInternal
+    from coordinator.replica.expiry.deadlines import ProposeInternal
     from coordinator.state.machine.machine import Machine
 
 LOST_MS: Final = 3000

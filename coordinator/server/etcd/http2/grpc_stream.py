@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from google.protobuf.message import DecodeError
 
-from coordinator.api.auth.caller import Caller
 from coordinator.api.limits.large_changes import SMALL_BYTES
+from coordinator.api.login.caller import Caller
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.codes import Code
 from coordinator.net.grpc.frames import STREAM_WINDOW, H2Error

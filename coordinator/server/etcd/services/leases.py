@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from coordinator.api.auth.authorization import authorize
+from coordinator.api.login.authorization import authorize
 from coordinator.net.grpc.classes import encoded, varint
 from coordinator.server.etcd.authorization import AuthorizedCall, require_unexpired
 from coordinator.server.etcd.calls import Served

@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.auth.authorization import require_root
+from coordinator.api.login.authorization import require_root
 from coordinator.net.grpc.classes import encoded
 from coordinator.operations.alarms import hash_at, raised_alarms, set_alarm
 from coordinator.operations.health import ETCD_CLUSTER_VERSION, ETCD_VERSION

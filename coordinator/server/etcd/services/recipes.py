@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.auth.authorization import authorize
+from coordinator.api.login.authorization import authorize
 from coordinator.server.etcd.authorization import AuthorizedCall
 from coordinator.server.etcd.errors import SESSION_EXPIRED, etcd_error
 from coordinator.state.keyspace import check

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from coordinator.api.auth.authorization import authorize
+from coordinator.api.login.authorization import authorize
 from coordinator.net.grpc.classes import WatchResponse, encoded, varint
 from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.authorization import AuthorizedCall, require_unexpired

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from coordinator.state.access.records import LogoutRecord
+from coordinator.state.permissions.records import LogoutRecord
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.state.access.records import UserRecord
+    from coordinator.state.permissions.records import UserRecord
 
 LOGOUTS_FORMAT: Final = 6
 """The cluster format from which logouts are replicated."""

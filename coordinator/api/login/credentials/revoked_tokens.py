@@ -1,8 +1,8 @@
 """Decides whether a token was revoked by a logout.
 
-Logouts are replicated from format 6 on; see `coordinator.state.access.logouts`. `RevokedTokens`
-holds those that a member served but could not replicate. Its limit is per user, so that no user can
-evict another user's revoked tokens.
+Logouts are replicated from format 6 on; see `coordinator.state.permissions.logouts`.
+`RevokedTokens` holds those that a member served but could not replicate. Its limit is per user, so
+that no user can evict another user's revoked tokens.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.credentials.proof import Proof
-    from coordinator.state.access.records import UserRecord
+    from coordinator.api.login.credentials.proof import Proof
+    from coordinator.state.permissions.records import UserRecord
 
 PER_USER_MAX: Final = 256
 """How many revoked tokens are kept for one user; the oldest are dropped."""

@@ -13,26 +13,26 @@ import secrets
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.auth.credentials import jwt
-from coordinator.api.auth.credentials.key_ring import KeyRing
-from coordinator.api.auth.credentials.passwords import Passwords
-from coordinator.api.auth.credentials.proof import (
+from coordinator.api.login.credentials import jwt
+from coordinator.api.login.credentials.key_ring import KeyRing
+from coordinator.api.login.credentials.passwords import Passwords
+from coordinator.api.login.credentials.proof import (
     CredentialRefused,
     CredentialTooLong,
     Proof,
     token_digest,
 )
-from coordinator.api.auth.credentials.revoked_tokens import RevokedTokens, is_logged_out
-from coordinator.api.auth.credentials.simple_tokens import SimpleTokens
+from coordinator.api.login.credentials.revoked_tokens import RevokedTokens, is_logged_out
+from coordinator.api.login.credentials.simple_tokens import SimpleTokens
 from coordinator.config.tokens import SIMPLE, parse_token_setting
-from coordinator.state.access.records import KEY_SCOPE
+from coordinator.state.permissions.records import KEY_SCOPE
 from coordinator_sdk.protocol.auth import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from coordinator.config import Config
-    from coordinator.state.access.store import AuthStore
+    from coordinator.state.permissions.store import AuthStore
 
 LOGIN_MS_MAX: Final = 12 * 3_600_000
 """This long after the login, a token can no longer be renewed without the password."""

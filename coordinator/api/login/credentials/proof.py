@@ -24,8 +24,8 @@ class Proof:
     Attributes:
         user: The user.
         auth_revision: The revision of users and roles at which the user was authenticated.
-        scope: Restricts the user's permissions, see `coordinator.state.access.rights`; empty for
-            none.
+        scope: Restricts the user's permissions, see `coordinator.state.permissions.rights`; empty
+            for none.
         expires_ms: Unix time at which the credential expires; 0 for never.
         began_ms: Unix time of the original login; 0 if unknown.
         is_login: Whether the credential is a token from a login to this cluster.

@@ -13,21 +13,21 @@ import logging
 import time
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.auth.authorization import authorize
-from coordinator.api.auth.caller import Caller
-from coordinator.api.auth.credentials.credentials import LOGIN_MS_MAX, Credentials
-from coordinator.api.auth.credentials.jwt import TOKEN_BYTES_MAX
-from coordinator.api.auth.credentials.limiter import LoginLimiter
-from coordinator.api.auth.credentials.proof import CredentialRefused, CredentialTooLong, Proof
-from coordinator.api.auth.credentials.token_key import InvalidKey
-from coordinator.api.auth.logout_expiry import LogoutExpiry
-from coordinator.api.auth.origin_check import is_this_machine
+from coordinator.api.login.authorization import authorize
+from coordinator.api.login.caller import Caller
+from coordinator.api.login.credentials.credentials import LOGIN_MS_MAX, Credentials
+from coordinator.api.login.credentials.jwt import TOKEN_BYTES_MAX
+from coordinator.api.login.credentials.limiter import LoginLimiter
+from coordinator.api.login.credentials.proof import CredentialRefused, CredentialTooLong, Proof
+from coordinator.api.login.credentials.token_key import InvalidKey
+from coordinator.api.login.logout_expiry import LogoutExpiry
+from coordinator.api.login.origin_check import is_this_machine
 from coordinator.api.reading import fresh
 from coordinator.config import ConfigError
 from coordinator.metrics import by_label
 from coordinator.net.tls.names import certificate_names
-from coordinator.state.access.logouts import LOGOUTS_FORMAT
-from coordinator.state.access.records import TOKEN_SCOPE
+from coordinator.state.permissions.logouts import LOGOUTS_FORMAT
+from coordinator.state.permissions.records import TOKEN_SCOPE
 from coordinator.wire.command import TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import Conflict, CoordinatorError, Exhausted, Unauthenticated
 from coordinator_sdk.protocol.auth import (

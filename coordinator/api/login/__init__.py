@@ -1,4 +1,6 @@
-"""Authentication and authorization of requests: credentials, logins, origins, open streams.
+"""Identifies the caller of a request: credentials, logins, origins, open streams.
+
+What a caller may do is decided in `coordinator.state.permissions`; `authorization` only asks it.
 
 A login takes these steps:
 
@@ -15,6 +17,6 @@ A login takes these steps:
    (`coordinator.api.connection.Connection.expire_token`).
 
 From cluster format 6 on, a logout is the command `TokenRevoke`, which is stored in the user's
-record (`coordinator.state.access.logouts`). A request carries the digest of its token into the log,
-so a member that has not yet applied the logout cannot get a write through with that token.
+record (`coordinator.state.permissions.logouts`). A request carries the digest of its token into the
+log, so a member that has not yet applied the logout cannot get a write through with that token.
 """

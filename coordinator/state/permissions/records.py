@@ -53,7 +53,8 @@ class UserRecord(Struct, array_like=True):
         certificate_names: Names in client certificates that identify it.
         since: The auth revision at which it was added, or its password last changed. Logins from
             before that are invalid.
-        logouts: Its tokens that were logged out, by digest; see `coordinator.state.access.logouts`.
+        logouts: Its tokens that were logged out, by digest; see
+            `coordinator.state.permissions.logouts`.
         dropped_logouts: The summary of those that are no longer in ``logouts``.
     """
 

@@ -12,11 +12,11 @@ import logging
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.auth.credentials.jwt import kid_of, looks_like_jwt
-from coordinator.api.auth.credentials.oidc import FETCH_SECONDS, fetch_key_set, load_key_set
-from coordinator.api.auth.credentials.proof import CredentialRefused
-from coordinator.api.auth.credentials.shared_secrets import choose_secret, is_due, new_secret
-from coordinator.api.auth.credentials.token_key import InvalidKey, TokenKey
+from coordinator.api.login.credentials.jwt import kid_of, looks_like_jwt
+from coordinator.api.login.credentials.oidc import FETCH_SECONDS, fetch_key_set, load_key_set
+from coordinator.api.login.credentials.proof import CredentialRefused
+from coordinator.api.login.credentials.shared_secrets import choose_secret, is_due, new_secret
+from coordinator.api.login.credentials.token_key import InvalidKey, TokenKey
 from coordinator_sdk.errors import Conflict, Unavailable
 from coordinator_sdk.trust import pem_of
 
@@ -85,7 +85,7 @@ class KeyRing:
         if not self._setting.is_shared:
             return self._from_files
         if self.has_new_secrets():
-            from coordinator.api.auth.credentials.keys import secret_key
+            from coordinator.api.login.credentials.keys import secret_key
 
             secrets = self._secrets().items()
             self._shared = {name: secret_key(secret, name) for name, secret in secrets}
@@ -241,7 +241,7 @@ def load_keys(setting: TokenSetting) -> tuple[dict[str, TokenKey], TokenKey | No
     keys: dict[str, TokenKey] = {}
     signing: TokenKey | None = None
     for file in setting.files:
-        from coordinator.api.auth.credentials import keys as read
+        from coordinator.api.login.credentials import keys as read
 
         try:
             data = Path(file).read_bytes()

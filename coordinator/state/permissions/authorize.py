@@ -7,18 +7,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Protocol
 
-from coordinator.state.access.core_rules import INTERNAL_COMMANDS
-from coordinator.state.access.rights import restriction_of, rights_of
-from coordinator.state.access.rules import Requester
+from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
+from coordinator.state.permissions.rights import restriction_of, rights_of
+from coordinator.state.permissions.rules import Requester
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from coordinator.state.access.rules import Rule
-    from coordinator.state.access.store import AuthStore
     from coordinator.state.keyspace.keyspace import Keyspace
+    from coordinator.state.permissions.rules import Rule
+    from coordinator.state.permissions.store import AuthStore
 
 
 class State(Protocol):
@@ -36,7 +36,7 @@ class State(Protocol):
 class Sender(Protocol):
     """The sender of a request: its user, the auth revision of the login, and its scope.
 
-    See `coordinator.state.access.rights.rights_of`.
+    See `coordinator.state.permissions.rights.rights_of`.
     """
 
     @property

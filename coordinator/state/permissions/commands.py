@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, get_args
 
-from coordinator.state.access.records import ApiKeyRecord
 from coordinator.state.keyspace.check import check_id
+from coordinator.state.permissions.records import ApiKeyRecord
 from coordinator.wire.command import LogoutsExpire, TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol import auth
@@ -21,7 +21,7 @@ from coordinator_sdk.protocol.auth import (
 )
 
 if TYPE_CHECKING:
-    from coordinator.state.access.store import AuthStore
+    from coordinator.state.permissions.store import AuthStore
 
 NAME_BYTES_MAX: Final = 256
 LABEL_BYTES_MAX: Final = 256

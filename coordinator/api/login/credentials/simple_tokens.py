@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 from msgspec import Struct
 
-from coordinator.api.auth.credentials.proof import CredentialRefused, Proof, token_digest
+from coordinator.api.login.credentials.proof import CredentialRefused, Proof, token_digest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -1,7 +1,7 @@
 """Permission rules: which permission a request needs, and the check for it. Pure.
 
 Every command and every query has one rule. The core's rules are in
-`coordinator.state.access.core_rules`, a domain's rules in its `Domain`.
+`coordinator.state.permissions.core_rules`, a domain's rules in its `Domain`.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records
 
 if TYPE_CHECKING:
-    from coordinator.state.access.rights import Rights
-    from coordinator.state.access.store import AuthStore
     from coordinator.state.keyspace.keyspace import Keyspace
+    from coordinator.state.permissions.rights import Rights
+    from coordinator.state.permissions.store import AuthStore
     from coordinator.state.sessions.records import SessionRecord
     from coordinator_sdk.protocol.kv import Guard, KeyValue
 
@@ -26,7 +26,8 @@ class Requester(NamedTuple):
 
     Attributes:
         actor: The user; empty for none.
-        scope: The role or API key that it is limited to; see `coordinator.state.access.rights`.
+        scope: The role or API key that it is limited to; see
+            `coordinator.state.permissions.rights`.
         rights: What it may do.
         auth: Users and roles.
         keyspace: The published state.

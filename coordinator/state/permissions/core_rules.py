@@ -9,9 +9,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.state.access.records import KEY_SCOPE
-from coordinator.state.access.rights import roles_of
-from coordinator.state.access.rules import (
+from coordinator.state.keyspace.execute import walk
+from coordinator.state.keyspace.leases import SESSION
+from coordinator.state.keyspace.records import SYSTEM, USER
+from coordinator.state.permissions.records import KEY_SCOPE
+from coordinator.state.permissions.rights import roles_of
+from coordinator.state.permissions.rules import (
     KNOWN,
     OPEN,
     Requester,
@@ -20,9 +23,6 @@ from coordinator.state.access.rules import (
     listing,
     may_use_guard,
 )
-from coordinator.state.keyspace.execute import walk
-from coordinator.state.keyspace.leases import SESSION
-from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.wire import command as internal
 from coordinator_sdk.protocol import (
     audit,

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Raw
 from msgspec.structs import replace
 
-from coordinator.state.access.logouts import add_logout, drop_expired, summarize
-from coordinator.state.access.records import (
+from coordinator.state.permissions.logouts import add_logout, drop_expired, summarize
+from coordinator.state.permissions.records import (
     API_KEYS_MAX,
     PERMISSIONS_MAX,
     ROLES_MAX,
@@ -37,7 +37,7 @@ from coordinator.state.access.records import (
     encode_meta,
     encode_user,
 )
-from coordinator.state.access.rights import interval_of
+from coordinator.state.permissions.rights import interval_of
 from coordinator_sdk.errors import (
     AlreadyExists,
     Conflict,
@@ -49,7 +49,7 @@ from coordinator_sdk.protocol import auth as texts
 from coordinator_sdk.protocol.auth import ROOT, DomainPermission, KeyPermission
 
 if TYPE_CHECKING:
-    from coordinator.state.access.rights import Rights
+    from coordinator.state.permissions.rights import Rights
 
 _key_range = attrgetter("key", "range_end")
 

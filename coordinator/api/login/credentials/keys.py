@@ -20,7 +20,7 @@ from jose import jwk
 from jose.exceptions import JOSEError
 from jose.utils import long_to_base64
 
-from coordinator.api.auth.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
+from coordinator.api.login.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

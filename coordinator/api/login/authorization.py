@@ -1,4 +1,4 @@
-"""Authorize requests before they are served, by the rules of `coordinator.state.access.core_rules`.
+"""Apply the rules of `coordinator.state.permissions.core_rules` before a request is served.
 
 Reads and streams are authorized here, against the state that they read. Commands are authorized by
 the state machine when they are applied; before the log, only anonymous ones are refused.
@@ -9,12 +9,12 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from coordinator.state.access import authorize as access
-from coordinator.state.access.rules import Requester
+from coordinator.state.permissions import authorize as access
+from coordinator.state.permissions.rules import Requester
 from coordinator_sdk.protocol.auth import AuthDisable
 
 if TYPE_CHECKING:
-    from coordinator.api.auth.caller import Caller
+    from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
 
 ResultT = TypeVar("ResultT")

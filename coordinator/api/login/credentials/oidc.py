@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from coordinator import __version__
-from coordinator.api.auth.credentials.token_key import InvalidKey, TokenKey
+from coordinator.api.login.credentials.token_key import InvalidKey, TokenKey
 from coordinator_sdk.files import text_of
 from coordinator_sdk.trust import dialling_context
 
@@ -35,7 +35,7 @@ def read_key_set(data: bytes) -> dict[str, TokenKey]:
     Raises:
         InvalidKey: It is not a key set, or none of its keys can be used.
     """
-    from coordinator.api.auth.credentials.keys import from_jwk
+    from coordinator.api.login.credentials.keys import from_jwk
 
     try:
         entries = _decode(text_of(data)).keys

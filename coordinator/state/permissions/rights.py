@@ -9,7 +9,7 @@ from bisect import bisect_right
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
-from coordinator.state.access.records import KEY_SCOPE, ROLE_SCOPE, TOKEN_SCOPE
+from coordinator.state.permissions.records import KEY_SCOPE, ROLE_SCOPE, TOKEN_SCOPE
 from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import auth as texts
 from coordinator_sdk.protocol.auth import ROOT, Access, DomainPermission, KeyPermission
@@ -17,8 +17,8 @@ from coordinator_sdk.protocol.auth import ROOT, Access, DomainPermission, KeyPer
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from coordinator.state.access.records import ApiKeyRecord, UserRecord
-    from coordinator.state.access.store import AuthStore
+    from coordinator.state.permissions.records import ApiKeyRecord, UserRecord
+    from coordinator.state.permissions.store import AuthStore
 
 RIGHTS_MAX: Final = 4096
 """Limit on the callers whose rights are cached."""

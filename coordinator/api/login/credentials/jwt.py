@@ -19,8 +19,8 @@ from typing import Any, Final
 
 import msgspec
 
-from coordinator.api.auth.credentials.proof import DIGEST_BYTES, CredentialRefused
-from coordinator.api.auth.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
+from coordinator.api.login.credentials.proof import DIGEST_BYTES, CredentialRefused
+from coordinator.api.login.credentials.token_key import KID_CHARACTERS_MAX, InvalidKey, TokenKey
 
 TOKEN_BYTES_MAX: Final = 24_576
 """Issuers put groups, certificates and more into tokens; all headers of a request have 32 KiB."""

@@ -11,5 +11,5 @@ are in its `Domain`. An operation without a rule is denied.
 
 A command carries its caller and is authorized when it is applied, by the state at its place in the
 log, so all members decide alike. A read is authorized by the state that it reads. A stream is
-authorized when it opens, and again whenever users or roles change (`coordinator.api.auth`).
+authorized when it opens, and again whenever users or roles change (`coordinator.api.login`).
 """
