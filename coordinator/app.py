@@ -92,7 +92,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     metrics = Metrics()
     metrics.on_error = node.containment.report
     monitor = Monitor(node, {domain.domain.name: domain.events for domain in domains}, metrics)
-    groups = {
+    tables = {
         "Keys": keyspace.operations(limits) | watches.operations(),
         "Leases": keyspace.lease_operations(),
         "Sessions": sessions.operations(domains),
@@ -110,7 +110,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
         "Maintenance": alarms.operations(),
         "Auth": auth.operations(authenticator),
     }
-    operations = [*groups.values(), *(domain.operations for domain in domains)]
+    operations = [*tables.values(), *(domain.operations for domain in domains)]
     dispatcher = Dispatcher(node, operations, limits, monitor.accounts)
     feed.dispatcher = dispatcher
     serving: Serving = Serving(dispatcher, connection_slots, authenticator)
@@ -137,7 +137,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     for router in (
         keyspace_routes.router,
         login.router,
-        *(_router_of(tag, group) for tag, group in groups.items()),
+        *(_router_of(tag, table) for tag, table in tables.items()),
         *(router for domain in domains for router in domain.routers),
         maintenance.router,
         largest.router,
@@ -152,11 +152,11 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     return app
 
 
-def _router_of(tag: str, group: Mapping[type[Any], Operation]) -> APIRouter:
-    """Return the cached router of a group; its routes find their member through the request."""
-    key = tag, tuple(group)
+def _router_of(tag: str, table: Mapping[type[Any], Operation]) -> APIRouter:
+    """Return the cached router of a table; its routes find their member through the request."""
+    key = tag, tuple(table)
     if key not in _routers:
-        _routers[key] = router_of(tag, group)
+        _routers[key] = router_of(tag, table)
     return _routers[key]
 
 

@@ -30,7 +30,7 @@ class Metric:
 
     Attributes:
         labels: The names of its labels.
-        group: Its heading in the reference page.
+        section: Its heading in the reference page.
     """
 
     name: str
@@ -38,7 +38,7 @@ class Metric:
     help: str
     read: Read
     labels: tuple[str, ...] = ()
-    group: str = ""
+    section: str = ""
 
     def samples(self) -> Iterable[Sample]:
         """Read the current values, with their labels."""
@@ -74,11 +74,11 @@ class Metrics:
     """A registry of metrics.
 
     Attributes:
-        group: The group assigned to the metrics that are registered next.
+        section: The section assigned to the metrics that are registered next.
     """
 
     def __init__(self) -> None:
-        self.group = ""
+        self.section = ""
         self.on_error: Callable[[str, Exception], None] | None = None
         """Called if a metric can't be read, which is then left out; if None, `render` raises."""
         self._metrics: dict[str, Metric] = {}
@@ -86,11 +86,11 @@ class Metrics:
 
     def gauge(self, name: str, help: str, read: Read, labels: tuple[str, ...] = ()) -> None:
         """Register a value that goes up and down."""
-        self._add(Metric(name, "gauge", help, read, labels, self.group))
+        self._add(Metric(name, "gauge", help, read, labels, self.section))
 
     def counter(self, name: str, help: str, read: Read, labels: tuple[str, ...] = ()) -> None:
         """Register a value that only goes up; ``name`` ends in ``_total``."""
-        self._add(Metric(name, "counter", help, read, labels, self.group))
+        self._add(Metric(name, "counter", help, read, labels, self.section))
 
     def histogram(self, name: str, help: str, histogram: Histogram) -> None:
         """Register a distribution of durations."""
@@ -100,7 +100,7 @@ class Metrics:
         self, name: str, help: str, read: ReadHistograms, labels: tuple[str, ...] = ()
     ) -> None:
         """Register one distribution of durations for each set of labels."""
-        self._add(Metric(name, "histogram", help, lambda: (), labels, self.group))
+        self._add(Metric(name, "histogram", help, lambda: (), labels, self.section))
         self._histograms[name] = read
 
     def _add(self, metric: Metric) -> None:
@@ -171,7 +171,7 @@ def by_label(name: str, values: Mapping[str, float]) -> list[Sample]:
 
 def register_process(metrics: Metrics) -> None:
     """Register the standard process metrics of Prometheus clients."""
-    metrics.group = "Process"
+    metrics.section = "Process"
     metrics.gauge("process_resident_memory_bytes", "Resident memory.", resident_bytes)
     metrics.gauge("process_start_time_seconds", "Unix time of the start.", lambda: _STARTED)
     metrics.counter("process_cpu_seconds_total", "CPU time used.", time.process_time)

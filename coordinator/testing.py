@@ -20,8 +20,8 @@ from coordinator.config import ConfigError, parse_url
 from coordinator.domains import apis
 from coordinator.domains.schedules import model as schedules
 from coordinator.engines.raft.boot import Booted
+from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.engines.raft.engine import RaftEngine
-from coordinator.engines.raft.group import RaftGroup
 from coordinator.net.peers.dialling import Dialler
 from coordinator.net.peers.errors import PeerUnreachable
 from coordinator.net.peers.network import StreamNetwork
@@ -193,7 +193,7 @@ class _TestedNode(Node):
         """
         self._test_environment.ahead_ms += duration_ms
         clock = self.replica.clock
-        heard_ms = self.group._peers.heard_ms if isinstance(self.group, RaftGroup) else {}
+        heard_ms = self.cluster._peers.heard_ms if isinstance(self.cluster, RaftClusterView) else {}
         clock._reported_ms += duration_ms
         clock._now_ms += duration_ms
         for member in heard_ms:
@@ -207,7 +207,7 @@ class _TestedNode(Node):
     def campaign(self) -> None:
         """Start a campaign now, if there is another voter."""
         booted = self._booted
-        if isinstance(booted, Booted) and hasattr(self, "_loop") and self.group.has_successor:
+        if isinstance(booted, Booted) and hasattr(self, "_loop") and self.cluster.has_successor:
             booted.order.raw.campaign()
             self._loop.schedule()
 

@@ -13,8 +13,8 @@ from hypothesis import HealthCheck, settings
 from coordinator.node.containment import Containment
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, running
-from tests import forked
 from tests.engines.contract import differences
+from tests.support import forked
 
 # `ci` gives the same examples on every run; `soak` looks further: HYPOTHESIS_PROFILE=soak.
 settings.register_profile(

@@ -22,18 +22,18 @@ if TYPE_CHECKING:
     from coordinator.metrics import Metric
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "metrics.md"
-FIRST_GROUPS = ("What is stored", "Clients", "Clients of etcd", "This member", "Other members")
-"""The groups that people look up most."""
+FIRST_SECTIONS = ("What is stored", "Clients", "Clients of etcd", "This member", "Other members")
+"""The sections that people look up most."""
 BEGIN, END = "<!-- tables: begin -->", "<!-- tables: end -->"
 
 
 def tables(metrics: Sequence[Metric]) -> str:
-    """Return a table for each group of metrics, with rows in the order of registration."""
+    """Return a table for each section of metrics, with rows in the order of registration."""
     lines = [BEGIN]
-    for group in dict.fromkeys((*FIRST_GROUPS, *(metric.group for metric in metrics))):
-        lines += ["", f"### {group}", ""]
+    for section in dict.fromkeys((*FIRST_SECTIONS, *(metric.section for metric in metrics))):
+        lines += ["", f"### {section}", ""]
         lines += ["| metric | type | labels | |", "| --- | --- | --- | --- |"]
-        for metric in (metric for metric in metrics if metric.group == group):
+        for metric in (metric for metric in metrics if metric.section == section):
             labels = ", ".join(f"`{label}`" for label in metric.labels)
             lines.append(f"| `{metric.name}` | {metric.kind} | {labels} | {metric.help} |")
     return "\n".join([*lines, "", END])

@@ -175,6 +175,11 @@ class Connection(Responder):
         is_full: Whether the client reads too slowly; its streams are paused meanwhile.
         is_awaiting_token: Whether its token has expired, and its streams end soon unless the client
             sends another one.
+        in_flight: The number of unanswered requests that count towards the connection's limit. Only
+            the connection changes it; others call `suspend_request` and its kin.
+        opening: The unanswered requests that hold something: a stream, or the bytes of a large
+            change. The failure of a stream answers its request only while the id is in here. Only
+            the connection changes it.
         streams: The open streams by the id of the request that opened them.
         requests: The requests that opened the streams, kept to re-authorize them.
         watches: The sink to which the hub delivers the events of its watches.
@@ -199,13 +204,10 @@ class Connection(Responder):
         self.is_full = False
         self.is_closed = False
         self.is_awaiting_token = False
-        self._in_flight = 0
+        self.in_flight = 0
         self.streams: dict[int, OpenStream] = {}
         self.requests: dict[int, Struct] = {}
-        self._opening: set[int] = set()
-        """The unanswered requests that hold something: a stream, or the bytes of a large change.
-
-        The failure of a stream answers its request only while the id is in here."""
+        self.opening: set[int] = set()
         self.watches = WatchSink(self)
         self.quota_use: QuotaUse | None = None
         self.slot: ConnectionSlot | None = None
@@ -243,11 +245,6 @@ class Connection(Responder):
 
     # Shared by all kinds of connection.
 
-    @property
-    def in_flight(self) -> int:
-        """The number of unanswered requests that count towards the connection's limit."""
-        return self._in_flight
-
     def suspend_request(self, id: int) -> None:
         """Stop counting and timing a request whose duration another client decides.
 
@@ -255,15 +252,15 @@ class Connection(Responder):
         """
         if self.clocks:
             self.clocks.pop(id, None)
-        self._in_flight -= 1
+        self.in_flight -= 1
 
     def resume_request(self) -> None:
         """Count a suspended request again, because it is about to be answered."""
-        self._in_flight += 1
+        self.in_flight += 1
 
     def fail_answered(self, id: int, error: CoordinatorError) -> None:
         """Report that the stream of a request that was already answered could not be opened."""
-        self._in_flight += 1  # Without an open stream, `fail` counts as the request's answer.
+        self.in_flight += 1  # Without an open stream, `fail` counts as the request's answer.
         self.fail(id, error)
 
     def fail(self, id: int, error: Exception) -> None:
@@ -427,11 +424,11 @@ class Connection(Responder):
                 stream_id: self.requests[stream_id] for stream_id in self.streams if stream_id != id
             }
         self.requests[id] = request
-        self._opening.add(id)
+        self.opening.add(id)
 
     def mark_answered(self, id: int) -> None:
         """Record that the request that opened stream ``id`` has its answer."""
-        self._opening.discard(id)
+        self.opening.discard(id)
 
     def close_stream(self, id: int) -> OpenStream | None:
         """Unregister a stream without cancelling it; return it, or None if it is not open."""
@@ -442,7 +439,7 @@ class Connection(Responder):
 
     def unanswered(self) -> None:
         """Count a request as finished without answering it."""
-        self._in_flight -= 1
+        self.in_flight -= 1
 
     def spawn(self, id: int, work: Coroutine[Any, Any, None]) -> None:
         """Serve request ``id`` in a task, and answer it with the error if that fails."""

@@ -96,8 +96,8 @@ class Dispatcher:
         self.large_change_budget = LargeChangeBudget(limits.large_change_bytes)
         self.accounts = accounts or ClientAccounts()
         self.operations: dict[type[Any], Operation] = {}
-        for group in operations:
-            for kind, operation in group.items():
+        for declared in operations:
+            for kind, operation in declared.items():
                 assert kind not in self.operations, f"{kind.__name__} is served twice"
                 is_change = isinstance(operation, Change)
                 assert kind.is_change == is_change, f"{kind.__name__} is of another kind"

@@ -214,7 +214,7 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
     _tune_allocator()
     gc.disable()  # Objects loaded at startup live forever; scanning them only costs time.
     from coordinator.net.peers.errors import CannotListenForPeers
-    from coordinator.node.group import MemberRemoved, MembershipEnded
+    from coordinator.node.cluster_view import MemberRemoved, MembershipEnded
     from coordinator.node.membership.bootstrap import CannotJoin
     from coordinator.server.server import CannotListen
     from coordinator.storage.errors import StorageError
@@ -247,7 +247,7 @@ async def _run(config: Config, announce: Callable[[Config, Node], None]) -> int:
     from coordinator.app import build_app
     from coordinator.domains import apis
     from coordinator.engines.select import engine_of
-    from coordinator.node.group import MembershipEnded
+    from coordinator.node.cluster_view import MembershipEnded
     from coordinator.node.node import Node
     from coordinator.server.server import Server, listen, listen_for_probes
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.engines.shared.core.ports import LogRefused
 from coordinator.engines.shared.engine import SharedEngine
-from coordinator.node.group import LogUnusable
+from coordinator.node.cluster_view import LogUnusable
 
 if TYPE_CHECKING:
     from coordinator.config import Config

@@ -9,15 +9,15 @@ if TYPE_CHECKING:
 
     from coordinator.config import Config
     from coordinator.net.tls.credentials import TlsCredentials
+    from coordinator.node.cluster_view import ClusterHost, ClusterView
     from coordinator.node.environment import Environment
-    from coordinator.node.group import Group, GroupHost
     from coordinator.node.opened import OpenedMember
     from coordinator.replica.effects import OnEvents
     from coordinator.state.domain import Domain
 
 
 class Engine(Protocol):
-    """Keeps the log of one node, which calls `boot`, `group` and `close` in that order."""
+    """Keeps the log of one node, which calls `boot`, `cluster_view` and `close` in that order."""
 
     async def boot(
         self,
@@ -28,11 +28,11 @@ class Engine(Protocol):
     ) -> OpenedMember:
         """Open or create the data directory, and build the replica from it."""
 
-    def group(self, host: GroupHost) -> Group:
+    def cluster_view(self, host: ClusterHost) -> ClusterView:
         """Build the booted member's view of its cluster, not yet started."""
 
     async def close(self) -> None:
-        """Release what the group does not own. Also called if `boot` failed or never ran."""
+        """Release what the cluster view does not own. Also called if `boot` failed or never ran."""
 
     @property
     def peer_credentials(self) -> TlsCredentials | None:

@@ -22,8 +22,8 @@ from coordinator.storage.record import LogBatch
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from coordinator.node.cluster_view import ClusterView
     from coordinator.node.environment import Environment
-    from coordinator.node.group import Group
     from coordinator.node.persistence import Persistence
     from coordinator.replica.effects import Append
     from coordinator.replica.replica import Replica
@@ -48,7 +48,7 @@ class TurnLoop:
         replica: The replica to drive.
         log: Makes appends durable; None on a shared log, which produces none.
         environment: The clocks.
-        group: Communicates with the other members.
+        cluster: Communicates with the other members.
         commit: Installs a snapshot that the log has made durable; `persisted` waits for it.
         after_apply: Called after entries were applied, before anything else happens.
         on_tick: Called several times a second.
@@ -63,7 +63,7 @@ class TurnLoop:
         log: LogWriter | None,
         environment: Environment,
         *,
-        group: Group,
+        cluster: ClusterView,
         commit: Callable[[Append], Awaitable[None]],
         after_apply: Callable[[], None],
         on_failure: Callable[[BaseException], None],
@@ -74,7 +74,7 @@ class TurnLoop:
         self._replica = replica
         self._log = cast("LogWriter", log)
         self._environment = environment
-        self._group = group
+        self._cluster = cluster
         self._commit = commit
         self._installing: asyncio.Task[None] | None = None
         self._after_apply = after_apply
@@ -198,12 +198,12 @@ class TurnLoop:
     def _turn(self) -> None:
         replica = self._replica
         self._update_time()
-        group = self._group
-        group.gather()
+        cluster = self._cluster
+        cluster.gather()
         while True:
             effects = replica.turn(hold=self._persistence.is_behind)
-            if effects.messages or group.has_frames:
-                group.send(effects.messages)
+            if effects.messages or cluster.has_frames:
+                cluster.send(effects.messages)
             for append in effects.appends:
                 self._write(append)
             if effects.appends and not self._writes and replica.has_work:
@@ -213,7 +213,7 @@ class TurnLoop:
             if self._apply():
                 self.schedule()
                 return
-            if not (replica.has_work or group.has_frames):
+            if not (replica.has_work or cluster.has_frames):
                 return
 
     def _apply(self) -> bool:

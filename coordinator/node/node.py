@@ -13,10 +13,10 @@ from coordinator.node.clients.connected_clients import ConnectedClients
 from coordinator.node.clients.freshness import Freshness
 from coordinator.node.clients.turns import Turns
 from coordinator.node.clients.watch_catchup import WatchCatchup
+from coordinator.node.cluster_view import ClusterHost, ClusterView, MemberRemoved, MembershipEnded
 from coordinator.node.containment import Containment, Subject
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.faults.disk_stall import DiskStall
-from coordinator.node.group import Group, GroupHost, MemberRemoved, MembershipEnded
 from coordinator.node.housekeeping import Housekeeping
 from coordinator.node.loop import TurnLoop
 from coordinator.node.membership.bootstrap import publication
@@ -48,9 +48,9 @@ if TYPE_CHECKING:
 
     from coordinator.config import Config
     from coordinator.net.tls.credentials import TlsCredentials
+    from coordinator.node.cluster_view import OnLeaseTimes
     from coordinator.node.engine import Engine
     from coordinator.node.environment import Environment
-    from coordinator.node.group import OnLeaseTimes
     from coordinator.node.opened import OpenedMember
     from coordinator.replica.replica import Replica
     from coordinator.state.domain import Domain
@@ -76,7 +76,7 @@ class Node:
     Attributes:
         keyspace: The published state; read it only between turns, that is, from callbacks.
         hub: The watches on the keyspace.
-        group: This member's view of the cluster; available once `start` has opened the directory.
+        cluster: This member's view of the cluster; available once `start` has opened the directory.
         cluster_id: Id of the cluster.
         member_id: Id of this member.
         containment: Receives the exceptions that must not stop the member.
@@ -147,14 +147,14 @@ class Node:
             on_failure=self._fail,
         )
         self.catch_up = self._watch_catchup.catch_up
-        self.group = self._make_group()
-        self.group.leader_watch.containment = self.group.relay.containment = self.containment
+        self.cluster = self._make_cluster_view()
+        self.cluster.leader_watch.containment = self.cluster.relay.containment = self.containment
         self._loop = TurnLoop(
             self.replica,
             booted.log,
             self._environment,
-            group=self.group,
-            commit=self.group.install,
+            cluster=self.cluster,
+            commit=self.cluster.install,
             after_apply=self._after_apply,
             on_failure=self._fail,
             on_tick=self._tick,
@@ -165,17 +165,17 @@ class Node:
         self._disk_stall = DiskStall(
             limit_ms=2 * self.config.election_timeout_ms,
             is_leader=lambda: self.replica.is_leader,
-            transfer_leadership=lambda: self.group.membership.transfer(0, lambda answer: None),
+            transfer_leadership=lambda: self.cluster.membership.transfer(0, lambda answer: None),
         )
         self._loop.start()
-        await self.group.start()
+        await self.cluster.start()
         await self._unless_failed(self._join())
 
     async def _boot(self) -> OpenedMember:
         return await self._engine.boot(self.config, self._domains, self._environment, self._publish)
 
-    def _make_group(self) -> Group:
-        host = GroupHost(
+    def _make_cluster_view(self) -> ClusterView:
+        host = ClusterHost(
             config=self.config,
             environment=self._environment,
             persistence=self._persistence,
@@ -186,11 +186,11 @@ class Node:
             on_diverged=self._refuse,
             on_failure=self._fail,
         )
-        return self._engine.group(host)
+        return self._engine.cluster_view(host)
 
     def awaited(self) -> str:
         """Describe what a starting member waits for; empty if unknown."""
-        return self.group.awaited() if self._booted is not None else ""
+        return self.cluster.awaited() if self._booted is not None else ""
 
     async def _unless_failed(self, joining: Coroutine[None, None, None]) -> None:
         """Await ``joining``, but raise at once if the member fails meanwhile."""
@@ -220,7 +220,7 @@ class Node:
             while not answer.done():
                 await asyncio.wait((answer,), timeout=0.2)
                 own = self.machine.members.get(self.member_id)
-                if self.group.leader_watch.is_leaderless and own is not None and own.is_started:
+                if self.cluster.leader_watch.is_leaderless and own is not None and own.is_started:
                     return False
             if answer.result() is None:
                 return True
@@ -239,7 +239,7 @@ class Node:
                     raise MemberRemoved("this member was removed from the cluster") from None
                 raise MembershipEnded(str(error)) from None
             except (Unavailable, OutcomeUnknown):
-                await asyncio.sleep(0.5 if self.group.leader_watch.is_leaderless else 0.05)
+                await asyncio.sleep(0.5 if self.cluster.leader_watch.is_leaderless else 0.05)
 
     async def stop(self) -> None:
         """Flush and close everything. Safe to call more than once."""
@@ -251,10 +251,10 @@ class Node:
             self._publishing.cancel()
         if self._booted is not None:
             if self.failure is None:
-                await self.group.leave()
+                await self.cluster.leave()
             self._loop.stop()
             self._watch_catchup.stop()
-            await self.group.stop()
+            await self.cluster.stop()
             await self._loop.settle()
         await self._engine.close()
         if self._booted is not None:
@@ -339,7 +339,7 @@ class Node:
         now_ms = self.replica.now_ms
         proposal.until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
         proposal.in_doubt = in_doubt
-        self.group.propose(proposal)
+        self.cluster.propose(proposal)
 
     def _refusal_of(self, body: Any, client: int, sequence: int) -> NotApplied | None:
         """Return the error that refuses a command now; None if it may be proposed or forwarded.
@@ -353,7 +353,7 @@ class Node:
             return None
         if not self.replica.standing.is_leader or self.machine.requests.has(client, sequence):
             return None
-        if self.group.has_successor:
+        if self.cluster.has_successor:
             return Unavailable("the disk of this member is full; another one takes over")
         return NoSpace("the disk of this member is full; free some space", limit="disk")
 
@@ -364,7 +364,7 @@ class Node:
             self.refusal is None
             and self.machine.format == FORMAT
             and not self.is_disk_full
-            and self.group.has_fast_path
+            and self.cluster.has_fast_path
         )
 
     def propose_all(self, proposals: list[Proposal]) -> bool:
@@ -407,8 +407,8 @@ class Node:
             done(self.refusal)
         elif is_fresh and self.revision >= min_revision:
             done(None)
-        elif self.group.leader_watch.is_leaderless:
-            done(self.group.leader_watch.error)
+        elif self.cluster.leader_watch.is_leaderless:
+            done(self.cluster.leader_watch.error)
         else:
             (self._freshness if max_staleness_ms else self.replica).read(done)
             self._loop.schedule()
@@ -437,7 +437,7 @@ class Node:
         if self.refusal is not None:
             done(self.refusal)
             return
-        self.group.ask_leases(leases, done, ttl_only=ttl_only)
+        self.cluster.ask_leases(leases, done, ttl_only=ttl_only)
 
     def soon(self, work: Callable[[], None]) -> None:
         """Call ``work`` at the end of the current turn, or in the event loop's next iteration."""
@@ -495,9 +495,9 @@ class Node:
     def alarms(self) -> list[str]:
         """Return the names of the alarms that are raised."""
         raised = {alarm for _, alarm in self.machine.alarms}
-        if self.machine.is_full or self.is_disk_full or self.group.lacks_space:
+        if self.machine.is_full or self.is_disk_full or self.cluster.lacks_space:
             raised.add("NOSPACE")
-        if self.group.comparison.diverged_at(self.member_id):
+        if self.cluster.comparison.diverged_at(self.member_id):
             raised.add("CORRUPT")
         return sorted(raised)
 
@@ -510,7 +510,7 @@ class Node:
             member=self.member_id,
             name=self.name,
             version=__version__,
-            leader=self.group.leader,
+            leader=self.cluster.leader,
             role=standing.role,
             term=standing.term,
             index=standing.last_index,
@@ -527,9 +527,9 @@ class Node:
             commit_index=standing.committed,
             format=self.machine.format,
             reads_format=FORMAT,
-            differs_from=self.group.comparison.diverged_at(self.member_id),
-            engine=self.group.engine,
-            behind=self.group.behind,
+            differs_from=self.cluster.comparison.diverged_at(self.member_id),
+            engine=self.cluster.engine,
+            behind=self.cluster.behind,
         )
 
     def client_urls(self, *, others_only: bool = False) -> list[str]:
@@ -558,7 +558,7 @@ class Node:
             and self.replica.standing.lead != 0
         )
 
-    # Callbacks of the loop and the group.
+    # Callbacks of the loop and the cluster view.
 
     def _switch_machine(self, machine: Machine) -> None:
         """Switch to the state machine of an installed snapshot."""
@@ -606,11 +606,11 @@ class Node:
 
     def _tick(self) -> None:
         self._persistence.tick()
-        self.group.tick()
+        self.cluster.tick()
         self._disk_stall.tick(
             self.replica.now_ms,
             self._loop.oldest_write,
-            is_full=self._persistence.is_disk_full and self.group.has_successor,
+            is_full=self._persistence.is_disk_full and self.cluster.has_successor,
         )
         if self.failure is not None:
             return

@@ -14,7 +14,6 @@ import msgspec
 from coordinator.state.permissions.audit_log import AuditRecord, decode_record
 from coordinator.storage.backup import save_backup
 from coordinator.storage.errors import StorageClosed
-from coordinator.storage.group import LogState
 from coordinator.storage.state import (
     REVISIONS_BYTES,
     VALUE,
@@ -23,6 +22,7 @@ from coordinator.storage.state import (
     VersionRow,
 )
 from coordinator.storage.stream import read_snapshot
+from coordinator.storage.sync_queue import LogState
 from coordinator.storage.upkeep import SpaceReclaimer, release_space
 from coordinator.storage.write_behind import WriteBehind
 
@@ -221,8 +221,8 @@ class Persistence:
 
     @property
     def _has_followers(self) -> bool:
-        group = self._machine.conf_state
-        return len({*group.voters, *group.voters_outgoing, *group.learners}) > 1
+        conf = self._machine.conf_state
+        return len({*conf.voters, *conf.voters_outgoing, *conf.learners}) > 1
 
     def pin(self, holder: Hashable, index: int) -> None:
         """Keep the entries above ``index`` in the log; replaces what the holder pinned before."""

@@ -82,13 +82,13 @@ def raised_alarms(node: Node) -> list[tuple[int, str]]:
     own = node.member_id
     if (node.machine.is_full or node.is_disk_full) and (own, "NOSPACE") not in alarms:
         alarms.append((own, "NOSPACE"))
-    if node.group.comparison.diverged_at(own) and (own, "CORRUPT") not in alarms:
+    if node.cluster.comparison.diverged_at(own) and (own, "CORRUPT") not in alarms:
         alarms.append((own, "CORRUPT"))  # It may have missed the alarm that the others raised.
     return sorted(alarm for alarm in alarms if alarm[1] in ALARMS)
 
 
 def _alarm_list(node: Node, alarms: list[tuple[int, str]]) -> AlarmListResult:
-    diverged_at = node.group.comparison.diverged_at
+    diverged_at = node.cluster.comparison.diverged_at
     return AlarmListResult(
         [
             Alarm(member, alarm, diverged_at(member) if alarm == "CORRUPT" else 0)

@@ -171,4 +171,4 @@ def _move_leader(connection: Connection, id: int, op: LeaderMove) -> None:
         else:
             connection.answer(id, node.revision, LeaderMoveResult(former, answer))
 
-    node.group.membership.transfer(op.member, done)
+    node.cluster.membership.transfer(op.member, done)

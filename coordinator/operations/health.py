@@ -62,7 +62,7 @@ def _corruption(node: Node) -> str:
 
     This member stays ready if another one differs: the majority continues without that one.
     """
-    tie = node.group.comparison.tie
+    tie = node.cluster.comparison.tie
     if node.machine.differs_from:
         return f"differs from the majority since entry {node.machine.differs_from}; being rebuilt"
     if tie is not None:

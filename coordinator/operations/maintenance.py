@@ -100,7 +100,7 @@ async def fresh_within_timeout(node: Node) -> None:
     Raises:
         Unavailable: The time is over, or there is no leader to ask.
     """
-    leader_watch = node.group.leader_watch
+    leader_watch = node.cluster.leader_watch
     confirmed = asyncio.ensure_future(fresh(node))
     try:
         for _ in range(FRESH_POLLS):

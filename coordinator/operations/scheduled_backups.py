@@ -157,7 +157,7 @@ class BackupSchedule:
 
     def register(self, metrics: Metrics) -> None:
         """Register the backup metrics; only the leader has samples."""
-        metrics.group = "Backups"
+        metrics.section = "Backups"
         metrics.gauge(
             "coordinator_backup_age_seconds",
             "Age of the newest scheduled backup; only the leader reports it.",

@@ -76,7 +76,7 @@ class StatusFeed:
         self._leader_seen_at = self._clock()
         self._read_began_at: float | None = None
         self._read_us = 0
-        node.group.statuses.status = self.status
+        node.cluster.statuses.status = self.status
         node.on_tick.append(self.tick)
 
     def operations(self) -> dict[type[Any], Operation]:
@@ -107,7 +107,7 @@ class StatusFeed:
     def tick(self) -> None:
         """Send a sample if it is due, or at once if the leader or the members have changed."""
         node, now = self._node, self._clock()
-        lead = node.group.leader
+        lead = node.cluster.leader
         if lead:
             self._leader_seen_at = now
         if not self.watchers:
@@ -129,7 +129,7 @@ class StatusFeed:
         self._next_at = self._clock() + INTERVAL_SECONDS
         self._is_sample_pending = True
         self._own_status = self.status()
-        node.group.statuses.ask(
+        node.cluster.statuses.ask(
             member for member in node.machine.members if member != node.member_id
         )
         if self._read_began_at is None:
@@ -156,7 +156,7 @@ class StatusFeed:
 
     def _sample(self) -> ClusterSample:
         node, now = self._node, self._clock()
-        received = node.group.statuses.received
+        received = node.cluster.statuses.received
         members = []
         for info in node.members():
             report = received.get(info.member)
@@ -167,7 +167,7 @@ class StatusFeed:
             else:
                 ago_ms, trip_us = round((now - report.at) * 1e3), round(report.round_trip * 1e6)
                 members.append(MemberStanding(info, ago_ms, trip_us, report.status))
-        lead = node.group.leader
+        lead = node.cluster.leader
         return ClusterSample(
             node.member_id,
             time.time_ns() // 1_000_000,

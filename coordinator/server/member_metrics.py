@@ -19,12 +19,12 @@ def register(metrics: Metrics, serving: Serving) -> None:
     node = serving.node
     peer = node.peer_credentials
     register_tls(metrics, lambda: [*serving.credentials, *([peer] if peer else [])])
-    register_links(metrics, node.member_id, node.group.links)
-    metrics.group = "This member"
+    register_links(metrics, node.member_id, node.cluster.links)
+    metrics.section = "This member"
     metrics.histogram(
         "etcd_disk_wal_fsync_duration_seconds",
         "Time to write and sync a batch of the log; the 99th percentile should be below 64 ms.",
-        node.group.sync_times,
+        node.cluster.sync_times,
     )
     gauge, counter = metrics.gauge, metrics.counter
     gauge(
@@ -78,18 +78,18 @@ def _register_log(metrics: Metrics, node: Node) -> None:
     metrics.gauge(
         "coordinator_log_behind",
         "Committed entries that are not applied yet; with a shared log, batches.",
-        lambda: node.group.behind,
+        lambda: node.cluster.behind,
     )
     metrics.gauge(
         "coordinator_engine",
         "Engine that stores the log: Raft among the members, or a system that they share.",
-        lambda: by_label("engine", {node.group.engine: 1}),
+        lambda: by_label("engine", {node.cluster.engine: 1}),
         ("engine",),
     )
     metrics.gauge(
         "coordinator_members_reached",
         "Members that this one can reach, itself included.",
-        lambda: 1 + len(node.group.reachable_members()),
+        lambda: 1 + len(node.cluster.reachable_members()),
     )
 
 
@@ -97,22 +97,22 @@ def _register_states(metrics: Metrics, node: Node) -> None:
     metrics.gauge(
         "coordinator_states_compared_index",
         "Latest log index at which this member's state matched the majority's.",
-        lambda: node.group.comparison.index,
+        lambda: node.cluster.comparison.index,
     )
     metrics.gauge(
         "coordinator_states_differing",
         "Members whose state differs from the majority's; all voters if no state has a majority.",
-        lambda: node.group.comparison.differing,
+        lambda: node.cluster.comparison.differing,
     )
     metrics.counter(
         "coordinator_states_rebuilt_total",
         "Times this member left service to be rebuilt because its state had diverged.",
-        lambda: node.group.comparison.times_diverged,
+        lambda: node.cluster.comparison.times_diverged,
     )
 
 
 def _register_clients(metrics: Metrics, serving: Serving) -> None:
-    metrics.group = "Clients"
+    metrics.section = "Clients"
     gauge, counter = metrics.gauge, metrics.counter
     slots, quotas = serving.connection_slots, serving.quotas
     gauge("coordinator_connections", "Open connections.", lambda: slots.connections)

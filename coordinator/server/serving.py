@@ -96,10 +96,10 @@ class Serving:
         self.http2: MakeHttp2 | None = None
         self.is_app_websocket: Callable[[str], bool] = lambda path: False
         self.health_answers = {True: 0, False: 0}
-        self.leader_wait = LeaderWait(node.group.leader_watch, config.election_timeout)
-        node.group.leader_watch.on_lost.append(self._on_leader_lost)
+        self.leader_wait = LeaderWait(node.cluster.leader_watch, config.election_timeout)
+        node.cluster.leader_watch.on_lost.append(self._on_leader_lost)
         node.on_refusal.append(self._on_refusal)
-        node.group.leader_watch.on_found.append(self._on_leader_found)
+        node.cluster.leader_watch.on_found.append(self._on_leader_found)
         self.reauthorizer = Reauthorizer(node, authenticator, self.connections)
         node.on_tick.append(self.reauthorizer.tick)
 
@@ -123,7 +123,7 @@ class Serving:
             if websocket.greeting is None or not websocket.greeting.stay():
                 websocket.send_away(error, "no leader")
         for stream in list(self.http_streams):
-            stream.stand_still(self.node.group.leader_watch.leaderless_ms)
+            stream.stand_still(self.node.cluster.leader_watch.leaderless_ms)
 
     def _on_refusal(self, error: CoordinatorError) -> None:
         """Disconnect all clients, as this member's state differs from the others'."""

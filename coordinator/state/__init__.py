@@ -5,6 +5,6 @@ Each part imports only from those after it:
 - `machine` applies committed entries to all the others.
 - `grants` has the queues behind locks, permits and leaderships.
 - `domain` is the interface between the state machine and a feature.
-- `access` has users, roles, permission rules and the audit log.
+- `permissions` has users, roles, permission rules and the audit log.
 - `sessions` has the records of sessions, and `keyspace` has keys, leases, history and watches.
 """

@@ -24,7 +24,7 @@ from coordinator.storage.recovery import (
     limit_spans,
     recover,
 )
-from coordinator.storage.term_runs import BatchSpan, TermRuns, span_of
+from coordinator.storage.term_ranges import BatchSpan, TermRanges, span_of
 
 SEGMENT_BYTES: Final = 64 << 20
 FIRST_SEGMENT_BYTES: Final = 4 << 20
@@ -152,7 +152,7 @@ class SegmentedLog:
     def _track(self, span: BatchSpan) -> None:
         if span.reset_index >= 0:
             limit_spans(self._spans, span.reset_index)
-        if span.runs:
+        if span.ranges:
             if span.first_index <= self._terms.last_index:
                 limit_spans(self._spans, span.first_index - 1)
             self._spans[-1].last_index = span.last_index
@@ -336,8 +336,8 @@ class SegmentedLog:
         files.sync_directory(self._directory)
 
 
-def _terms_of(contents: LogContents) -> TermRuns:
-    terms = TermRuns(contents.boundary_index, contents.boundary_term)
+def _terms_of(contents: LogContents) -> TermRanges:
+    terms = TermRanges(contents.boundary_index, contents.boundary_term)
     if contents.entries:
         terms.add(span_of(LogBatch(entries=contents.entries)))
     return terms

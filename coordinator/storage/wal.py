@@ -26,14 +26,6 @@ from typing import Final
 
 from coordinator.storage.errors import SPACE_RETRY_SECONDS, DiskFull, StorageClosed, StorageError
 from coordinator.storage.files import DiskFiles, Files
-from coordinator.storage.group import (
-    BatchCallback,
-    BatchOutcome,
-    GroupCommit,
-    LogState,
-    WaitingBatch,
-    encode_waiting,
-)
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
 from coordinator.storage.segments import (
@@ -41,6 +33,14 @@ from coordinator.storage.segments import (
     SEGMENT_BYTES,
     SegmentedLog,
     open_segments,
+)
+from coordinator.storage.sync_queue import (
+    BatchCallback,
+    BatchOutcome,
+    LogState,
+    SyncQueue,
+    WaitingBatch,
+    encode_waiting,
 )
 
 QUICK_SYNC_SECONDS: Final = 0.0005
@@ -75,7 +75,7 @@ class LogWriter:
     ) -> None:
         """Take ownership of an open log and start the threads; `open_log` has the arguments."""
         self._on_sync = on_sync
-        self._group = GroupCommit(log)
+        self._syncs = SyncQueue(log)
         self._notify = notify
         self._on_state = on_state
         self._space_retry_seconds = space_retry_seconds
@@ -97,17 +97,17 @@ class LogWriter:
     @property
     def state(self) -> LogState:
         """Whether the log can be written."""
-        return self._group.state
+        return self._syncs.state
 
     @property
     def error(self) -> StorageError | None:
         """Why the log failed, or None."""
-        return self._group.error
+        return self._syncs.error
 
     @property
     def waiting_bytes(self) -> int:
         """The size of the batches held back by a full disk; otherwise only an estimate."""
-        return self._group.waiting_bytes
+        return self._syncs.waiting_bytes
 
     def submit(self, batch: LogBatch, callback: BatchCallback, *, reserve: bool = False) -> None:
         """Make a batch durable; returns at once.
@@ -151,7 +151,7 @@ class LogWriter:
             return False
         try:
             started = perf_counter()
-            is_durable = self._group.write_now(batch)
+            is_durable = self._syncs.write_now(batch)
             if is_durable:
                 self._record_sync(perf_counter() - started)
         finally:
@@ -165,7 +165,7 @@ class LogWriter:
         dropped. Ignored if no segment would become free.
         """
         if not self._is_closing:
-            self._queue.put(partial(self._group.cut, index))
+            self._queue.put(partial(self._syncs.cut, index))
 
     def retry_space(self) -> None:
         """Check now, instead of after the retry interval, whether the disk has space again."""
@@ -185,11 +185,11 @@ class LogWriter:
         self._housekeeper.join()
         self._queue.put(None)
         self._writer.join()
-        self._group.log.close()
+        self._syncs.log.close()
 
     def _write(self) -> None:
         """The writer thread."""
-        queue, group = self._queue, self._group
+        queue, syncs = self._queue, self._syncs
         is_open = True
         while is_open:
             items = [queue.get()]
@@ -198,30 +198,30 @@ class LogWriter:
             with self._write_lock:
                 for item in items:
                     if isinstance(item, WaitingBatch):
-                        group.add(item)
+                        syncs.add(item)
                     elif item is None:
                         is_open = False
                     else:
                         item()
                 self._turn()
-        self._report(group.close())
+        self._report(syncs.close())
 
     def _turn(self) -> None:
-        group = self._group
+        syncs = self._syncs
         while True:
             self._report(self._timed_turn())
-            if group.state is not self._reported_state:
+            if syncs.state is not self._reported_state:
                 self._report_state()
                 self._wake_housekeeper.set()
-            if not group.has_more:
+            if not syncs.has_more:
                 break
-        log = group.log
+        log = syncs.log
         if log.has_dropped or (self.state is LogState.OPEN and not log.has_spare):
             self._wake_housekeeper.set()
 
     def _timed_turn(self) -> BatchOutcome | None:
         started = perf_counter()
-        outcome = self._group.turn()
+        outcome = self._syncs.turn()
         if outcome is not None and outcome.error is None:
             self._record_sync(perf_counter() - started)
         return outcome
@@ -244,7 +244,7 @@ class LogWriter:
             callback(error)
 
     def _report_state(self) -> None:
-        self._reported_state = self._group.state
+        self._reported_state = self._syncs.state
         if self._on_state is not None:
             self._run_in_caller(partial(self._on_state, self._reported_state))
 
@@ -253,11 +253,11 @@ class LogWriter:
             self._notify(function)
         except RuntimeError as error:
             # The caller's loop is closed. No result can be reported, so nothing may be written.
-            self._group.fail(StorageClosed(f"the owner of the log is gone: {error}"))
+            self._syncs.fail(StorageClosed(f"the owner of the log is gone: {error}"))
 
     def _housekeep(self) -> None:
         """The thread that prepares segments and removes dropped ones."""
-        group = self._group
+        syncs = self._syncs
         timeout_seconds: float | None = None
         while True:
             self._wake_housekeeper.wait(timeout_seconds)
@@ -271,24 +271,24 @@ class LogWriter:
                 continue
             self._is_retry_due = False
             try:
-                group.log.remove_dropped()
-                group.log.prepare_spare(self._pace_spare)
+                syncs.log.remove_dropped()
+                syncs.log.prepare_spare(self._pace_spare)
             except DiskFull:
                 timeout_seconds = self._space_retry_seconds
-                self._queue.put(partial(group.set_space, has_space=False))
+                self._queue.put(partial(syncs.set_space, has_space=False))
             except StorageError as error:
-                self._queue.put(partial(group.fail, error))
+                self._queue.put(partial(syncs.fail, error))
             else:
                 # The writer may not have processed our report of the full disk yet.
                 if self.state is LogState.NO_SPACE or timeout_seconds is not None:
                     timeout_seconds = None
-                    self._queue.put(partial(group.set_space, has_space=True))
+                    self._queue.put(partial(syncs.set_space, has_space=True))
 
     def _pace_spare(self, prepared_bytes: int) -> None:
         """Leave the disk to commits for a moment, unless something waits for the next segment."""
         is_serving = self.state is LogState.OPEN and not self._is_closing
-        if is_serving and self._group.log.is_spare_ahead(prepared_bytes):
-            self._group.log.remove_dropped()  # Their space must not wait for the whole spare.
+        if is_serving and self._syncs.log.is_spare_ahead(prepared_bytes):
+            self._syncs.log.remove_dropped()  # Their space must not wait for the whole spare.
             sleep(SPARE_PAUSE_SECONDS)
 
 
@@ -318,7 +318,7 @@ def open_log(
         first_segment_bytes: Size of the first segment of a new log.
         space_retry_seconds: The pause before retrying after a full disk.
         files: The disk; the real one by default.
-        on_sync: Called with the seconds that writing and syncing a group took, by the thread that
+        on_sync: Called with the seconds that writing and syncing a record took, by the thread that
             did it; never by two threads at once.
 
     Returns:

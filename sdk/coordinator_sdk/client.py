@@ -191,14 +191,14 @@ class Client:
         part._client = partial(_dereference, weakref.ref(self))
         self._parts.append(part)
         if self._served is self._link:
-            part._begin_serving()
+            part._start_workers()
         return part
 
-    def _begin_serving(self) -> None:
+    def _start_workers(self) -> None:
         """Start the handlers of schedules and messages, including those registered later."""
         self._served = self._link
         for part in self._parts:
-            part._begin_serving()
+            part._start_workers()
 
     def _new_link(self) -> ClusterConnection:
         prover = Prover(self._credential, random.random)
@@ -235,7 +235,7 @@ class Client:
             ClientClosed: The client has been closed.
         """
         await self._link.start()
-        self._begin_serving()
+        self._start_workers()
         return self
 
     async def _reach(self) -> None:
@@ -243,7 +243,7 @@ class Client:
         try:
             await self._link.reach()
         finally:
-            self._begin_serving()
+            self._start_workers()
 
     async def close(self) -> None:
         """End the client's sessions and close its connections; takes at most a second."""
@@ -254,7 +254,7 @@ class Client:
             self._link.closing = True
             try:
                 for part in self._parts:
-                    await part._end_serving(CLOSE_SECONDS)
+                    await part._stop_workers(CLOSE_SECONDS)
                 for part in self._parts:  # Handlers may use rate limits until they have ended.
                     part._settle()
                 await self.sessions.close(CLOSE_SECONDS)

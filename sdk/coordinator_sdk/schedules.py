@@ -14,7 +14,7 @@ from ._base.arguments import check_ttl, to_milliseconds
 from ._base.work import Work, error_text
 from ._grants.grants import Grant
 from ._grants.queries import Grants
-from ._parts.part import ServingPart
+from ._parts.part import WorkerPart
 from .errors import (
     ClientClosed,
     CoordinatorError,
@@ -194,7 +194,7 @@ class Worker:
     end = _end  # Its name in earlier releases.
 
 
-class Schedules(ServingPart, Grants[ScheduleInfo]):
+class Schedules(WorkerPart, Grants[ScheduleInfo]):
     """Schedules; `Client.schedules`."""
 
     _kind = "schedules"

@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 
 from coordinator.node.clients import connected_clients
-from tests.api.member import Running, few, running
+from tests.support.member import Running, few, running
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -15,7 +15,7 @@ from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
 from coordinator_sdk.protocol.codec import MSGPACK
-from tests.api.member import Running
+from tests.support.member import Running
 
 ROOT = "root"
 

@@ -21,7 +21,8 @@ from coordinator_sdk.protocol.services import (
     ServiceSetStatus,
 )
 from coordinator_sdk.protocol.sessions import SessionOpen
-from tests.api.member import Running, Socket, running
+from tests.support.member import Running, running
+from tests.support.raw_clients import Socket
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 INSTANCES = 60

@@ -13,7 +13,7 @@ from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, Put, Range, Txn
-from tests.api.member import Running
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

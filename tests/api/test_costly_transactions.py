@@ -14,8 +14,8 @@ from coordinator.state.keyspace.scan_limit import (
 )
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.kv import Compare, Delete, Put, Range, Txn
-from tests.api.member import running
 from tests.domains.small_node import Small
+from tests.support.member import running
 
 KEYS = 2000
 

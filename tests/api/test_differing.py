@@ -10,9 +10,10 @@ import pytest
 from coordinator.operations.health import checks
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Watch
-from tests.api.member import Running, running, until
-from tests.api.together import together
 from tests.server.etcd.client import Refused, connected
+from tests.support.cluster import together
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 ENTRY = 7
 WATCH = "/etcdserverpb.Watch/Watch"
@@ -93,7 +94,7 @@ async def test_clients_of_a_diverged_member_fail_over(tmp_path: Path) -> None:
         member = cluster.members[name]
         async with Client(cluster.url(name)) as client:
             await client.kv.put("a", "1")
-            await until(lambda: member.node.group.comparison.index > 0)
+            await until(lambda: member.node.cluster.comparison.index > 0)
             refused: list[object] = []
             member.node.on_refusal.append(refused.append)
             member.node.machine.hash_chain.value = bytes(16)

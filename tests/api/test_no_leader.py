@@ -18,8 +18,9 @@ from coordinator_sdk.errors import NoLeader, OutcomeUnknown
 from coordinator_sdk.protocol.cluster import ClientRegister, Hello
 from coordinator_sdk.protocol.frames import Closing, Failure
 from coordinator_sdk.protocol.kv import Range, RangeResult
-from tests.api.member import running, until
-from tests.api.together import NAMES, together
+from tests.support.cluster import NAMES, together
+from tests.support.member import running
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("leads", [True, False])
@@ -70,7 +71,7 @@ async def test_a_leaderless_member_serves_only_serializable_reads(tmp_path: Path
         assert (await member.ask("PUT", "/v1/kv/a", b"1")).status == 200
         cluster.cut_off(name)
         gone = asyncio.Event()
-        member.node.group.leader_watch.on_lost.append(gone.set)
+        member.node.cluster.leader_watch.on_lost.append(gone.set)
         await gone.wait()
         async with member.web_socket(greet=False) as socket:
             refused = await socket.call(Hello())
@@ -139,7 +140,7 @@ async def test_an_http_stream_pauses_without_a_leader(tmp_path: Path):
             answer = await member.ask("GET", "/v1/kv/a?serializable=true")
             assert int(answer.headers["coordinator-leaderless-ms"]) > 0
             # It may have heard of the other follower a little later than of the leader.
-            watch = member.node.group.leader_watch
+            watch = member.node.cluster.leader_watch
             await until(lambda: len(watch.error.details["silent"]) == 2)
             refused = await member.ask("GET", "/v1/kv/a")
             assert "this member hears from 1 of 3 voters" in refused.error["message"]

@@ -13,7 +13,7 @@ from coordinator_sdk._connection.conversation import Conversation
 from coordinator_sdk._connection.endpoints import RetryPolicy
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.cluster import HelloResult
-from tests.api.member import Running
+from tests.support.member import Running
 
 
 def sent_again(kind: type[Any]) -> bool:

@@ -13,7 +13,8 @@ from coordinator_sdk.errors import NoSpace, OutcomeUnknown, Stopping, Unavailabl
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import LeaseGrant, LeaseGrantResult, Put, PutResult
-from tests.api.member import Running, Socket, few, running
+from tests.support.member import Running, few, running
+from tests.support.raw_clients import Socket
 
 FIRST, LATER = 10, 50
 """An id on the first connection, and where the second one begins."""

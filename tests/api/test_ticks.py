@@ -18,9 +18,9 @@ from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
 from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
-from tests.api.member import Running, running
 from tests.domains.small_node import TestedConnection, turns
-from tests.steps import steps_of
+from tests.support.member import Running, running
+from tests.support.steps import steps_of
 
 NS, NAME, SESSION = "default", "n00000", 1
 FEW, MANY = 100, 3000

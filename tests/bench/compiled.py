@@ -28,7 +28,7 @@ COMPILED: Final = (
     *("net/grpc/frames.py", "net/grpc/hpack_decoder.py", "state/keyspace/*.py"),
     *("node/loop.py", "raft/*.py", "state/machine/entry.py", "state/machine/machine.py"),
     *("engines/raft/order.py", "replica/replica.py"),
-    *("storage/group.py", "storage/segments.py", "storage/wal.py"),
+    *("storage/sync_queue.py", "storage/segments.py", "storage/wal.py"),
 )
 INTERPRETED: Final = {
     "state/keyspace/__init__.py": "does nothing but import",

@@ -43,7 +43,7 @@ from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
 from coordinator_sdk.testing import free_port
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "performance.md"
 BEGIN = "<!-- cpu: written by `python -m tests.bench.cpu` -->"
@@ -240,12 +240,12 @@ class _GrpcClient(_Client):
 
 
 @cache
-def _room_of(path: str) -> str:
+def _package_of(path: str) -> str:
     return Path(path).parent.name
 
 
 class _Tracer:
-    """Counts calls and byte codes by the room they are in, over a number of requests."""
+    """Counts calls and byte codes by the package they are in, over a number of requests."""
 
     def __init__(self, requests: int) -> None:
         self.requests = requests
@@ -260,7 +260,7 @@ class _Tracer:
         if event == "call":
             self.calls += 1
         elif event == "opcode":
-            self.codes[_room_of(path)] += 1
+            self.codes[_package_of(path)] += 1
         return self
 
 
@@ -371,9 +371,11 @@ def line(title: str, measured: tuple[float, _Tracer]) -> str:
     """Give a line of the table."""
     cpu_us, tracer = measured
     total = sum(tracer.codes.values())
-    rooms = ", ".join(f"{room} {count / total:.0%}" for room, count in tracer.codes.most_common(7))
+    packages = ", ".join(
+        f"{package} {count / total:.0%}" for package, count in tracer.codes.most_common(7)
+    )
     calls, codes = tracer.calls / tracer.requests, total / tracer.requests
-    return f"| {title} | {cpu_us:.1f} µs | {calls:.0f} | {codes:,.0f} | {rooms} |"
+    return f"| {title} | {cpu_us:.1f} µs | {calls:.0f} | {codes:,.0f} | {packages} |"
 
 
 WORKLOADS: dict[str, Callable[[], tuple[float, _Tracer]]] = {
@@ -399,7 +401,7 @@ def main() -> int:
     """Measure, and rewrite the part of the page."""
     be_steady()
     lines = [
-        "| what | CPU | calls | byte codes | of which, by room |",
+        "| what | CPU | calls | byte codes | of which, by package |",
         "| --- | --- | --- | --- | --- |",
         *[line(title, measure()) for title, measure in WORKLOADS.items()],
     ]

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-import subprocess
 import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -23,15 +22,16 @@ from coordinator_sdk.errors import ConnectFailed
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.broken import VARIABLE
 from tests.chaos.load import Load
-from tests.chaos.proxy import Network
-from tests.chaos.running import START_SECONDS, cuttable, leader_of, running, start
 from tests.linearizability.clients import Registers
+from tests.support.disks import fill, mount, unmount
+from tests.support.processes import START_SECONDS, cuttable, leader_of, running, start
+from tests.support.proxy import Network
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
 
 CHANGES = 200
 """Acknowledged while a fault lasts, and again after it."""
-FILL_CHUNK = 1 << 20
 
 
 @asynccontextmanager
@@ -45,15 +45,6 @@ async def judged(urls: list[str], seed: int = 0) -> AsyncIterator[Load]:
         assert sum(one.is_known for one in registers.history) > CHANGES
         assert await load.finish() == []
         assert load.notes.sessions_lost == 0
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Wait until something holds."""
-    async with asyncio.timeout(60):
-        while True:
-            if condition():
-                return
-            await asyncio.sleep(0.02)
 
 
 async def settle(cluster: ClusterProcess) -> None:
@@ -158,7 +149,7 @@ async def test_no_majority_no_writes(tmp_path: Path):
             network.isolate(member.name)
         before = load.notes.acknowledged
         # What the leader had sent before the cut may still be acknowledged; then it steps down.
-        await until(lambda: not any(member_leads(cluster)))
+        await until(lambda: not any(member_leads(cluster)), interval=0.02, deadline=60)
         assert load.notes.acknowledged - before < CHANGES
         stopped = load.notes.acknowledged
         with pytest.raises(TimeoutError):
@@ -242,33 +233,6 @@ async def test_writes_continue_when_the_leaders_disk_is_full(tmp_path: Path):
         cluster.kill()
         for folder in mounted:
             unmount(folder)
-
-
-def mount(folder: Path) -> None:
-    """Put a small file system there."""
-    done = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", "size=400m,mode=0700", "none", str(folder)],
-        check=False,
-        capture_output=True,
-    )
-    if done.returncode:
-        pytest.skip(f"no file system can be mounted here: {done.stderr.decode()}")
-
-
-def unmount(folder: Path) -> None:
-    """Take it off."""
-    subprocess.run(["umount", "-l", str(folder)], check=False)
-
-
-def fill(path: Path) -> None:
-    """Fill the disk that a file lies on."""
-    with path.open("wb", buffering=0) as file:
-        for size in (FILL_CHUNK, 4096, 1):
-            try:
-                while file.write(b"x" * size) == size:
-                    pass
-            except OSError:
-                continue
 
 
 async def test_promises_hold_under_random_faults(tmp_path: Path):

@@ -12,7 +12,7 @@ import pytest
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace, OutcomeUnknown
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.chaos.test_cluster_faults import fill, mount, unmount
+from tests.support.disks import fill, mount, unmount
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 

@@ -10,7 +10,7 @@ import pytest
 from coordinator_sdk import Client
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.load import Load
-from tests.chaos.running import START_SECONDS, leader_of, running, start
+from tests.support.processes import START_SECONDS, leader_of, running, start
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
 

@@ -11,7 +11,7 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.ops import put
-from tests.chaos.running import running
+from tests.support.processes import running
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
 

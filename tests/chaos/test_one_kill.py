@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.load import Load
-from tests.chaos.running import leader_of, running, start
+from tests.support.processes import leader_of, running, start
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

@@ -9,7 +9,7 @@ import pytest
 
 from coordinator_sdk import Client, Instance
 from coordinator_sdk.probes import Http
-from tests.chaos.running import leader_of, running, start
+from tests.support.processes import leader_of, running, start
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -23,7 +23,7 @@ async def test_the_next_leader_continues_the_probes(tmp_path: Path) -> None:
         writer.write(b"HTTP/1.1 %s\r\ncontent-length: 0\r\n\r\n" % status[0])
         writer.close()
 
-    async def until(wanted: str) -> None:
+    async def until_status(wanted: str) -> None:
         async for instances in watch:
             if [one.status for one in instances] == [wanted]:
                 return
@@ -40,15 +40,15 @@ async def test_the_next_leader_continues_the_probes(tmp_path: Path) -> None:
         probe = Http("/", every=1, failures=2)
         place = client.services.register("legacy", address="127.0.0.1", port=port, probe=probe)
         async with place, client.services.watch("legacy", statuses=["*"]) as watch:
-            await until("passing")
+            await until_status("passing")
             first = await leader_of(cluster)
             first.kill()
             status[0] = b"503 X"
-            await until("critical")
+            await until_status("critical")
             second = await leader_of(cluster)
             second.kill()
             status[0] = b"200 OK"
             while client.age < 3 * probe.every:  # With a leader it would have been noticed.
                 assert [one.status for one in await stored()] == ["critical"]
             await start(first)
-            await until("passing")
+            await until_status("passing")

@@ -14,12 +14,12 @@ from coordinator.net.peers.frames import PREAMBLE, Kind, encode
 from coordinator.net.peers.hello import encode_hello
 from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello
 from coordinator_sdk.testing import ClusterProcess
-from tests.chaos.proxy import Network
+from tests.support.proxy import Network
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-class Members:
+class ProxiedPair:
     """Two members, of which the second listens with nothing but a socket."""
 
     def __init__(self, directory: Path) -> None:
@@ -41,8 +41,8 @@ class Members:
 
 
 @asynccontextmanager
-async def two(directory: Path) -> AsyncIterator[Members]:
-    members = Members(directory)
+async def two(directory: Path) -> AsyncIterator[ProxiedPair]:
+    members = ProxiedPair(directory)
     listens = members.cluster.members[1].options
     url = listens[listens.index("--listen-peer-urls") + 1]
     accepted: list[asyncio.StreamWriter] = []
@@ -60,7 +60,7 @@ async def two(directory: Path) -> AsyncIterator[Members]:
     await asyncio.sleep(0)
 
 
-async def until(reader: asyncio.StreamReader, text: bytes) -> None:
+async def read_until(reader: asyncio.StreamReader, text: bytes) -> None:
     await asyncio.wait_for(reader.readuntil(text), 20)
 
 
@@ -81,9 +81,9 @@ async def test_both_directions_pass(tmp_path: Path):
     async with two(tmp_path) as members:
         reader, _ = await members.dial()
         inner_reader, inner_writer = await members.accepted.get()
-        await until(inner_reader, b"one")
+        await read_until(inner_reader, b"one")
         inner_writer.write(b"two")
-        await until(reader, b"two")
+        await read_until(reader, b"two")
         inner_writer.close()
         assert await reader.read() == b""
 
@@ -95,17 +95,17 @@ async def test_a_cut_holds_back_one_direction(tmp_path: Path, direction: tuple[s
     async with two(tmp_path) as members:
         outer = await members.dial()
         inner = await members.accepted.get()
-        await until(inner[0], b"one")
+        await read_until(inner[0], b"one")
         members.network.cut(*direction)
         is_forward = direction == ("m1", "m2")
         (_, cut_from), (cut_to, _) = (outer, inner) if is_forward else (inner, outer)
         (_, open_from), (open_to, _) = (inner, outer) if is_forward else (outer, inner)
         cut_from.write(b"held")
         open_from.write(b"passes")
-        await until(open_to, b"passes")
+        await read_until(open_to, b"passes")
         assert await is_silent(cut_to)
         members.network.heal()
-        await until(cut_to, b"held")
+        await read_until(cut_to, b"held")
 
 
 async def test_a_cut_holds_back_new_connections(tmp_path: Path):
@@ -118,7 +118,7 @@ async def test_a_cut_holds_back_new_connections(tmp_path: Path):
         assert members.accepted.empty()
         members.network.heal()
         inner_reader, _ = await members.accepted.get()
-        await until(inner_reader, b"one")
+        await read_until(inner_reader, b"one")
 
 
 async def test_a_reset_breaks_connections(tmp_path: Path):
@@ -126,7 +126,7 @@ async def test_a_reset_breaks_connections(tmp_path: Path):
     async with two(tmp_path) as members:
         reader, _ = await members.dial()
         inner_reader, _ = await members.accepted.get()
-        await until(inner_reader, b"one")
+        await read_until(inner_reader, b"one")
         members.network.reset("m2", "m1")
         for one in (reader, inner_reader):
             try:

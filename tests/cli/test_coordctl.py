@@ -17,7 +17,8 @@ from coordinator_sdk import AcquireTimeout, MembershipLost
 from coordinator_sdk.protocol.topics import TopicGap
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
-from tests.cli.ctl import Ctl, environment, until
+from tests.support.ctl import Ctl, environment
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -142,10 +143,10 @@ def test_a_large_value_does_not_end_a_watch(ctl: Ctl) -> None:
     )
     watching = ctl.start("watch", "big/", "--prefix", f"--rev={revision}", "--", *PYTHON, code)
     digests = [hashlib.sha256(value).hexdigest() for value in (large, b"small")]
-    until("both", lambda: f'"big/b" "small" {digests[1]}\n'.encode() in watching.out)
+    block_until("both", lambda: f'"big/b" "small" {digests[1]}\n'.encode() in watching.out)
     assert f'"big/a" None {digests[0]}\n'.encode() in watching.out
     warning = "204800 bytes are too many for ETCD_WATCH_VALUE"
-    until("the warning", lambda: warning in watching.stderr)
+    block_until("the warning", lambda: warning in watching.stderr)
 
 
 def test_interactive_watch_follows_every_typed_watch(ctl: Ctl) -> None:
@@ -160,7 +161,7 @@ def test_interactive_watch_follows_every_typed_watch(ctl: Ctl) -> None:
         ctl.ok("put", "typed/a", "1")
         return "PUT\ntyped/a\n1\n" in watching.stdout
 
-    until("an event of the typed watch", seen)
+    block_until("an event of the typed watch", seen)
     assert watching.interrupt(signal.SIGTERM) == -signal.SIGTERM
 
 
@@ -174,7 +175,7 @@ def test_interactive_watch_reports_progress(ctl: Ctl) -> None:
     watching.process.stdin.write(b"progress\n" + watch + b"watch progress/b\nprogress\n")
     watching.process.stdin.flush()
     printed = f"progress notify: {last}\n"
-    until("the progress of two watches", lambda: watching.stdout.count(printed) == 2)
+    block_until("the progress of two watches", lambda: watching.stdout.count(printed) == 2)
     events = "PUT\nprogress/a\n1\nPUT\nprogress/a\n2\n"
     assert watching.stdout.replace(printed, "") == events
     assert watching.stdout.rindex(printed) > watching.stdout.index(events)
@@ -218,7 +219,7 @@ def test_waiters_are_served_in_order(ctl: Ctl) -> None:
     first = ctl.start("lock", "mx")
     first.shows("holding lock 'mx'")
     second = ctl.start("lock", "mx", "echo", "mine now")
-    until("a waiter", lambda: "  1. coordctl.py@" in ctl.ok("lock", "show", "mx"))
+    block_until("a waiter", lambda: "  1. coordctl.py@" in ctl.ok("lock", "show", "mx"))
     assert second.stdout == ""
     assert [line.split()[0] for line in ctl.ok("lock", "ls").splitlines()] == ["LOCK", "mx"]
     assert first.interrupt() == 0
@@ -233,9 +234,11 @@ def test_semaphore_commands(ctl: Ctl) -> None:
     first = ctl.start("lock", "gpu", "--permits", "2", "--", "sleep", "60")
     second = ctl.start("lock", "gpu", "--permits=2")
     second.shows("holding semaphore 'gpu'")
-    until("two holders", lambda: "gpu: 2 of 2 permits taken" in ctl.ok("semaphore", "show", "gpu"))
+    block_until(
+        "two holders", lambda: "gpu: 2 of 2 permits taken" in ctl.ok("semaphore", "show", "gpu")
+    )
     third = ctl.start("lock", "gpu", "--permits", "2", "--", "echo", "mine now")
-    until("a waiter", lambda: "  1. coordctl.py@" in ctl.ok("semaphore", "show", "gpu"))
+    block_until("a waiter", lambda: "  1. coordctl.py@" in ctl.ok("semaphore", "show", "gpu"))
     assert ctl.ok("semaphore", "ls").split()[-4:] == ["gpu", "2", "2", "1"]
     done = ctl.run("lock", "gpu", "--permits", "3")
     assert (done.returncode, "has a limit of 2, not 3" in done.stderr) == (1, True)
@@ -257,7 +260,7 @@ def test_why_follows_the_wait_chain(ctl: Ctl, server: CoordinatorProcess) -> Non
     """why follows a holder to what it waits for, over locks, semaphores and elections."""
     assert ctl.ok("lock", "why", "stock") == "lock stock is free\n"
     other = ctl.start("elect", "orders", "x")
-    until("a leader", lambda: "is led by" in ctl.ok("election", "show", "orders"))
+    block_until("a leader", lambda: "is led by" in ctl.ok("election", "show", "orders"))
     with Client(server.url) as client:
 
         def hold_and_wait() -> None:
@@ -266,7 +269,7 @@ def test_why_follows_the_wait_chain(ctl: Ctl, server: CoordinatorProcess) -> Non
 
         thread = threading.Thread(target=hold_and_wait)
         thread.start()
-        until("a waiter", lambda: "  1. " in ctl.ok("election", "show", "orders"))
+        block_until("a waiter", lambda: "  1. " in ctl.ok("election", "show", "orders"))
         first, second = ctl.ok("lock", "why", "stock").splitlines()
         assert first.startswith("lock stock is held by ")
         assert first.endswith("; it waits for leadership orders")
@@ -292,7 +295,7 @@ def test_group_commands(ctl: Ctl) -> None:
         assert ctl.ok("group", "ls").split()[-5:-1] == ["crew", "2", "any", generation]
         with pytest.raises(AcquireTimeout):
             first.barrier("epoch 1", timeout=0.01)
-        until("an arrival", lambda: "  1 wait" in ctl.ok("group", "show", "crew"))
+        block_until("an arrival", lambda: "  1 wait" in ctl.ok("group", "show", "crew"))
         lines = ctl.ok("group", "show", "crew").splitlines()
         assert lines[0] == f"crew: 2 members, generation {generation}"
         assert lines[1] == "  1 wait at barrier 'epoch 1'"
@@ -313,7 +316,7 @@ def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
     first = ctl.start("lock", "ben")
     first.shows("holding lock 'ben'")
     second = ctl.start("lock", "anna", "--also", "ben", "--", "echo", "mine now")
-    until("a waiter", lambda: "together with ben" in ctl.ok("lock", "show", "anna"))
+    block_until("a waiter", lambda: "together with ben" in ctl.ok("lock", "show", "anna"))
     assert ctl.ok("lock", "show", "anna").startswith(
         "anna is free, but reserved until ben is free too\n"
     )
@@ -334,9 +337,11 @@ def test_a_shared_lock_has_several_holders(ctl: Ctl) -> None:
     first = ctl.start("lock", "catalog", "--shared", "--", "sleep", "60")
     second = ctl.start("lock", "catalog", "--shared")
     second.shows("holding lock 'catalog'")
-    until("two holders", lambda: "catalog is shared by 2" in ctl.ok("lock", "show", "catalog"))
+    block_until(
+        "two holders", lambda: "catalog is shared by 2" in ctl.ok("lock", "show", "catalog")
+    )
     alone = ctl.start("lock", "catalog", "echo", "mine now")
-    until("a waiter", lambda: "  1. coordctl.py@" in ctl.ok("lock", "show", "catalog"))
+    block_until("a waiter", lambda: "  1. coordctl.py@" in ctl.ok("lock", "show", "catalog"))
     assert " and 1 more  " in ctl.ok("lock", "ls", "cat")
     assert second.interrupt() == 0
     (holder,) = json.loads(ctl.ok("lock", "show", "catalog", "-w", "json"))["holders"]
@@ -358,15 +363,15 @@ def test_a_lock_wait_ends_on_timeout_or_interrupt(ctl: Ctl) -> None:
     assert done.returncode == 1
     assert "was not granted within 0.1 s" in done.stderr
     waiter = ctl.start("lock", "taken")
-    until("a waiter", lambda: "  1. " in ctl.ok("lock", "show", "taken"))
+    block_until("a waiter", lambda: "  1. " in ctl.ok("lock", "show", "taken"))
     assert waiter.interrupt() == -signal.SIGINT
-    until("an empty queue", lambda: "  1. " not in ctl.ok("lock", "show", "taken"))
+    block_until("an empty queue", lambda: "  1. " not in ctl.ok("lock", "show", "taken"))
 
 
 def test_a_command_is_stopped_when_the_lock_is_lost(ctl: Ctl) -> None:
     """When an operator takes the lock away, the command gets SIGTERM and coordctl fails."""
     holding = ctl.start("lock", "lost", "--", "sleep", "60")
-    until("a holder", lambda: token_of(ctl, "lost"))
+    block_until("a holder", lambda: token_of(ctl, "lost"))
     assert ctl.ok("lock", "release", "lost", "--reason", "maintenance") == "lock lost released\n"
     assert holding.ends() == 1
     assert "maintenance" in holding.stderr
@@ -425,7 +430,7 @@ def test_the_command_stops_when_the_lock_cannot_be_renewed() -> None:
             holding.shows("up")
             own.pause()
             try:
-                until("the child's end", lambda: "was lost" in holding.stderr)
+                block_until("the child's end", lambda: "was lost" in holding.stderr)
             finally:
                 own.resume()
             assert holding.ends() == 1
@@ -442,7 +447,7 @@ def test_leaders_follow_each_other(ctl: Ctl) -> None:
     first = ctl.start("elect", "boss", "first")
     first.shows("leading 'boss'")
     second = ctl.start("elect", "boss", "second")
-    until("a candidate", lambda: "  1. " in ctl.ok("election", "show", "boss"))
+    block_until("a candidate", lambda: "  1. " in ctl.ok("election", "show", "boss"))
     assert "boss" in ctl.ok("election", "ls")
     listening.shows("\nfirst\n")
     assert first.interrupt() == 0
@@ -586,7 +591,7 @@ def test_sessions_show_what_they_hold(ctl: Ctl) -> None:
 def test_session_end_releases_what_a_hung_process_holds(ctl: Ctl) -> None:
     """session end releases what the session holds, and its owner is notified."""
     holding = ctl.start("lock", "hung", "--", "sleep", "60")
-    until("a holder", lambda: token_of(ctl, "hung"))
+    block_until("a holder", lambda: token_of(ctl, "hung"))
     sessions = json.loads(ctl.ok("session", "ls", "-w", "json"))
     [id] = [each["session"] for each in sessions if "locks/default/hung" in each["holds"]]
     assert ctl.ok("session", "end", id) == f"session {id} has ended\n"

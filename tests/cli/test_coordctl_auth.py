@@ -16,7 +16,7 @@ import pytest
 from coordinator_sdk import ApiKey, Password, Unauthenticated
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
-from tests.cli.ctl import Ctl, environment
+from tests.support.ctl import Ctl, environment
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

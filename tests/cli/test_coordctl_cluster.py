@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from coordinator_sdk.testing import ClusterProcess
-from tests.cli.ctl import Ctl
+from tests.support.ctl import Ctl
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 

@@ -8,7 +8,7 @@ import pytest
 from coordinator.cli.domains.documents import check_model, read_document
 from coordinator.cli.errors import BAD_ARGUMENTS, BAD_INPUT, CommandError
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import Ctl
+from tests.support.ctl import Ctl
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

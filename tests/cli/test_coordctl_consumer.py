@@ -9,7 +9,7 @@ from coordinator.cli import coordctl
 from coordinator_sdk import OutcomeUnknown, ReceivedMessage
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import Ctl
+from tests.support.ctl import Ctl
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

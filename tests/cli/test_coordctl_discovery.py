@@ -11,7 +11,7 @@ from coordinator_sdk.discovery import split_url
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import Ctl
+from tests.support.ctl import Ctl
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

@@ -11,7 +11,8 @@ import pytest
 
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import PATIENCE_SECONDS, Ctl, environment, until
+from tests.support.ctl import Ctl, environment
+from tests.support.waiting import PATIENCE_SECONDS, block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -88,10 +89,10 @@ def test_keys_are_mirrored(ctl: Ctl) -> None:
     ctl.ok("put", "from/a", "1")
     ctl.ok("put", "from/b", "2")
     mirror = ctl.start("make-mirror", ctl.endpoint, "--prefix=from/", "--dest-prefix=to/")
-    until("the first copy", lambda: ctl.ok("get", "to/", "--prefix") == "to/a\n1\nto/b\n2\n")
+    block_until("the first copy", lambda: ctl.ok("get", "to/", "--prefix") == "to/a\n1\nto/b\n2\n")
     ctl.ok("del", "from/a")
     ctl.ok("put", "from/b", "3")
-    until("the changes", lambda: ctl.ok("get", "to/", "--prefix") == "to/b\n3\n")
+    block_until("the changes", lambda: ctl.ok("get", "to/", "--prefix") == "to/b\n3\n")
     assert mirror.interrupt() == -signal.SIGINT
 
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import Ctl
+from tests.support.ctl import Ctl
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

@@ -6,7 +6,7 @@ import pytest
 
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import Ctl
+from tests.support.ctl import Ctl
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 

@@ -8,7 +8,8 @@ import pytest
 from coordinator_sdk import NotServed
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import Ctl, until
+from tests.support.ctl import Ctl
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -23,7 +24,7 @@ def test_signals_and_requests_from_a_shell(server: CoordinatorProcess) -> None:
     serving = ctl.start("topic", "serve", "upper", "--", "sh", "-c", script)
     with Client(server.url) as client:
         metric = "coordinator_signals_listeners 1"
-        until("a listener", lambda: metric in httpx.get(f"{server.url}/metrics").text)
+        block_until("a listener", lambda: metric in httpx.get(f"{server.url}/metrics").text)
         assert ctl.ok("topic", "signal", "cursor.7", "left") == "sent\n"
         client.topics.signal("cursor.8", "right")
         assert listening.ends() == 0
@@ -35,7 +36,7 @@ def test_signals_and_requests_from_a_shell(server: CoordinatorProcess) -> None:
             except NotServed:
                 return False
 
-        until("a server", is_served)
+        block_until("a server", is_served)
     assert ctl.ok("topic", "request", "upper", "price\n") == "UPPER: PRICE\n"
     answer = json.loads(ctl.ok("topic", "request", "upper", "a\n", "-w", "json"))
     assert answer == {"payload": "VVBQRVI6IEE=", "headers": {}}

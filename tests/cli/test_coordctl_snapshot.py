@@ -19,7 +19,8 @@ from coordinator.storage.backup_history import read_history
 from coordinator_sdk.errors import ClusterMismatch, CoordinatorError
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
-from tests.cli.ctl import Ctl, environment, until
+from tests.support.ctl import Ctl, environment
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -78,7 +79,7 @@ def test_a_backup_is_saved_and_shown(ctl: Ctl, server: CoordinatorProcess, tmp_p
     with closing(sqlite3.connect(path)) as connection:
         assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
     # The member removes its copy a moment after the last of it was sent.
-    until("no copy left", lambda: not [*server.data_dir.glob("*backup*")])
+    block_until("no copy left", lambda: not [*server.data_dir.glob("*backup*")])
 
 
 def test_a_backup_can_go_through_a_pipe(ctl: Ctl, server: CoordinatorProcess) -> None:

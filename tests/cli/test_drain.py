@@ -16,7 +16,8 @@ import pytest
 from coordinator.cli.cluster import drain
 from coordinator_sdk.sync import Client, Leadership, Lock
 from coordinator_sdk.testing import running
-from tests.cli.ctl import Ctl, until
+from tests.support.ctl import Ctl
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -56,7 +57,7 @@ def waiting(grant: Lock | Leadership) -> Iterator[threading.Thread]:
     take = grant.acquire if isinstance(grant, Lock) else grant.campaign
     thread = threading.Thread(target=take, args=[30])
     thread.start()
-    until("a place in the queue", lambda: grant.position)
+    block_until("a place in the queue", lambda: grant.position)
     yield thread
     thread.join()
 

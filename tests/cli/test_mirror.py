@@ -10,7 +10,7 @@ from coordinator.cli.cluster.mirror import Mirror
 from coordinator.cli.errors import CommandError
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Put
-from tests.api.member import running
+from tests.support.member import running
 
 
 async def test_large_values_are_copied(tmp_path: Path) -> None:

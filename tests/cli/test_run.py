@@ -19,7 +19,8 @@ from coordinator_sdk.probes import Grpc, Http, Tcp
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from coordinator_sdk.web import coordinated
-from tests.cli.ctl import Ctl, until
+from tests.support.ctl import Ctl
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -55,10 +56,10 @@ def test_a_server_is_drained_before_it_gets_the_signal(
 
         flags = ("--port", port, "--tag", "blue")
         running = ctl.start("run", "web", *flags, "--drain", "1m", *serve)
-        until("its registration", lambda: statuses() == ["passing"])
+        block_until("its registration", lambda: statuses() == ["passing"])
         assert client.services.discover("web")[0].tags == ["blue"]
         running.send(signal.SIGTERM)
-        until("its draining", lambda: statuses() == ["draining"])
+        block_until("its draining", lambda: statuses() == ["draining"])
         running.send(signal.SIGTERM)
         assert urllib.request.urlopen(f"http://127.0.0.1:{port}/").status == 200
         assert running.interrupt() == 8
@@ -66,7 +67,7 @@ def test_a_server_is_drained_before_it_gets_the_signal(
         assert statuses() == []
 
         running = ctl.start("run", "web", *flags, "--drain", "10ms", *serve)
-        until("its registration", statuses)
+        block_until("its registration", statuses)
         assert running.interrupt(signal.SIGTERM) == 7
         assert statuses() == []
 
@@ -82,18 +83,18 @@ def test_a_failing_check_command_makes_the_instance_critical(
     serve = ("--", sys.executable, "-c", SERVE, port)
     with Client(server.url) as client:
 
-        def until(service: str, status: str, reason: str) -> None:
+        def until_status(service: str, status: str, reason: str) -> None:
             for shown in client.services.watch(service, statuses=["*"]):
                 if [(one.status, one.status_reason) for one in shown] == [(status, reason)]:
                     return
 
         running = ctl.start("run", "checked", "--port", port, *check, *serve)
-        until("checked", "passing", "")
+        until_status("checked", "passing", "")
         sick.touch()
-        until("checked", "critical", "ExitStatus: 4, no disk")
+        until_status("checked", "critical", "ExitStatus: 4, no disk")
         assert running.interrupt() == 8
         ctl.start("service", "register", "sick", "127.0.0.1:80", *check)
-        until("sick", "critical", "ExitStatus: 4, no disk")
+        until_status("sick", "critical", "ExitStatus: 4, no disk")
 
 
 @pytest.mark.parametrize(

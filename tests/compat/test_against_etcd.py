@@ -9,16 +9,14 @@ from typing import Any
 
 import pytest
 
-from tests.api.member import running
 from tests.compat.etcd import etcd
+from tests.compat.random_runs import REQUESTS, SEEDS
 from tests.server.etcd.client import Grpc, Refused, connected
 from tests.server.etcd.starting import settled
+from tests.support.member import running
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 
-REQUESTS = 2000
-SEEDS = (1, 2, 4, 6, 7)
-"""Left out are those whose transactions end an etcd with a panic."""
 KEYS = (b"a", b"b", b"c", b"ab", b"\0", b"d", b"\xff")
 ENDS = (b"", b"\0", b"b", b"c", b"z", b"a", b"\xff")
 LEASES = (7, 8, 9)

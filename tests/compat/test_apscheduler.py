@@ -10,7 +10,7 @@ import pytest
 
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import until
+from tests.support.waiting import block_until
 
 PROGRAM = Path(__file__).parent / "clients" / "elected_scheduler.py"
 
@@ -39,7 +39,7 @@ def test_only_the_leading_scheduler_runs_jobs(server: CoordinatorProcess, reposi
         assert [first.stdout.readline() for _ in range(2)] == ["leads\n", "report\n"]
         with start() as second:
             assert second.stdout is not None
-            until("a candidate", lambda: client.elections.get("reports").waiting)
+            block_until("a candidate", lambda: client.elections.get("reports").waiting)
             first.kill()
             assert first.stdout.read() == ""
             assert [second.stdout.readline() for _ in range(2)] == ["leads\n", "report\n"]

@@ -20,8 +20,8 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Access, KeyPermission
 from coordinator_sdk.protocol.kv import prefix_end
 from coordinator_sdk.testing import free_port
-from tests.api.member import Running, running
 from tests.docs.blocks import blocks
+from tests.support.member import Running, running
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
 

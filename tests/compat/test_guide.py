@@ -13,7 +13,8 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.api.member import running, until
+from tests.support.member import running
+from tests.support.waiting import until
 
 ETCDCTL = shutil.which("etcdctl") or ""
 PROGRAMS = {"etcdctl": (ETCDCTL,), "coordctl": (sys.executable, "-m", "coordinator.cli.coordctl")}

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk.testing import free_port
-from tests.net.tls.test_cfssl import CONFIG, USAGES, made
+from tests.net.tls.cfssl import CONFIG, USAGES, made
 from tests.server.etcd.starting import cluster, started, stopped
 
 COORDCTL = (sys.executable, "-m", "coordinator.cli.coordctl")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.net.grpc.classes import METHODS
-from tests.api.member import running
+from tests.support.member import running
 
 H2LOAD = shutil.which("h2load") or ""
 CALLS = 5000

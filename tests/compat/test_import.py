@@ -22,10 +22,10 @@ from coordinator.cli.server.etcd_source import (
 )
 from coordinator.storage.backup import BackupStatus
 from coordinator_sdk.testing import free_port
-from tests.api.member import running
 from tests.compat.etcd import etcd
 from tests.server.etcd.client import Grpc, connected
 from tests.server.etcd.starting import settled
+from tests.support.member import running
 
 API = "/etcdserverpb."
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]

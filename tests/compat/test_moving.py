@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.api.member import running
 from tests.compat.etcd import etcd
 from tests.server.etcd.client import Grpc, connected
 from tests.server.etcd.starting import settled
+from tests.support.member import running
 
 ETCDCTL = shutil.which("etcdctl") or ""
 ETCD, MEMBER = "http://etcd1:2379", "http://coordinator1:2379"

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.api.member import running
 from tests.compat.etcd import PYPI, EtcdServer, etcd_program, running_etcd
 from tests.compat.recorded import corpora, differences, of_etcdctl, replayed, scenarios
-from tests.forked import coordctl_file
 from tests.server.etcd.starting import cluster, leader_of
+from tests.support.forked import coordctl_file
+from tests.support.member import running
 
 ETCDCTL = shutil.which("etcdctl") or ""
 URLS_EXIST, ID_EXISTS = "Peer URLs already exists", "member ID already exist"

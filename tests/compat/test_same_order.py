@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client
-from tests.api.member import Running, running, until
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 ETCDCTL = shutil.which("etcdctl") or ""
 WRITES = 60

@@ -20,9 +20,9 @@ from coordinator_sdk import Client as AsyncClient
 from coordinator_sdk.errors import Compacted, CoordinatorError, NoSpace
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import free_port
-from tests.cli.ctl import until
 from tests.deploy.faulty import SLOW_DISK, WRONG_MEMORY
 from tests.deploy.monitoring import CONNECTIONS_MAX, QUOTA_BYTES, START_SECONDS, Scene
+from tests.support.waiting import block_until
 
 GoOn = Callable[[], object]
 """Does again what has to go on until the alert fires."""
@@ -167,7 +167,7 @@ def too_much_data(scene: Scene) -> Iterator[GoOn]:
     try_on()
     yield try_on
     _forget_ballast(scene.client)
-    until("the history of what was deleted is gone", partial(_takes_puts, scene.client))
+    block_until("the history of what was deleted is gone", partial(_takes_puts, scene.client))
 
 
 def _forget_ballast(client: Client) -> None:
@@ -220,7 +220,9 @@ def old_backup(scene: Scene) -> Iterator[GoOn]:
     options = f"--backup-dir={folder}", "--backup-interval=30d"
     with lone_member(scene, *options):
         cluster = int(scene.lone.status()["cluster"], 16)
-        (backup,) = until("a backup", lambda: folder.is_dir() and list_backups(folder, cluster))
+        (backup,) = block_until(
+            "a backup", lambda: folder.is_dir() and list_backups(folder, cluster)
+        )
     three_days_ago = int(time.time() * 1000) - 3 * DAY_MS
     backup.path.rename(folder / backup_name(cluster, three_days_ago, backup.revision))
     with lone_member(scene, *options):
@@ -244,7 +246,7 @@ def wrong_memory(scene: Scene) -> Iterator[GoOn]:
     scene.client.kv.put("remembered", "1")
     scene.fault(scene.cluster.followers()[0], WRONG_MEMORY, "remembered")
     yield lambda: scene.client.kv.put("remembered", "2")
-    until("the member to be rebuilt", lambda: all(map(_is_ready, _ports(scene))))
+    block_until("the member to be rebuilt", lambda: all(map(_is_ready, _ports(scene))))
 
 
 def _ports(scene: Scene) -> list[int]:

@@ -131,3 +131,8 @@ def containers(image: Image, members: Sequence[Container], folder: Path) -> Iter
             for process in started.processes:
                 process.kill()
                 process.wait()
+
+
+def expanded(text: str, variables: dict[str, str]) -> str:
+    """Fill in ``$(NAME)`` as Kubernetes does."""
+    return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)

@@ -19,8 +19,8 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess, free_port
-from tests.chaos.proxy import Network
-from tests.cli.ctl import until
+from tests.support.proxy import Network
+from tests.support.waiting import block_until
 
 START_SECONDS = 60.0
 QUOTA_BYTES = 8 << 20
@@ -118,7 +118,7 @@ def prometheus_beside(
                     assert process.poll() is None, (folder / "log").read_text()
                     return False
 
-            until("Prometheus reads the cluster", is_reading)
+            block_until("Prometheus reads the cluster", is_reading)
             yield reader
         finally:
             process.terminate()

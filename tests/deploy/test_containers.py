@@ -1,7 +1,6 @@
 """The image of deploy/Dockerfile, and clusters that run it, without a container engine."""
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -10,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.deploy.containers import Container, containers
+from tests.deploy.containers import Container, containers, expanded
 from tests.deploy.image import Image
 
 NAMESPACE = "default"
@@ -102,11 +101,6 @@ def secret(folder: Path, certificates: Path, name: str, authority: str) -> Path:
         os.chown(path, 0, USER)
     folder.chmod(0o755)
     return folder
-
-
-def expanded(text: str, variables: dict[str, str]) -> str:
-    """Fill in ``$(NAME)`` as Kubernetes does."""
-    return re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
 
 
 def pods(

@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 from typing import Any
@@ -13,17 +12,11 @@ import yaml
 from coordinator.api.login.origin_check import PROBED_PATHS
 from coordinator.config import setting_fields
 from tests.deploy.image import instructions
+from tests.deploy.linters import run
 from tests.deploy.programs import program
 
 EXPOSURE_MAX = 2.0
 """What systemd calls OK ends at 4; a unit without any of its protections has 9.6."""
-
-
-def run(*command: str | Path) -> str:
-    """Run a judge; gives what it prints."""
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
-    assert done.returncode == 0, f"{done.stdout}\n{done.stderr}"
-    return done.stdout + done.stderr
 
 
 def test_the_dockerfile_passes_the_linter(repository: Path) -> None:

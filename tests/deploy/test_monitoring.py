@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.ctl import until
 from tests.deploy.alert_drills import DRILLS
 from tests.deploy.monitoring import (
     SPEED,
@@ -19,6 +18,7 @@ from tests.deploy.monitoring import (
     prometheus_beside,
 )
 from tests.deploy.programs import program
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -81,7 +81,7 @@ def test_panels_have_data_and_no_alert_fires_under_normal_load(
             return not wanted and prometheus.has_data(scrapes)
 
         try:
-            until("every panel has data", work)
+            block_until("every panel has data", work)
         finally:
             assert wanted == {}
     assert firing <= SPEED
@@ -102,7 +102,7 @@ def test_an_alert_fires_in_its_drill(
             assert firing <= expected
             return alert in firing
 
-        until(f"{alert} fires", fires)
+        block_until(f"{alert} fires", fires)
     fired |= {alert} | drill.also
 
 
@@ -116,6 +116,6 @@ def test_alerts_end_with_their_cause(prometheus: Prometheus) -> None:
         return not left
 
     try:
-        until("the alerts end", have_ended)
+        block_until("the alerts end", have_ended)
     finally:
         assert left == set()

@@ -12,8 +12,8 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.chaos.running import START_SECONDS
-from tests.deploy.test_containers import expanded
+from tests.deploy.containers import expanded
+from tests.support.processes import START_SECONDS
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(300)]
 

@@ -10,8 +10,8 @@ import pytest
 
 from tests.deploy import pythons
 from tests.deploy.installed import copy_checkout, run, serving
+from tests.deploy.quick_start import QUICK_START
 from tests.shape.source import ROOT
-from tests.shape.test_dist import QUICK_START
 from tools.hatch_build import BUILDER
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

@@ -14,9 +14,9 @@ from coordinator_sdk import TLS
 from coordinator_sdk.errors import ConnectFailed
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.cli.ctl import until
 from tests.deploy.programs import program
 from tests.docs.blocks import blocks
+from tests.support.waiting import block_until
 
 pytestmark = pytest.mark.process
 
@@ -105,7 +105,7 @@ def test_a_rejected_host_name_is_reported_with_its_flag(server: CoordinatorProce
             client.kv.get("a")
         return str(failed.value) if "answered" in str(failed.value) else ""
 
-    told = until("an answer to the client", refusal)
+    told = block_until("an answer to the client", refusal)
     assert "refused this client" in told
     assert "--allowed-hosts" in told
     assert "start one" not in told

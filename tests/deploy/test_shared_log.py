@@ -14,9 +14,9 @@ import yaml
 from coordinator.config import setting_fields
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.chaos.running import START_SECONDS, start
+from tests.deploy.linters import run
 from tests.deploy.programs import program
-from tests.deploy.test_files import run
+from tests.support.processes import START_SECONDS, start
 
 
 @pytest.fixture

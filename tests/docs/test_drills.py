@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 
 from coordinator.net.tls.folder import CertificateFolder
-from tests.chaos.test_cluster_faults import unmount
-from tests.cli.ctl import Ctl, until
 from tests.docs.blocks import blocks, is_taken, own_ports, started
+from tests.support.ctl import Ctl
+from tests.support.disks import unmount
+from tests.support.waiting import block_until
 
 PORTS = (12379, 12380, 22379, 22380, 32379, 32380)
 SERVES = "until coordctl endpoint ready --cluster; do sleep 1; done\n"
@@ -82,7 +83,7 @@ def _typed(page: Path, folder: Path, names: Sequence[str], before: str, after: s
     finally:
         with suppress(ProcessLookupError):
             os.killpg(shell.pid, signal.SIGKILL)
-        until("the end of all members", lambda: not any(map(is_taken, PORTS)))
+        block_until("the end of all members", lambda: not any(map(is_taken, PORTS)))
 
 
 def signs(page: Path, heading: str) -> list[str]:
@@ -148,7 +149,7 @@ def test_expired_certificates_are_renewed(page: Path, repository: Path, tmp_path
     flags = [word for flag, name in files for word in (flag, str(certs / name))]
     ctl = Ctl(",".join(f"https://127.0.0.1:{port}" for port in ports))
     with started(block, tmp_path, ports):
-        until("the cluster", lambda: not ctl.run("put", "a", "1", *flags).returncode)
+        block_until("the cluster", lambda: not ctl.run("put", "a", "1", *flags).returncode)
         CertificateFolder(certs).renew(SHORT_DAYS)
         [sign] = signs(page, "Expired certificates")
         while sign not in ctl.run("doctor", *flags).stdout:
@@ -157,7 +158,7 @@ def test_expired_certificates_are_renewed(page: Path, repository: Path, tmp_path
         path = f"{tmp_path / '.venv/bin'}{os.pathsep}{os.environ['PATH']}"
         environment = {**os.environ, "PATH": path}
         subprocess.run(["bash", "-eu", "-c", renewing], cwd=tmp_path, env=environment, check=True)
-        until("the cluster again", lambda: not ctl.run("put", "a", "2", *flags).returncode)
+        block_until("the cluster again", lambda: not ctl.run("put", "a", "2", *flags).returncode)
 
 
 def test_a_wrong_clock_is_reported(page: Path, tmp_path: Path) -> None:

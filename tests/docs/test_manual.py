@@ -21,8 +21,8 @@ from playwright.sync_api import expect
 from coordinator.config import setting_fields
 from coordinator_sdk import sync
 from coordinator_sdk.testing import running
-from tests.cli.ctl import until
 from tests.dashboard.browser import headless, tab_of
+from tests.support.waiting import block_until
 from tools.manual.navigation import SECTIONS, navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import public_names, write_sdk
@@ -107,7 +107,9 @@ def test_the_manual_and_the_tests_install_packages_in_turn(tmp_path: Path) -> No
     ]  # -S: its generator isn't there
     with subprocess.Popen(command, cwd=tmp_path, start_new_session=True) as beside:
         try:
-            until("it waits", lambda: log.exists() and "waiting for another" in log.read_text())
+            block_until(
+                "it waits", lambda: log.exists() and "waiting for another" in log.read_text()
+            )
         finally:
             os.killpg(beside.pid, signal.SIGKILL)
             os.close(other)

@@ -8,7 +8,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import threading
@@ -16,20 +15,19 @@ import urllib.request
 from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Self
 from zoneinfo import ZoneInfo
 
 import pytest
 
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.cli.ctl import until
 from tests.docs.blocks import blocks
+from tests.docs.programs import Background, run
+from tests.support.waiting import block_until
 
 DEFAULT_ADDRESS = "127.0.0.1:2379"
 EXAMPLES = ("/v1/locks/jobs%2Ftickets%2F5", "/v1/locks/jobs/tickets/5")
 """Paths on the pages that have a name in the place of a parameter."""
-WAIT_SECONDS = 60
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.process]
 
@@ -49,68 +47,6 @@ def files_of(page: Path, folder: Path, url: str = f"http://{DEFAULT_ADDRESS}") -
     for name, text in files.items():
         (folder / name).write_text(text.replace(DEFAULT_ADDRESS, url.removeprefix("http://")))
     return list(files)
-
-
-def run(folder: Path, environment: dict[str, str], *arguments: str) -> str:
-    """Run Python to its end; gives what it printed."""
-    done = subprocess.run(
-        [sys.executable, *arguments],
-        cwd=folder,
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=WAIT_SECONDS,
-    )
-    assert done.returncode == 0, f"{arguments}\n{done.stdout}\n{done.stderr}"
-    return done.stdout
-
-
-class Background:
-    """A program of a page that runs until it is told to stop."""
-
-    def __init__(self, folder: Path, environment: dict[str, str], *arguments: str) -> None:
-        self._process = subprocess.Popen(
-            [sys.executable, "-u", *arguments],
-            cwd=folder,
-            env=environment,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            start_new_session=True,
-        )
-
-    def until(self, text: str) -> str:
-        """Read up to the line in which there is a text; gives what was read."""
-        assert self._process.stdout is not None
-        read = ""
-        for line in self._process.stdout:
-            read += line
-            if text in line:
-                return read
-        pytest.fail(f"it ended without saying {text!r}:\n{read}")
-
-    def __enter__(self) -> Self:
-        return self
-
-    def stop(self) -> str:
-        """Send SIGTERM and wait; gives the rest of its output."""
-        self._process.terminate()
-        rest, _ = self._process.communicate(timeout=WAIT_SECONDS)
-        return rest
-
-    @property
-    def status(self) -> int | None:
-        """Its exit status; None while it runs."""
-        return self._process.poll()
-
-    def kill(self) -> None:
-        """End it and all that it has started, without warning."""
-        os.killpg(self._process.pid, signal.SIGKILL)
-        self._process.communicate()
-
-    def __exit__(self, *exc: object) -> None:
-        if self._process.poll() is None:
-            self.kill()
 
 
 def test_the_first_calls_do_what_they_print(
@@ -187,7 +123,7 @@ def test_a_grpc_channel_survives_the_death_of_an_instance(
         instance = serve(first)
         serve(second)
         with Client(server.url) as client:
-            until("both instances", lambda: len(client.services.discover("payments")) == 2)
+            block_until("both instances", lambda: len(client.services.discover("payments")) == 2)
         program = start("follow_balance.py")
         program.until(f"{first} has 100")
         program.until(f"{second} has 100")
@@ -478,7 +414,7 @@ def test_getting_started(repository: Path, tmp_path: Path, environment: dict[str
         first.until("holds orders-worker")
         service.until("Uvicorn running")
         with Client(environment["COORDINATOR_ENDPOINTS"]) as client:
-            until("the service", lambda: client.services.discover("orders"))
+            block_until("the service", lambda: client.services.discover("orders"))
         assert run(tmp_path, environment, "order.py") == '{"item":"bread","sequence":1}\n'
         first.until("settled 1 bread")
         with Background(tmp_path, environment, "worker.py") as second:

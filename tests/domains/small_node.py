@@ -64,7 +64,7 @@ class SmallNode:
         self.keyspace = self.machine.keyspace
         self.hub = WatchHub(self.keyspace.log, self.keyspace.compact_revision)
         self.clock_ms = 1_000_000
-        self.group = SimpleNamespace(
+        self.cluster = SimpleNamespace(
             leader_watch=SimpleNamespace(on_lost=[], on_found=[], leaderless_ms=0),
             statuses=SimpleNamespace(status=None, received={}),
             reachable_members=list,

@@ -12,7 +12,7 @@ from typing import Any
 from coordinator_sdk import Client
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.bench.million import KEYS, million_keys
-from tests.chaos.running import START_SECONDS, leader_of, start
+from tests.support.processes import START_SECONDS, leader_of, start
 
 CACHE = Path(__file__).resolve().parents[2] / ".data" / "bench"
 CALLERS = 64

@@ -17,7 +17,7 @@ from typing import Any
 
 from coordinator_sdk import Client, Instance
 from coordinator_sdk.testing import ClusterProcess, free_port
-from tests.chaos.running import START_SECONDS, leader_of, running, start
+from tests.support.processes import START_SECONDS, leader_of, running, start
 
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.chaos.load import Load, outage
-from tests.chaos.running import leader_of, running, start
+from tests.support.processes import leader_of, running, start
 
 KILLS = 20
 CHANGES_BETWEEN = 400

@@ -14,8 +14,8 @@ import httpx
 
 from coordinator_sdk import Client
 from tests.chaos.load import Load, outage
-from tests.chaos.running import START_SECONDS, cuttable, leader_of
 from tests.drill.failover import summary
+from tests.support.processes import START_SECONDS, cuttable, leader_of
 
 ROUNDS = 5
 CHANGES_BETWEEN = 300

@@ -15,7 +15,7 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import SessionLost
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.chaos.load import RETRY, Load
-from tests.chaos.running import START_SECONDS, leader_of, running
+from tests.support.processes import START_SECONDS, leader_of, running
 
 SECONDS = 600.0
 PACE_SECONDS = 0.1

@@ -15,10 +15,10 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.chaos.load import RETRY, Load
-from tests.chaos.running import START_SECONDS, start
 from tests.drill.etcd_faults import in_turns
 from tests.drill.pauses import Keepers
 from tests.linearizability.clients import Registers
+from tests.support.processes import START_SECONDS, start
 
 REPLICAS, KEEPERS = 3, 6
 TTL = 10.0

@@ -19,11 +19,11 @@ from coordinator_sdk import Client
 from coordinator_sdk.protocol.schedules import DONE, MISSED, ScheduledRunInfo
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.load import RETRY, Change, read_history
-from tests.chaos.proxy import Network
-from tests.chaos.running import START_SECONDS, cuttable, start
 from tests.drill.pauses import choose_victim, stand_still
 from tests.drill.processes import REST_SECONDS, SPANS, Workers
 from tests.drill.toolbox_worker import LIMIT, MEMBERS, PROCESSES, TTL
+from tests.support.processes import START_SECONDS, cuttable, start
+from tests.support.proxy import Network
 
 SECONDS = 600.0
 RUNS = 200

@@ -19,10 +19,10 @@ from typing import Any
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NotFound
 from tests.chaos.load import RETRY, Change, read_history
-from tests.chaos.running import START_SECONDS, cuttable
 from tests.drill.group_worker import ACKNOWLEDGED, BEGUN, CUSTOMER, DONE, GROUPS, PREFIX, TTL
 from tests.drill.processes import Lines, Workers
 from tests.drill.toolbox import trouble_members
+from tests.support.processes import START_SECONDS, cuttable
 
 SECONDS = 600.0
 PROCESSES = 4

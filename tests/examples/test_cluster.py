@@ -14,7 +14,8 @@ import pytest
 
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import free_port
-from tests.cli.ctl import Ctl, until
+from tests.support.ctl import Ctl
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -41,9 +42,9 @@ def test_three_members_with_one_log_view(repository: Path, tmp_path: Path) -> No
 
     try:
         urls = [f"http://127.0.0.1:{port + step}" for step in (0, 10, 20)]
-        until("three members", lambda: shows(r"Ctrl-C stops all\.$"))
+        block_until("three members", lambda: shows(r"Ctrl-C stops all\.$"))
         for name in ("m1", "m2", "m3"):  # What they log may come later.
-            until(f"the log of {name}", partial(shows, rf"^{name} \| .*serving "))
+            block_until(f"the log of {name}", partial(shows, rf"^{name} \| .*serving "))
         printed = log.read_text()
         assert f"3 members are ready: {','.join(urls)}" in printed
         with Client(*urls) as client:
@@ -56,7 +57,7 @@ def test_three_members_with_one_log_view(repository: Path, tmp_path: Path) -> No
             pid = re.search(r"pids: m1 (\d+),", printed)
             assert pid is not None
             os.kill(int(pid[1]), signal.SIGKILL)
-            until("the end of m1", lambda: shows(r"^m1 \| has ended: SIGKILL$"))
+            block_until("the end of m1", lambda: shows(r"^m1 \| has ended: SIGKILL$"))
             client.kv.put("greeting", "still here")
         process.send_signal(signal.SIGINT)
         assert process.wait(30) == 0

@@ -17,9 +17,9 @@ import pytest
 
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.cli.ctl import until
 from tests.docs.blocks import blocks
-from tests.docs.test_snippets import WAIT_SECONDS, Background, run
+from tests.docs.programs import WAIT_SECONDS, Background, run
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -128,14 +128,14 @@ def test_celery_tasks_take_turns(
     )
     with Background(tmp_path, celery, *worker) as workers:
         workers.until("ready.")
-        until("a beat", lambda: client.elections.get("celery/beat/shop").leader)
+        block_until("a beat", lambda: client.elections.get("celery/beat/shop").leader)
         run(tmp_path, celery, "-c", send)
-        until("a report", lambda: client.kv.get("reports/last"))
-        until("a picture", lambda: client.kv.get(f"pictures/{pool}"))
+        block_until("a report", lambda: client.kv.get("reports/last"))
+        block_until("a picture", lambda: client.kv.get(f"pictures/{pool}"))
         if pool == "prefork":  # threads have no limits
             run(tmp_path, celery, "-c", late)
             for name in ("late", "stuck"):
-                until(name, partial(client.kv.get, name))
+                block_until(name, partial(client.kv.get, name))
                 client.locks.lock(name, timeout=30).acquire()
             # Celery waits for ever for a task whose process it finds gone only when it is to end.
             workers.until("exited with 'signal 15")
@@ -243,9 +243,9 @@ def test_apscheduler_runs_in_one_process(
     ):
         first.until("leads")
         second = stack.enter_context(Background(tmp_path, environment, "-m", "reports"))
-        until("a candidate", lambda: client.elections.get("reports").waiting)
+        block_until("a candidate", lambda: client.elections.get("reports").waiting)
         run(tmp_path, environment, "-c", OVERDUE)
         assert client.kv.get("reports/last") is None
         first.stop()
         second.until("leads")
-        until("a report", lambda: client.kv.get("reports/last"))
+        block_until("a report", lambda: client.kv.get("reports/last"))

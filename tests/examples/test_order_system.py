@@ -19,6 +19,7 @@ import pytest
 from coordinator_sdk import Client, ClusterMismatch, Instance, KeyValue, NotFound
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from examples.order_system import common
+from tests.support.waiting import poll
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -63,14 +64,17 @@ class Demo:
         self.process.wait()
 
 
-async def until(demo: Demo, what: str, ask: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
-    """Ask until there is something; gives it."""
+async def ask_demo(demo: Demo, what: str, ask: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
+    """Poll until there is an answer and return it; fail with the demo's output if it ends."""
     deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (found := await ask()):
-        assert time.monotonic() < deadline, f"never came: {what}\n{demo.output}"
-        assert demo.process.poll() is None, demo.output
-        await asyncio.sleep(0.05)
-    return found
+
+    async def checked() -> Any:
+        if not (answer := await ask()):
+            assert time.monotonic() < deadline, f"never came: {what}\n{demo.output}"
+            assert demo.process.poll() is None, demo.output
+        return answer
+
+    return await poll(checked, interval=0.05)
 
 
 @pytest.fixture(scope="module")
@@ -100,7 +104,7 @@ async def instances(demo: Demo, client: Client, count: int) -> list[Instance]:
         known = await client.services.discover(common.SERVICE)
         return known if len(known) == count else []
 
-    ready: list[Instance] = await until(demo, f"{count} instances", found)
+    ready: list[Instance] = await ask_demo(demo, f"{count} instances", found)
     return ready
 
 
@@ -137,7 +141,7 @@ async def all_settled(demo: Demo, client: Client, last: int) -> dict[str, KeyVal
             return position.next_sequence > last and not group.under_way + group.waiting
         return False
 
-    await until(demo, "everything settled", done)
+    await ask_demo(demo, "everything settled", done)
     return await receipts(client)
 
 
@@ -219,7 +223,7 @@ async def test_another_scheduler_takes_over(demo: Demo, client: Client) -> None:
         election = await client.elections.get(common.ELECTION)
         return election.leader if election.candidates else None
 
-    old = await until(demo, "a leader and a candidate", led)
+    old = await ask_demo(demo, "a leader and a candidate", led)
     assert old.pid in demo.pids.values()
     os.kill(old.pid, signal.SIGKILL)
 
@@ -227,7 +231,7 @@ async def test_another_scheduler_takes_over(demo: Demo, client: Client) -> None:
         leader = (await client.elections.get(common.ELECTION)).leader
         return leader if leader is not None and leader.token > old.token else None
 
-    new = await until(demo, "another leader", followed)
+    new = await ask_demo(demo, "another leader", followed)
     assert (new.pid in demo.pids.values(), new.pid != old.pid) == (True, True)
     async with client.topics.subscribe(common.REPORTS) as reports:
         news = json.loads((await anext(reports)).payload)
@@ -249,7 +253,7 @@ async def test_a_killed_instance_disappears(demo: Demo, client: Client) -> None:
     async def settled() -> Any:
         return await client.kv.get(common.SETTLED_PREFIX + "after-the-crash")
 
-    await until(demo, "an order of the other instance", settled)
+    await ask_demo(demo, "an order of the other instance", settled)
 
 
 @pytest.mark.slow

@@ -17,7 +17,7 @@ import pytest
 from coordinator_sdk import AnswerFailed
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.cli.ctl import until
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
@@ -63,7 +63,7 @@ def test_a_service_is_called_by_name_while_it_is_replaced(
         port = free_port()
         with Client(server.url) as client:
             process = start("uvicorn", f"examples.{name}:app", f"--port={port}", PORT=str(port))
-            until(
+            block_until(
                 f"{name} at {port}",
                 lambda: any(one.port == port for one in client.services.discover(name)),
             )
@@ -94,10 +94,10 @@ def test_no_planned_time_is_missed_when_workers_are_killed(
             entries = client.kv.range(prefix="counted/").kvs
             return {one.key.decode()[len("counted/") :]: int(one.value) for one in entries}
 
-        until("three workers", lambda: [one.ready for one in client.schedules.list()] == [3])
+        block_until("three workers", lambda: [one.ready for one in client.schedules.list()] == [3])
 
         def until_served(runs: int) -> None:
-            until(f"{runs} runs", lambda: len(served()) >= runs)
+            block_until(f"{runs} runs", lambda: len(served()) >= runs)
 
         for runs in (2, 5):
             until_served(runs)
@@ -115,12 +115,12 @@ def test_price_requests_are_answered_while_one_process_is_left(
     processes = [start("examples.quotes") for _ in range(2)]
     with Client(server.url) as client, client.topics.listen("quote.*") as listener:
         served = "coordinator_topic_requests_servers 2"
-        until("two processes", lambda: served in httpx.get(f"{server.url}/metrics").text)
+        block_until("two processes", lambda: served in httpx.get(f"{server.url}/metrics").text)
         assert float(next(listener).payload) > 0
         processes[0].kill()
         processes[0].wait()
         served = "coordinator_topic_requests_servers 1"
-        until("one process", lambda: served in httpx.get(f"{server.url}/metrics").text)
+        block_until("one process", lambda: served in httpx.get(f"{server.url}/metrics").text)
         assert all(float(client.topics.request("price", "honey").payload) for _ in range(10))
         with pytest.raises(AnswerFailed, match="KeyError: 'milk'"):
             client.topics.request("price", "milk")

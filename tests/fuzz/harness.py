@@ -115,7 +115,7 @@ def member(loop: asyncio.AbstractEventLoop, folder: Path) -> Iterator[Serving]:
     treated, or make the member dial an address that the fuzzer made up.
     """
     from coordinator.domains import apis  # Targets without a member start faster without these.
-    from tests.api.member import running
+    from tests.support.member import running
 
     stack = contextlib.AsyncExitStack()
     started = loop.run_until_complete(stack.enter_async_context(running(folder, domains=apis())))

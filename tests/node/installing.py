@@ -14,15 +14,15 @@ from coordinator.node.environment import DiskDirectory, Environment, SystemEnvir
 from coordinator.node.persistence import Persistence
 from coordinator.node.snapshots.replacement import Replacement
 from coordinator.node.snapshots.transfer import SnapshotReceiver
-from coordinator.replica.effects import Append
+from coordinator.replica.effects import Append, Proposal
 from coordinator.state.keyspace.records import Events
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator.state.machine.machine import Machine
 from coordinator.storage.errors import StorageError
-from coordinator.storage.group import BatchCallback
 from coordinator.storage.identity import MemberIdentity
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
+from coordinator.storage.sync_queue import BatchCallback
 from coordinator.wire.raft import (
     Message,
     MessageType,
@@ -30,6 +30,7 @@ from coordinator.wire.raft import (
     SnapshotMetadata,
     encode_message,
 )
+from coordinator_sdk.protocol.kv import Put
 from tests.node.running import config
 from tests.replica.raw import raw_of
 from tests.storage.memory import MemoryFiles, MemoryLog, open_memory_log
@@ -249,3 +250,9 @@ class Target:
                 if past.missing:
                     past.fill(await self.persistence.old_values(past.missing))
                 self.hub.feed(fetch, past.revisions, last)
+
+
+async def put(source: Target, count: int) -> None:
+    for number in range(count):
+        source.replica.propose(Proposal(Put(b"key/%d" % number, b"x" * 500), None))
+    await source.turn()

@@ -15,7 +15,7 @@ from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
-from tests.node.virtual import Members, play
+from tests.support.virtual import VirtualCluster, play
 
 BEATS_MAX = 4
 """Ten times as much is to be done as fits between two beats, if nobody looks in between."""
@@ -39,7 +39,7 @@ def beats(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 def test_leases_that_expire_together_are_revoked_soon(beats: list[int]):
     """A leader with leases to expire also checks its clocks between heartbeats."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         leader = members.leader()
         leases = leader.machine.keyspace.leases.by_id
         granting = [leader.execute(LeaseGrant(5000, each)) for each in range(1, 10 * WORK_MAX)]
@@ -56,7 +56,7 @@ def test_retention_deletes_many_slices_per_heartbeat(beats: list[int]):
     """Messages above a lowered limit are deleted slice by slice, many slices between two
     heartbeats."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         leader = members.leader()
         space = leader.machine.keyspace.stores[SYSTEM]
         first, end = model.messages("default", "news")

@@ -8,14 +8,14 @@ from coordinator.node.clients.connected_clients import GOODBYE_MS, ConnectedClie
 from coordinator.state.machine import requests
 from coordinator.wire.command import FORMAT, ClientsSeen, MemberPublish
 from coordinator_sdk.errors import NoLeader
-from tests.replica.member import MEMBER, Member
+from tests.support.stepped import MEMBER, SteppedMember
 
 
 class Door:
     """A member, and what it tells of its clients."""
 
     def __init__(self) -> None:
-        self.member = Member()
+        self.member = SteppedMember()
         self.told: list[ClientsSeen] = []
         self.presence = ConnectedClients(lambda: self.member.machine, self._propose)
         self.now_ms = 1_000_000

@@ -11,9 +11,8 @@ from coordinator.node import persistence
 from coordinator.state.keyspace.history import TimeIndex
 from coordinator.storage import state
 from coordinator_sdk.protocol.kv import Compact, Put
-from tests.node.installing import MemoryEnvironment, Target
+from tests.node.installing import MemoryEnvironment, Target, put
 from tests.node.running import running
-from tests.node.snapshots.test_snapshots import put
 from tests.replica.raw import order_of
 
 

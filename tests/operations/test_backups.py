@@ -11,8 +11,9 @@ from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import DiskFull
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace
-from tests.api.member import Running, running, until
-from tests.api.together import together
+from tests.support.cluster import together
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 PATHS = ("/v1/maintenance/snapshot", "/v3/maintenance/snapshot")
 

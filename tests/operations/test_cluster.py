@@ -17,8 +17,9 @@ from coordinator_sdk.protocol.cluster import (
     MemberChangeResult,
     MemberRemove,
 )
-from tests.api.member import Running, until
-from tests.api.together import together
+from tests.support.cluster import together
+from tests.support.member import Running
+from tests.support.waiting import until
 
 URL = "http://127.0.0.1:31999"
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -153,7 +154,7 @@ async def test_a_retried_member_removal_cannot_break_quorum(tmp_path: Path) -> N
         node = cluster.members[cluster.leader()].node
         down, working = (name for name, one in cluster.members.items() if one.node is not node)
         cluster.cut_off(down)
-        await until(lambda: len(node.group.reachable_members()) == 1)
+        await until(lambda: len(node.cluster.reachable_members()) == 1)
         await node.execute(ClientRegister(5))
         removal = MemberRemove(cluster.members[working].node.member_id)
         almost_late = {"sent_ms": node.replica.now_ms - VALID_MS + 100}

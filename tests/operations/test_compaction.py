@@ -10,7 +10,7 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.ops import put
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 KEYS, ROUNDS = 100, 40
 

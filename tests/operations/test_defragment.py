@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client
-from tests.api.member import running
+from tests.support.member import running
 
 
 async def fill(client: Client, database: Path) -> None:

@@ -14,7 +14,8 @@ from coordinator_sdk.protocol.frames import Failure, Stream
 from coordinator_sdk.protocol.locks import LockAcquire, LockForceRelease
 from coordinator_sdk.protocol.sessions import SessionOpen, SessionOpenResult
 from coordinator_sdk.protocol.tickets import TicketState
-from tests.api.member import Socket, few, running
+from tests.support.member import few, running
+from tests.support.raw_clients import Socket
 
 
 async def granted(socket: Socket) -> int:

@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from coordinator.wire.command import AlarmSet
-from tests.api.member import Running, running, until
-from tests.api.together import together
 from tests.net.tls.authority import Authority
 from tests.server.etcd.client import connected
+from tests.support.cluster import together
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 
 async def _status(member: Running, target: str) -> int:

@@ -9,7 +9,8 @@ import pytest
 from coordinator.storage.backup import verify_backup
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
-from tests.cli.ctl import Ctl, until
+from tests.support.ctl import Ctl
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
@@ -44,8 +45,8 @@ def test_scheduled_backups_are_written_and_pruned(tmp_path: Path) -> None:
         with Client(member.url) as client:
             client.kv.put("a", "1")
         ctl = Ctl(f"127.0.0.1:{member.port}")
-        first = until("a backup", lambda: names(folder))[0]
-        until("the first one to go", lambda: first not in names(folder))
+        first = block_until("a backup", lambda: names(folder))[0]
+        block_until("the first one to go", lambda: first not in names(folder))
         assert len(names(folder)) <= 3
         newest = verify_backup(folder / names(folder)[-1])
         assert (newest.keys, newest.cluster_id) == (1, int(member.status(within=10)["cluster"], 16))
@@ -55,14 +56,14 @@ def test_scheduled_backups_are_written_and_pruned(tmp_path: Path) -> None:
         # The folder is gone, and a file has its name.
         folder.rename(tmp_path / "elsewhere")
         folder.touch()
-        until("the failure", lambda: metrics_of(member)["coordinator_backup_failed"])
+        block_until("the failure", lambda: metrics_of(member)["coordinator_backup_failed"])
         told = ctl.run("snapshot", "last")
         assert told.returncode == 1
         assert str(folder) in told.stdout
         findings = json.loads(ctl.run("doctor", "-w", "json").stdout)
         assert [one["level"] for one in findings if one["check"] == "backups"] == ["fail"]
         folder.unlink()
-        until("a backup again", lambda: not ctl.run("snapshot", "last").returncode)
+        block_until("a backup again", lambda: not ctl.run("snapshot", "last").returncode)
 
 
 def test_the_next_leader_continues_scheduled_backups(tmp_path: Path) -> None:
@@ -73,11 +74,11 @@ def test_the_next_leader_continues_scheduled_backups(tmp_path: Path) -> None:
     cluster = ClusterProcess(tmp_path, options=options)
     try:
         cluster.start(60)
-        until("a backup", lambda: names(folder))
-        leader = until("the leader alone to tell", lambda: telling_alone(cluster))
+        block_until("a backup", lambda: names(folder))
+        leader = block_until("the leader alone to tell", lambda: telling_alone(cluster))
         leader.kill()
         before = names(folder)
-        until("one by another member", lambda: len(names(folder)) > len(before) + 1)
+        block_until("one by another member", lambda: len(names(folder)) > len(before) + 1)
         assert metrics_of(cluster.leader())["coordinator_backup_failed"] == 0
         verify_backup(folder / names(folder)[-1])
     finally:

@@ -12,7 +12,7 @@ from coordinator.api.slow_requests import KEPT_MAX, SlowRequests
 from coordinator_sdk.protocol.cluster import SlowList, SlowListResult
 from coordinator_sdk.protocol.kv import LeaseList, Range
 from coordinator_sdk.protocol.locks import LockGet
-from tests.api.member import running
+from tests.support.member import running
 
 CALLER = Caller(origin="10.0.0.9:1")
 

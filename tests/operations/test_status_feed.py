@@ -13,8 +13,9 @@ from coordinator_sdk.protocol.cluster import (
 )
 from coordinator_sdk.protocol.codec import JSON, MSGPACK
 from coordinator_sdk.protocol.kv import Put, PutResult
-from tests.api.member import Socket, running
-from tests.api.together import together
+from tests.support.cluster import together
+from tests.support.member import running
+from tests.support.raw_clients import Socket
 
 
 async def sample(socket: Socket, *, leads: bool = True) -> ClusterSample:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from coordinator_sdk.protocol.cluster import ClusterWatch, StreamList, StreamListResult
 from coordinator_sdk.protocol.kv import Put, PutResult, Watch, WatchEvents
-from tests.api.member import running
+from tests.support.member import running
 
 
 async def test_streams_are_listed_with_their_lag(tmp_path: Path) -> None:

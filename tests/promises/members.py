@@ -22,17 +22,18 @@ from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.sessions import SessionOpen
-from tests.api.member import Running, running, until
-from tests.api.together import together
 from tests.node.running import value
-from tests.node.virtual import Members
-from tests.replica.member import Member
-from tests.replica.test_clock import upgraded
 from tests.simulation.clock import VirtualLoop, end_loop
 from tests.simulation.cluster import EPOCH_MS, Cluster, Host
+from tests.support.cluster import together
+from tests.support.formats import upgraded
+from tests.support.member import Running, running
+from tests.support.stepped import SteppedMember
+from tests.support.virtual import VirtualCluster
+from tests.support.waiting import until
 
 
-class OneMember(Member):
+class OneMember(SteppedMember):
     """A member on its own, at format 1 until `upgrade` is called."""
 
     def __init__(self) -> None:
@@ -92,7 +93,7 @@ class ThreeMembers:
         self._loop = VirtualLoop()
         asyncio.set_event_loop(self._loop)
         self._cluster = Cluster(self._loop, random.Random(7), 3, snapshot_count=10_000)
-        self._members = Members(self._cluster)
+        self._members = VirtualCluster(self._cluster)
         self._turn = 0
         self._is_fresh = False
         settings.setdefault("quota_backend_bytes", Config().quota_backend_bytes)

@@ -11,13 +11,13 @@ from coordinator_sdk.errors import NotApplied, PermissionDenied
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import Put, Watch
-from tests.api.auth import test_walk
-from tests.api.auth.test_permissions import body_of
+from tests.api.auth.walk import OPERATIONS, Walk, asked, guarded_routes
 from tests.api.people import ROOT, Person, allow, propose
-from tests.api.together import guard
-from tests.api.users import COST, KEYS, PASSWORD, Guarded
 from tests.promises.members import AnyMembers, serving
 from tests.state.access import people
+from tests.support.cluster import guard
+from tests.support.requests import body_of
+from tests.support.users import COST, KEYS, PASSWORD, Guarded
 
 
 def test_38_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
@@ -55,18 +55,18 @@ async def test_39_anonymous_requests_are_rejected(size: int, tmp_path: Path):
     not listed as open."""
     async with serving(size, tmp_path, password_cost=COST) as members:
         *others, house = await guard(members)
-        walk = test_walk.Walk((await house.member.ask("GET", "/openapi.json")).json)
-        assert len(test_walk.guarded_routes(walk)) > 70
-        for route in test_walk.guarded_routes(walk):
+        walk = Walk((await house.member.ask("GET", "/openapi.json")).json)
+        assert len(guarded_routes(walk)) > 70
+        for route in guarded_routes(walk):
             for each in (*others, house):
-                assert (await test_walk.asked(each, route, ""))[0] == 401, route
+                assert (await asked(each, route, ""))[0] == 401, route
         for member in members:
             async with Guarded(member, "").socket() as socket:
                 (connection,) = member.serving.websockets
                 connection.caller = Caller(origin=connection.caller.origin).greeted(
                     connection.caller.client
                 )
-                for kind in test_walk.OPERATIONS:
+                for kind in OPERATIONS:
                     refused = await socket.call(body_of(kind))
                     assert refused.code == "unauthenticated", kind
 

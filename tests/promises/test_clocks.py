@@ -12,7 +12,8 @@ from coordinator_sdk.protocol.kv import Compact, Put
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.tickets import EXPIRED, QUEUED
 from tests.promises.members import AnyMembers, simulated
-from tests.replica.test_clock import HOUR_MS, YEAR_MS, keep_writing, upgraded
+from tests.replica.durations import HOUR_MS, YEAR_MS, keep_writing
+from tests.support.formats import upgraded
 
 
 def test_24_wall_clock_jumps_expire_nothing(member: AnyMembers):

@@ -22,10 +22,10 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, Put
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.node.faults.test_comparison import compared, healed, spoil, write
+from tests.node.faults.divergence import compared, healed, spoil, write
 from tests.node.running import copied, running, value
-from tests.node.virtual import Members, play
 from tests.promises.members import serving, simulated, url_of
+from tests.support.virtual import VirtualCluster, play
 
 KEYS = 40
 QUOTA_BYTES = 10_000
@@ -89,7 +89,7 @@ def test_33_a_diverged_member_rejects_all_requests(leads: bool):
     """While others write, a member whose state has diverged is detected within the bound, refuses
     all requests, and has the state of the others soon after."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         wrong = members.leader() if leads else members.followers()[0]

@@ -10,8 +10,8 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.errors import Exhausted
-from tests.api.member import few
 from tests.promises.members import serving, url_of
+from tests.support.member import few
 
 BAD: tuple[tuple[str, str, Any, str], ...] = (
     ("PUT", "/v1/kv/a?lease=xyz", b"v", "lease"),

@@ -13,8 +13,8 @@ from coordinator_sdk.errors import Conflict, ConnectionLost, GuardFailed, NotHel
 from coordinator_sdk.protocol.jobs import JobAbandon, JobFinish, JobForget, JobStart
 from coordinator_sdk.protocol.kv import Guard, Put
 from coordinator_sdk.protocol.sessions import SessionClose
-from tests.chaos import running as chaos
 from tests.promises.members import AnyMembers
+from tests.support import processes as chaos
 
 JOB = ("default", "schema")
 

@@ -21,15 +21,14 @@ from coordinator_sdk.protocol.services import (
     ServiceSetStatus,
 )
 from coordinator_sdk.protocol.sessions import SessionClose
-from tests.node.virtual import Members, play
+from tests.promises.figures import EXPIRY_LATE_SECONDS
 from tests.promises.members import AnyMembers
-from tests.replica.member import Member
+from tests.support.stepped import SteppedMember
+from tests.support.virtual import VirtualCluster, play
 
 TTL_SECONDS = 3.0
 CLOCKS = 0.01
 """How much quicker the clocks of the simulated machines may be than time, at most."""
-EXPIRY_LATE_SECONDS = 1.0
-"""How much longer than its TTL a lease may live that is not renewed."""
 SERVICE = ("default", "web", "one")
 
 
@@ -38,7 +37,7 @@ def test_17_nothing_expires_early(seed: int):
     """A lease that is renewed at any member now and then, while leaders lose power, pause or are
     cut off, lives at least for its TTL from the last acknowledged renewal."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         rng, loop = random.Random(seed), members.cluster.loop
         await members.leader().execute(LeaseGrant(int(TTL_SECONDS * 1000), 5))
         sure_until = loop.now + TTL_SECONDS * (1 - CLOCKS)
@@ -90,7 +89,7 @@ def test_17_nothing_expires_early(seed: int):
 def test_18_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):
     """Leases of any length end within a second of their TTL, however rare heartbeats are."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         rng, loop = random.Random(heartbeat_ms), members.cluster.loop
         for host in members.hosts:
             host.kill()
@@ -116,7 +115,7 @@ def test_18_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):
 
 def test_18_leases_expire_despite_repeated_leader_pauses():
     """A little of every pause counts against a lease, so that none lives forever."""
-    member, pauses = Member(), 0
+    member, pauses = SteppedMember(), 0
     member.grant(5, 2000)
     while member.machine.keyspace.leases.get(5) is not None:
         pauses += 1

@@ -27,16 +27,13 @@ from coordinator_sdk.protocol.locks import (
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import GRANTED, QUEUED
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.chaos import running as chaos
+from tests.promises.figures import CLOCKS_DIFFER, SHORTEST_TTL
 from tests.promises.members import AnyMembers, simulated
+from tests.support import processes as chaos
 
 NAME = ("default", "job")
 TTL_MS = 4000
-CLOCKS_DIFFER = 0.05
-"""How much slower the clock of a holder may run than that of the leader."""
 STOPPED_TTL = 8.0
-SHORTEST_TTL = 2.0
-"""From which TTL on an outage of a third of it is harmless."""
 
 
 class Queue:

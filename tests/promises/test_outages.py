@@ -15,13 +15,13 @@ from coordinator.storage.backup import verify_backup
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoLeader
 from coordinator_sdk.protocol.kv import Put
-from tests.api.member import until
-from tests.api.together import CLUSTER, NAMES, together
 from tests.domains.topics.bench import Bench
 from tests.node.running import value
-from tests.node.virtual import Members, play
 from tests.promises.members import serving, url_of
 from tests.simulation.lives import restores
+from tests.support.cluster import CLUSTER, NAMES, together
+from tests.support.virtual import VirtualCluster, play
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("size", [3, 5])
@@ -29,7 +29,7 @@ def test_26_a_minority_may_fail(size: int):
     """Whichever members are lost, a majority continues by itself; a minority acknowledges nothing,
     and service resumes when enough members are back."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         rng, may_fail = random.Random(size), (size - 1) // 2
         for number in range(6):
             leading = members.cluster.leader
@@ -50,7 +50,7 @@ def test_26_a_minority_may_fail(size: int):
             for host in (*lost, one_more):
                 host.boot()
             await members.until(lambda: all(host.is_serving for host in members.hosts))
-            await members.until(lambda: not members.leader().group.leader_watch.is_leaderless)
+            await members.until(lambda: not members.leader().cluster.leader_watch.is_leaderless)
             await members.leader().execute(Put(b"n", b"%d" % number))
             await members.until(
                 lambda: len({host.node.machine.chain for host in members.hosts if host.node}) == 1

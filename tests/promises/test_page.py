@@ -28,8 +28,7 @@ from coordinator_sdk._connection.renewal import MARGIN_SECONDS_MIN, margin
 from coordinator_sdk._grants.limit_batches import SPENDING_SECONDS
 from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX
 from coordinator_sdk.protocol.topics import Retention
-from tests.promises.test_leases import EXPIRY_LATE_SECONDS
-from tests.promises.test_locks import CLOCKS_DIFFER, SHORTEST_TTL
+from tests.promises.figures import CLOCKS_DIFFER, EXPIRY_LATE_SECONDS, SHORTEST_TTL
 from tests.simulation.doubt import LATE_SECONDS
 
 HERE = Path(__file__).parent

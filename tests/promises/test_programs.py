@@ -12,9 +12,9 @@ import pytest
 
 from coordinator_sdk import Client, RetryPolicy, sync
 from coordinator_sdk.testing import ClusterProcess
-from tests.chaos.running import START_SECONDS
-from tests.cli.ctl import until
 from tests.sdk.interrupting import interrupt_everywhere
+from tests.support.processes import START_SECONDS
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -89,7 +89,7 @@ async def test_15_leaving_a_body_does_not_wait_for_the_cluster(
         finally:
             for member in processes.members:
                 member.resume()
-        await asyncio.to_thread(until, "the release", lambda: not held(observer))
+        await asyncio.to_thread(block_until, "the release", lambda: not held(observer))
 
 
 # An interruption may come between creating something and using it.
@@ -109,7 +109,7 @@ def test_16_an_interrupted_program_leaves_nothing_held(
 
         def check() -> None:
             client.cluster.ping()
-            until("the release", lambda: not held(observer))
+            block_until("the release", lambda: not held(observer))
 
         assert interrupt_everywhere(work, check) > 20
 
@@ -124,4 +124,4 @@ def test_16_a_program_that_exits_leaves_nothing_held(
         assert program.stdout.readline() == b"holding\n"
         assert held(observer) == 2
     assert program.returncode == 0
-    until("the release", lambda: not held(observer))
+    block_until("the release", lambda: not held(observer))

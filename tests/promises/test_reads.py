@@ -15,12 +15,12 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import Compacted, CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import Compact, Delete, Put, Range
 from tests.node.running import value
-from tests.node.virtual import Members, play
 from tests.sdk.server import fake_server
 from tests.simulation.cluster import Host
+from tests.support.virtual import VirtualCluster, play
 
 
-def is_new(members: Members, old: Host) -> bool:
+def is_new(members: VirtualCluster, old: Host) -> bool:
     """Return whether there is another leader."""
     return members.cluster.leader not in (None, old)
 
@@ -29,7 +29,7 @@ def test_07_reads_see_every_acknowledged_write():
     """Any member's answer, even from a leader that does not know yet that it is cut off, includes
     every write that was acknowledged before the read."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         cut, late, answers = members.cluster.switchboard, [], []
 
         def answered(node: Any, asked: int, error: CoordinatorError | None) -> None:
@@ -62,7 +62,7 @@ def test_08_any_member_answers_without_a_leader():
     """An isolated member answers serializable reads, reports for how long it has been isolated, and
     rejects reads that ask for a lower age, also after a restart."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await members.leader().execute(Put(b"k", b"v"))
         node, others = members.node(0), members.hosts[1:]
         told: list[CoordinatorError | None] = []
@@ -81,7 +81,7 @@ def test_08_any_member_answers_without_a_leader():
             assert value(node, b"k") == b"v"
             node.read(refused.append, serializable=True, max_staleness_ms=500)
         away_ms = (members.cluster.loop.now - crashed) * 1000
-        assert away_ms - 1000 < node.group.leader_watch.leaderless_ms < away_ms + 1000
+        assert away_ms - 1000 < node.cluster.leader_watch.leaderless_ms < away_ms + 1000
         assert [type(answer) for answer in refused] == [NoLeader] * 20
         members.hosts[0].crash()
         members.hosts[0].boot()
@@ -110,7 +110,7 @@ async def test_09_reads_of_one_client_are_monotonic():
 def test_09_a_lagging_member_returns_no_stale_state():
     """A member that is cut off from newer writes refuses, or waits until it has caught up."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         behind = members.followers()[0]
         host = next(host for host in members.hosts if host.node is behind)
         for other in members.hosts:
@@ -137,7 +137,7 @@ def test_09_a_lagging_member_returns_no_stale_state():
 def test_10_past_revisions_are_readable_until_compacted(size: int):
     """Every revision can be read as it was until it is compacted; after that the error says so."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         rng, node = random.Random(1), members.leader()
         reader = (members.followers() or [node])[0]
         now: dict[bytes, bytes] = {}

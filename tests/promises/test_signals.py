@@ -27,8 +27,8 @@ from coordinator_sdk.protocol.signals import (
     TopicRequest,
     TopicServe,
 )
-from tests.api.together import NAMES, together
 from tests.domains.small_node import Small, TestedConnection, turns
+from tests.support.cluster import NAMES, together
 
 NS = "default"
 MEMBERS = (1, 2, 3)
@@ -90,8 +90,8 @@ class Cluster:
         for own, small in zip(MEMBERS, self.members, strict=True):
             node, links = small.node, OwnLinks(self.links, own)
             node.member_id = own
-            node.group.relay = self.links.relays[own] = Relay(links)
-            node.group.reachable_members = links.reached
+            node.cluster.relay = self.links.relays[own] = Relay(links)
+            node.cluster.reachable_members = links.reached
         self.exchanges: list[Exchange] = [
             exchange_of(small.node)  # type: ignore[arg-type]
             for small in self.members

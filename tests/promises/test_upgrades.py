@@ -12,19 +12,19 @@ from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol.cluster import MemberAdd
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.testing import ClusterProcess
-from tests.chaos.running import START_SECONDS
 from tests.releases.released import FORMATS, Release, today, unpack
 from tests.releases.stored import check, contents, fill, open_backup, open_directory
 from tests.releases.upgrade import upgrade_under_load
-from tests.replica.member import MEMBER, Member
 from tests.replica.raw import raw_of
-from tests.state.machine.test_formats import publish
+from tests.support.formats import publish
+from tests.support.processes import START_SECONDS
+from tests.support.stepped import MEMBER, SteppedMember
 
 
 def test_30_new_commands_wait_for_the_last_upgrade():
     """Until the last member is upgraded, a newer command is rejected with the names of the members
     still to upgrade, and never reaches the log; everything else keeps working."""
-    member = Member()
+    member = SteppedMember()
     machine, raw = member.machine, raw_of(member.replica)
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(member, MEMBER, FORMAT)

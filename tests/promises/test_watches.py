@@ -15,9 +15,9 @@ from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import Client, RetryPolicy, ops
 from coordinator_sdk.errors import Compacted, ConnectionLost, TopicTruncated
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
-from tests.api.member import until
-from tests.api.together import NAMES, together
 from tests.promises.members import AnyMembers, serving, url_of
+from tests.support.cluster import NAMES, together
+from tests.support.waiting import until
 
 QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
 CHANGES = 120

@@ -20,11 +20,11 @@ from coordinator_sdk.protocol.kv import Delete, Put, Range, Txn
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.node.running import value
-from tests.node.virtual import Members, play
 from tests.promises.members import AnyMembers
-from tests.replica.member import state_of
 from tests.simulation.cluster import Host
 from tests.simulation.doubt import LATE_SECONDS
+from tests.support.stepped import state_of
+from tests.support.virtual import VirtualCluster, play
 
 CLIENT = 77
 
@@ -45,7 +45,7 @@ def test_01_an_acknowledged_write_survives():
     """Acknowledged writes survive repeated power cuts of all machines at the moment of the
     acknowledgement, and the loss of one disk as well."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         told = {}
         for number in range(12):
             key = b"%d" % number
@@ -70,7 +70,7 @@ def test_02_a_retry_is_applied_once():
     """A change that is sent to every member, even after its leader is gone, is applied once, and
     every retry gets the outcome of the first try."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await members.leader().execute(ClientRegister(CLIENT))
         changes = [Put(b"k", b"2", prev_kv=True), TopicPublish("default", "t", b"x"), Delete(b"k")]
         told: list[list[Any]] = [[] for _ in changes]
@@ -150,7 +150,7 @@ def test_04_a_write_reported_as_not_applied_never_appears():
     """While members are cut off and rejoin, no write that was rejected as not applied ever appears,
     and every acknowledged one does."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         asked: dict[bytes, list[Outcome]] = {}
         cut = members.cluster.switchboard
         for number in range(60):
@@ -201,7 +201,7 @@ def test_05_a_write_in_doubt_is_decided_before_later_writes(stands: str):
     """With the other members unreachable for a minute, an abandoned change is either never applied
     or, if it is in a log, decided before any later write."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await members.leader().execute(ClientRegister(CLIENT))
         leading = members.cluster.leader
         assert leading is not None

@@ -384,7 +384,7 @@ def odd(key: bytes) -> bool:
 def small_portions(monkeypatch) -> None:
     monkeypatch.setattr(watch, "CHUNK_KEYS", 2)
     monkeypatch.setattr(watch, "DELIVERIES_MAX", 5)
-    monkeypatch.setattr(watch, "FEW_GROUPS_MAX", 2)
+    monkeypatch.setattr(watch, "FEW_AUDIENCES_MAX", 2)
     monkeypatch.setattr(watch, "DELIVERIES_TO_FEW_MAX", 8)
     monkeypatch.setattr(watch, "FETCH_REVISIONS_MAX", 3)
     monkeypatch.setattr(catchup, "BATCH_BYTES_MAX", 700)

@@ -53,7 +53,7 @@ def config_of(member: int, storage: MemoryStorage, **settings: object) -> RaftCo
     return RaftConfig(id=member, storage=storage, **(defaults | settings))  # type: ignore[arg-type]
 
 
-class Member:
+class RaftMember:
     """One member with its storage and the entries it has applied."""
 
     def __init__(self, member: int, storage: MemoryStorage, **settings: object) -> None:
@@ -124,13 +124,13 @@ class Member:
 class Group:
     """Members, the messages between them, and faults on their way."""
 
-    def __init__(self, members: Iterable[Member]) -> None:
+    def __init__(self, members: Iterable[RaftMember]) -> None:
         self.members = {member.id: member for member in members}
         self.lost: Callable[[Message], bool] = lambda message: False
         self.isolated: list[int] = []
         self.sent: list[Message] = []
 
-    def __getitem__(self, member: int) -> Member:
+    def __getitem__(self, member: int) -> RaftMember:
         return self.members[member]
 
     def settle(self) -> None:
@@ -155,7 +155,7 @@ class Group:
         cut = message.to in self.isolated or message.from_ in self.isolated
         return cut or message.to not in self.members or self.lost(message)
 
-    def elect(self, member: int) -> Member:
+    def elect(self, member: int) -> RaftMember:
         """Let a member stand for election, and win it."""
         self[member].node.campaign()
         self.settle()
@@ -190,4 +190,4 @@ class Group:
 def group_of(size: int, **settings: object) -> Group:
     """Return a group of voters with empty logs."""
     voters = tuple(range(1, size + 1))
-    return Group([Member(voter, storage_of(voters), **settings) for voter in voters])
+    return Group([RaftMember(voter, storage_of(voters), **settings) for voter in voters])

@@ -74,7 +74,7 @@ class _Storage(MemoryStorage):
         return self.history[-1]
 
 
-class Member:
+class TranscriptMember:
     """One member with its storage, and the storage work it has not done yet."""
 
     def __init__(self, config: RaftConfig, storage: _Storage) -> None:
@@ -97,7 +97,7 @@ class Interaction:
     """The group, the messages on their way, and the output of the command at hand."""
 
     def __init__(self) -> None:
-        self.members: list[Member] = []
+        self.members: list[TranscriptMember] = []
         self.messages: list[Message] = []
         self.held: list[Message] = []
         self.level = "debug"
@@ -180,19 +180,19 @@ class Interaction:
 
     # Arguments.
 
-    def _member(self, word: str) -> Member:
+    def _member(self, word: str) -> TranscriptMember:
         number = int(word)
         if not 1 <= number <= len(self.members):
             raise CommandError(f"no node {word}")
         return self.members[number - 1]
 
-    def _first(self, case: Case) -> Member:
+    def _first(self, case: Case) -> TranscriptMember:
         return self._member(case.arguments[0].key)
 
-    def _named(self, case: Case) -> list[Member]:
+    def _named(self, case: Case) -> list[TranscriptMember]:
         return [self._member(word) for word in case.words()]
 
-    def _each(self, case: Case, title: str, action: Callable[[Member], None]) -> None:
+    def _each(self, case: Case, title: str, action: Callable[[TranscriptMember], None]) -> None:
         members = self._named(case)
         for member in members:
             if len(members) > 1:
@@ -253,7 +253,7 @@ class Interaction:
             rng=random.Random(len(self.members)),
             **(defaults | options),  # type: ignore[arg-type]
         )
-        self.members.append(Member(config, storage))
+        self.members.append(TranscriptMember(config, storage))
 
     def _restart(self, case: Case) -> None:
         """Lose everything that was not stored, and come up from storage again."""
@@ -346,13 +346,13 @@ class Interaction:
         words = case.words()
         self._let_pass(self._member(words[0]), int(words[1]))
 
-    def _let_pass(self, member: Member, ticks: int) -> None:
+    def _let_pass(self, member: TranscriptMember, ticks: int) -> None:
         for _ in range(ticks):
             member.node.tick()
 
     # Looking.
 
-    def _raft_log(self, member: Member) -> None:
+    def _raft_log(self, member: TranscriptMember) -> None:
         first, last = member.storage.first_index(), member.storage.last_index()
         if last < first:
             self._write_bare(f"log is empty: first index={first}, last index={last}")
@@ -380,7 +380,7 @@ class Interaction:
 
     # Working.
 
-    def _process_ready(self, member: Member) -> None:
+    def _process_ready(self, member: TranscriptMember) -> None:
         rd = member.node.ready()
         text = describe_ready(rd)
         if text.endswith("\n"):
@@ -402,7 +402,7 @@ class Interaction:
 
     def _store(
         self,
-        member: Member,
+        member: TranscriptMember,
         hard_state: HardState | None,
         entries: list[Entry],
         snapshot: Snapshot | None,
@@ -416,7 +416,7 @@ class Interaction:
         else:
             member.storage.append(entries)
 
-    def _apply(self, member: Member, entries: list[Entry]) -> None:
+    def _apply(self, member: TranscriptMember, entries: list[Entry]) -> None:
         """Append payloads to the state, and remember the state after every entry."""
         history = member.storage.history
         for entry in entries:
@@ -429,7 +429,7 @@ class Interaction:
             metadata = SnapshotMetadata(state, entry.index, entry.term)
             history.append(Snapshot(before.data + update, metadata))
 
-    def _process_append_thread(self, member: Member) -> None:
+    def _process_append_thread(self, member: TranscriptMember) -> None:
         if not member.append_work:
             self._write_bare("no append work to perform")
             return
@@ -437,7 +437,7 @@ class Interaction:
         hard_state = hard_state_of(message)
         self._store(member, hard_state, message.entries, message.snapshot)
 
-    def _process_apply_thread(self, member: Member) -> None:
+    def _process_apply_thread(self, member: TranscriptMember) -> None:
         if not member.apply_work:
             self._write_bare("no apply work to perform")
             return
@@ -535,7 +535,7 @@ class Interaction:
         finally:
             self.level = before
 
-    def _stabilize(self, members: list[Member]) -> None:
+    def _stabilize(self, members: list[TranscriptMember]) -> None:
         done = False
         while not done:
             done = True
@@ -559,7 +559,7 @@ class Interaction:
                 if self._work_off(member, member.apply_work, "apply"):
                     done = False
 
-    def _work_off(self, member: Member, work: list[Message], name: str) -> bool:
+    def _work_off(self, member: TranscriptMember, work: list[Message], name: str) -> bool:
         if not work:
             return False
         self._write(f"> {member.node.id} processing {name} thread")

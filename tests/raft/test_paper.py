@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.raft import StateType
 from coordinator.wire.raft import Entry, HardState, Message, MessageType
-from tests.raft.group import ELECTION_TICK, Group, Member, entry, storage_of
+from tests.raft.group import ELECTION_TICK, Group, RaftMember, entry, storage_of
 
 APP = MessageType.MSG_APP
 APP_RESP = MessageType.MSG_APP_RESP
@@ -15,16 +15,16 @@ VOTE_RESP = MessageType.MSG_VOTE_RESP
 HEARTBEAT = MessageType.MSG_HEARTBEAT
 
 
-def member_of(voters: tuple[int, ...] = (1, 2, 3), **settings: object) -> Member:
-    return Member(1, storage_of(voters), **settings)
+def member_of(voters: tuple[int, ...] = (1, 2, 3), **settings: object) -> RaftMember:
+    return RaftMember(1, storage_of(voters), **settings)
 
 
-def candidate(member: Member) -> list[Message]:
+def candidate(member: RaftMember) -> list[Message]:
     member.node.campaign()
     return member.work()
 
 
-def leader(member: Member, voters: int = 3) -> Member:
+def leader(member: RaftMember, voters: int = 3) -> RaftMember:
     """Make a fresh member the leader, with an empty log but for its own first entry."""
     candidate(member)
     for voter in range(2, voters // 2 + 2):
@@ -33,7 +33,7 @@ def leader(member: Member, voters: int = 3) -> Member:
     return member
 
 
-def acknowledge(member: Member, sent: list[Message]) -> list[Message]:
+def acknowledge(member: RaftMember, sent: list[Message]) -> list[Message]:
     """Answer every MSG_APP like a follower that has appended it."""
     answers = [
         Message(
@@ -142,7 +142,7 @@ def test_election_in_one_round(size: int, granted: int, refused: int, state: Sta
 def test_one_vote_per_term(vote: int, asked_by: int, refused: bool) -> None:
     """A server votes for at most one candidate in a term, first come, first served (§5.2)."""
     storage = storage_of(hard_state=HardState(1, vote, 0))
-    [answer] = Member(1, storage).step(Message(VOTE, 1, asked_by, 1))
+    [answer] = RaftMember(1, storage).step(Message(VOTE, 1, asked_by, 1))
     assert answer == Message(VOTE_RESP, asked_by, 1, 1, reject=refused)
 
 
@@ -248,7 +248,7 @@ def test_commit_needs_a_majority(
 )
 def test_commit_covers_preceding_entries(before: list[Entry]) -> None:
     """A commit covers all preceding entries, those of earlier leaders included (§5.3)."""
-    member = Member(1, storage_of(entries=before, hard_state=HardState(2, 0, 0)))
+    member = RaftMember(1, storage_of(entries=before, hard_state=HardState(2, 0, 0)))
     leader(member)
     member.node.propose([b"some data"])
     last = len(before) + 2
@@ -282,7 +282,7 @@ def test_follower_checks_consistency(
     term: int, index: int, matching: int, reject: bool, hint: int, hint_term: int
 ) -> None:
     """Entries are refused unless the one before them has the same index and term (§5.3)."""
-    member = Member(
+    member = RaftMember(
         1,
         storage_of(entries=[entry(1, 1), entry(2, 2)], hard_state=HardState(2, 0, 1)),
     )
@@ -305,7 +305,7 @@ def test_follower_replaces_conflicting_entries(
     index: int, term: int, sent: list[tuple[int, int]], log: list[tuple[int, int]]
 ) -> None:
     """A conflicting entry is deleted with all that follow it; new ones are appended (§5.3)."""
-    member = Member(1, storage_of(entries=[entry(1, 1), entry(2, 2)]))
+    member = RaftMember(1, storage_of(entries=[entry(1, 1), entry(2, 2)]))
     member.step(
         Message(
             APP,
@@ -341,10 +341,10 @@ def test_leader_repairs_follower_logs(terms: tuple[int, ...]) -> None:
     def log(terms: tuple[int, ...]) -> list[Entry]:
         return [entry(term, index) for index, term in enumerate(terms, 1)]
 
-    lead = Member(
+    lead = RaftMember(
         1, storage_of(entries=log(LEADER_LOG), hard_state=HardState(7, 0, len(LEADER_LOG)))
     )
-    follower = Member(2, storage_of(entries=log(terms), hard_state=HardState(7)))
+    follower = RaftMember(2, storage_of(entries=log(terms), hard_state=HardState(7)))
     # The third member only lends its vote: the follower's log may be the better one.
     group = Group([lead, follower])
     lead.node.campaign()
@@ -362,7 +362,7 @@ def test_vote_requests_describe_the_log(log: list[tuple[int, int]]) -> None:
     """A vote request says how the candidate's log ends, and goes to everyone else (§5.4.1)."""
     entries = [entry(term, index) for term, index in log]
     last = entries[-1]
-    member = Member(1, storage_of(entries=entries, hard_state=HardState(last.term)))
+    member = RaftMember(1, storage_of(entries=entries, hard_state=HardState(last.term)))
     assert candidate(member) == [
         Message(VOTE, to, 1, last.term + 1, last.term, last.index) for to in (2, 3)
     ]
@@ -387,7 +387,7 @@ def test_voters_require_an_up_to_date_log(
 ) -> None:
     """A voter refuses a candidate whose log is behind its own, by last term and index (§5.4.1)."""
     entries = [entry(term, position) for term, position in log]
-    member = Member(1, storage_of(entries=entries))
+    member = RaftMember(1, storage_of(entries=entries))
     [answer] = member.step(Message(VOTE, 1, 2, 3, log_term, index))
     assert (answer.type, answer.reject) == (VOTE_RESP, refused)
 
@@ -395,7 +395,7 @@ def test_voters_require_an_up_to_date_log(
 @pytest.mark.parametrize(("index", "commit"), [(1, 0), (2, 0), (3, 3)])
 def test_only_entries_of_the_current_term_are_counted(index: int, commit: int) -> None:
     """Entries of earlier terms are only committed along with one of the current term (§5.4.2)."""
-    member = Member(
+    member = RaftMember(
         1,
         storage_of(entries=[entry(1, 1), entry(2, 2)], hard_state=HardState(2)),
     )
@@ -411,7 +411,7 @@ def test_figure_8_an_entry_of_an_earlier_term_can_be_replaced() -> None:
     old, other = entry(2, 2, b"two"), entry(3, 2, b"three")
     logs = {1: [first, old], 2: [first, old], 3: [first], 4: [first], 5: [first, other]}
     group = Group(
-        Member(
+        RaftMember(
             member,
             storage_of(logs, log, hard_state=HardState(3, 0, 1)),
             max_size_per_msg=0,  # one entry per message

@@ -38,7 +38,7 @@ from coordinator.wire.raft import (
 from tests.raft.group import (
     ELECTION_TICK,
     Group,
-    Member,
+    RaftMember,
     config_of,
     entry,
     group_of,
@@ -139,7 +139,7 @@ def test_rewritten_entries_are_not_taken_for_durable() -> None:
 def test_a_commit_index_ahead_of_the_log_is_refused() -> None:
     """A member whose stored commit index lies beyond its log does not start."""
     with pytest.raises(InvariantBroken, match="out of range"):
-        Member(1, storage_of(entries=[entry(1, 1)], hard_state=HardState(1, 0, 2)))
+        RaftMember(1, storage_of(entries=[entry(1, 1)], hard_state=HardState(1, 0, 2)))
 
 
 def test_the_hard_state_never_runs_ahead_of_the_entries() -> None:
@@ -158,7 +158,7 @@ def test_the_hard_state_never_runs_ahead_of_the_entries() -> None:
 
     watched = Watched()
     watched.apply_snapshot(storage_of().snapshot())
-    group.members[2] = Member(2, watched)
+    group.members[2] = RaftMember(2, watched)
     group.elect(1)
     for number in range(20):
         group.propose(1, b"%d" % number)
@@ -171,14 +171,14 @@ def test_a_new_leader_appends_an_entry_of_its_term() -> None:
     storages = [
         storage_of(entries=[entry(1, 1, b"left over")], hard_state=HardState(1)) for _ in range(3)
     ]
-    group = Group(Member(number, one) for number, one in enumerate(storages, 1))
+    group = Group(RaftMember(number, one) for number, one in enumerate(storages, 1))
     group.elect(1)
     assert [member.applied_data() for member in group.members.values()] == [[b"left over"]] * 3
 
 
 def test_a_late_append_does_not_truncate_the_log() -> None:
     """An append that arrives late or twice, or has no entries, truncates nothing."""
-    member = Member(1, storage_of())
+    member = RaftMember(1, storage_of())
     entries = [entry(1, index) for index in range(1, 6)]
     member.step(Message(APP, 1, 2, 1, entries=entries))
     for late in (
@@ -193,7 +193,7 @@ def test_a_late_append_does_not_truncate_the_log() -> None:
 
 def test_committed_entries_are_never_replaced() -> None:
     """A conflict at or below the commit index stops the member instead of changing its log."""
-    member = Member(1, storage_of())
+    member = RaftMember(1, storage_of())
     member.step(Message(APP, 1, 2, 1, entries=[entry(1, 1), entry(1, 2)], commit=1))
     [answer] = member.step(Message(APP, 1, 3, 2, entries=[entry(2, 1)]))
     assert answer == Message(APP_RESP, 3, 1, 2, index=1)
@@ -203,7 +203,7 @@ def test_committed_entries_are_never_replaced() -> None:
 
 def test_a_heartbeat_beyond_the_log_stops_the_member() -> None:
     """A member that has lost what it acknowledged stops instead of committing what it lacks."""
-    member = Member(1, storage_of())
+    member = RaftMember(1, storage_of())
     with pytest.raises(InvariantBroken, match="lost"):
         member.step(Message(HEARTBEAT, 1, 2, 1, commit=5))
 
@@ -253,12 +253,12 @@ def test_without_pre_vote_a_member_in_a_higher_term_rejoins() -> None:
 
 def test_pre_vote_switched_on_does_not_deadlock() -> None:
     """A candidate with a lower term and the better log learns the higher term, and wins."""
-    old = Member(
+    old = RaftMember(
         1,
         storage_of((1, 2), [entry(1, 1), entry(1, 2)], hard_state=HardState(1)),
         pre_vote=True,
     )
-    new = Member(2, storage_of((1, 2), [entry(1, 1)], hard_state=HardState(5)), pre_vote=True)
+    new = RaftMember(2, storage_of((1, 2), [entry(1, 1)], hard_state=HardState(5)), pre_vote=True)
     group = Group([old, new])
     group.tick(6 * ELECTION_TICK)
     assert group.leaders() == [1]
@@ -267,7 +267,7 @@ def test_pre_vote_switched_on_does_not_deadlock() -> None:
 
 def test_a_pre_vote_does_not_reset_the_election_timer() -> None:
     """Granting a pre-vote neither resets the election timer nor makes anyone a leader."""
-    member = Member(1, storage_of(), pre_vote=True)
+    member = RaftMember(1, storage_of(), pre_vote=True)
     member.tick(ELECTION_TICK - 1)
     before = member.node.raft.election_elapsed
     [answer] = member.step(Message(PRE_VOTE, 1, 2, 1))
@@ -278,7 +278,7 @@ def test_a_pre_vote_does_not_reset_the_election_timer() -> None:
 
 def test_a_pre_vote_changes_neither_term_nor_vote() -> None:
     """Pre-votes are granted to several members, and leave the one vote of the term alone."""
-    member = Member(1, storage_of(hard_state=HardState(3, 2, 0)), pre_vote=True)
+    member = RaftMember(1, storage_of(hard_state=HardState(3, 2, 0)), pre_vote=True)
     answers = member.step(Message(PRE_VOTE, 1, 2, 4), Message(PRE_VOTE, 1, 3, 4))
     assert [(one.to, one.reject, one.term) for one in answers] == [(2, False, 4), (3, False, 4)]
     assert (member.node.term, member.node.raft.vote) == (3, 2)
@@ -286,7 +286,7 @@ def test_a_pre_vote_changes_neither_term_nor_vote() -> None:
 
 def test_pre_vote_answers_are_not_votes() -> None:
     """A candidate does not count late answers to its own pre-vote."""
-    member = Member(1, storage_of((1, 2, 3, 4, 5)), pre_vote=True)
+    member = RaftMember(1, storage_of((1, 2, 3, 4, 5)), pre_vote=True)
     member.node.campaign()
     member.work()
     granted = [Message(PRE_VOTE_RESP, 1, voter, 1) for voter in (2, 3, 4, 5)]
@@ -299,7 +299,7 @@ def test_pre_vote_answers_are_not_votes() -> None:
 
 def test_a_vote_counts_once() -> None:
     """When a vote arrives twice, or changes, the first answer counts."""
-    member = Member(1, storage_of((1, 2, 3, 4, 5)))
+    member = RaftMember(1, storage_of((1, 2, 3, 4, 5)))
     member.node.campaign()
     member.work()
     member.step(Message(VOTE_RESP, 1, 2, 1), Message(VOTE_RESP, 1, 2, 1))
@@ -383,7 +383,7 @@ def test_a_leader_without_a_vote_needs_a_quorum_for_reads(way: ConfChangeType, s
 
 def test_a_read_joins_only_later_rounds() -> None:
     """An acknowledgement of a heartbeat sent before a read arrived does not confirm that read."""
-    member = Member(1, storage_of())
+    member = RaftMember(1, storage_of())
     member.node.campaign()
     member.work()
     member.step(Message(VOTE_RESP, 1, 2, 1))
@@ -404,7 +404,7 @@ def test_a_read_joins_only_later_rounds() -> None:
 
 def test_reads_of_followers_and_learners_go_to_the_leader() -> None:
     """A follower or learner gets the leader's answer to its own read, and to no other member's."""
-    group = Group(Member(member, storage_of((1, 2), learners=(3,))) for member in (1, 2, 3))
+    group = Group(RaftMember(member, storage_of((1, 2), learners=(3,))) for member in (1, 2, 3))
     group.elect(1)
     assert read(group, 2, b"of two") == 1
     assert read(group, 3, b"of three") == 1
@@ -413,7 +413,9 @@ def test_reads_of_followers_and_learners_go_to_the_leader() -> None:
 
 def test_reads_are_confirmed_by_voters_only() -> None:
     """Learners do not count for the quorum of a read."""
-    group = Group(Member(member, storage_of((1, 2), learners=(3, 4))) for member in (1, 2, 3, 4))
+    group = Group(
+        RaftMember(member, storage_of((1, 2), learners=(3, 4))) for member in (1, 2, 3, 4)
+    )
     group.elect(1)
     group.isolated = [2]
     assert read(group, 1, b"learners only") is None
@@ -568,7 +570,7 @@ def test_a_snapshot_from_elsewhere_ends_the_wait() -> None:
 def test_a_snapshot_discards_a_conflicting_log() -> None:
     """Entries that conflict with a snapshot are discarded, not kept after it."""
     entries = [entry(1, index) for index in range(1, 9)]
-    member = Member(1, storage_of(entries=entries, hard_state=HardState(1)))
+    member = RaftMember(1, storage_of(entries=entries, hard_state=HardState(1)))
     metadata = SnapshotMetadata(ConfState(voters=(1, 2, 3)), 5, 2)
     [answer] = member.step(Message(SNAP, 1, 2, 2, snapshot=Snapshot(b"", metadata)))
     assert answer == Message(APP_RESP, 2, 1, 2, index=5)
@@ -579,7 +581,7 @@ def test_a_snapshot_discards_a_conflicting_log() -> None:
 def test_a_snapshot_keeps_a_matching_log() -> None:
     """A snapshot of an entry the log has commits it, and discards nothing."""
     entries = [entry(1, index) for index in range(1, 9)]
-    member = Member(1, storage_of(entries=entries, hard_state=HardState(1)))
+    member = RaftMember(1, storage_of(entries=entries, hard_state=HardState(1)))
     metadata = SnapshotMetadata(ConfState(voters=(1, 2, 3)), 5, 1)
     [answer] = member.step(Message(SNAP, 1, 2, 1, snapshot=Snapshot(b"", metadata)))
     assert answer == Message(APP_RESP, 2, 1, 1, index=5)
@@ -588,7 +590,7 @@ def test_a_snapshot_keeps_a_matching_log() -> None:
 
 def test_compacted_entries_do_not_come_back() -> None:
     """An old message after a snapshot brings back nothing that the snapshot contains."""
-    member = Member(1, storage_of(index=5, term=2, hard_state=HardState(2, 0, 5)))
+    member = RaftMember(1, storage_of(index=5, term=2, hard_state=HardState(2, 0, 5)))
     member.step(Message(APP, 1, 2, 2, entries=[entry(1, index) for index in range(1, 5)]))
     assert member.log == []
     member.storage.append([entry(1, index) for index in range(1, 5)])
@@ -609,7 +611,7 @@ def test_a_snapshot_that_is_not_ready_is_requested_again() -> None:
     storage = Slow()
     metadata = SnapshotMetadata(ConfState(voters=(1, 2)), 5, 1)
     storage.apply_snapshot(Snapshot(b"", metadata))
-    member = Member(1, storage, applied=5)
+    member = RaftMember(1, storage, applied=5)
     member.node.campaign()
     member.work()
     member.step(Message(VOTE_RESP, 1, 2, 1))
@@ -633,7 +635,7 @@ def test_one_configuration_change_at_a_time() -> None:
 
 def test_a_new_leader_waits_for_changes_of_its_predecessor() -> None:
     """A new leader proposes no change until it has applied everything it found in its log."""
-    member = Member(1, storage_of(entries=[entry(1, 1)], hard_state=HardState(1)))
+    member = RaftMember(1, storage_of(entries=[entry(1, 1)], hard_state=HardState(1)))
     member.node.campaign()
     member.work()
     member.step(Message(VOTE_RESP, 1, 2, 2))
@@ -665,7 +667,7 @@ def test_a_joint_configuration_survives_a_restart() -> None:
         storage = MemoryStorage()
         storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(state, 5, 1)))
         storages.append(storage)
-    group = Group(Member(number, one, applied=5) for number, one in enumerate(storages, 1))
+    group = Group(RaftMember(number, one, applied=5) for number, one in enumerate(storages, 1))
     # Two of three are no majority of the incoming half.
     group.isolated = [2]
     group[1].node.campaign()
@@ -716,7 +718,7 @@ def test_an_explicit_joint_configuration_is_left_on_demand() -> None:
 
 def test_an_invalid_committed_change_stops_the_member() -> None:
     """A committed change that contradicts the configuration is not ignored."""
-    node = Member(1, storage_of((1,))).node
+    node = RaftMember(1, storage_of((1,))).node
     with pytest.raises(InvariantBroken, match="removed all voters"):
         node.apply_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 1))
 
@@ -724,7 +726,7 @@ def test_an_invalid_committed_change_stops_the_member() -> None:
 def test_no_election_with_unapplied_changes() -> None:
     """A member does not stand for election while it has committed changes to apply."""
     change = ConfChange(ConfChangeType.ADD_NODE, 4)
-    source = Member(1, storage_of((1,)))
+    source = RaftMember(1, storage_of((1,)))
     source.node.campaign()
     source.work()
     source.node.propose_conf_change(change)
@@ -842,7 +844,7 @@ def test_a_transfer_to_a_lagging_member_waits_for_it() -> None:
 
 def test_leadership_is_never_transferred_to_a_learner() -> None:
     """A learner, a non-member and the leader itself cannot be successors."""
-    group = Group(Member(member, storage_of((1, 2), learners=(3,))) for member in (1, 2, 3))
+    group = Group(RaftMember(member, storage_of((1, 2), learners=(3,))) for member in (1, 2, 3))
     group.elect(1)
     for successor in (3, 7, 1):
         group[1].node.transfer_leader(successor)
@@ -855,7 +857,7 @@ def test_leadership_is_never_transferred_to_a_learner() -> None:
 @pytest.mark.parametrize("state", ["no leader", "candidate", "forwarding disabled"])
 def test_proposals_fail_fast(state: str) -> None:
     """A proposal that cannot be appended is refused at once."""
-    member = Member(1, storage_of(), disable_proposal_forwarding=True)
+    member = RaftMember(1, storage_of(), disable_proposal_forwarding=True)
     if state == "candidate":
         member.node.campaign()
         member.work()
@@ -875,7 +877,7 @@ def test_a_forwarded_proposal_reaches_the_leader() -> None:
 
 def test_a_proposal_that_arrives_twice_is_appended_twice() -> None:
     """Two arrivals of one forwarded proposal get two sets of positions of their own."""
-    member = Member(1, storage_of((1,)))
+    member = RaftMember(1, storage_of((1,)))
     member.node.campaign()
     member.work()
     forwarded = Message(MessageType.MSG_PROP, 1, 2, entries=[Entry(data=b"x"), Entry(data=b"y")])
@@ -923,7 +925,7 @@ def test_a_removed_leader_steps_down_if_configured_to(removed: bool) -> None:
 
 def test_local_messages_from_peers_are_refused() -> None:
     """Local message types are refused from peers, and so are responses from non-members."""
-    node = Member(1, storage_of()).node
+    node = RaftMember(1, storage_of()).node
     with pytest.raises(StepLocalMessage):
         node.step(Message(MessageType.MSG_HUP, 1, 2))
     with pytest.raises(StepLocalMessage):

@@ -37,7 +37,7 @@ from coordinator.wire.raft import (
     Snapshot,
     SnapshotMetadata,
 )
-from tests.raft.group import Member, config_of, entry, group_of, storage_of
+from tests.raft.group import RaftMember, config_of, entry, group_of, storage_of
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_sync_and_async_storage_give_the_same_log() -> None:
 
 def test_proposals_take_the_indexes_after_last_index() -> None:
     """Commands take the positions after last_index, in order, in the term of that moment."""
-    member = Member(1, storage_of((1,)))
+    member = RaftMember(1, storage_of((1,)))
     member.node.campaign()
     member.work()
     before, term = member.node.last_index, member.node.term
@@ -170,7 +170,7 @@ def test_only_a_leaders_status_shows_progress() -> None:
 def test_a_restart_resumes_after_the_applied_index() -> None:
     """After a restart only entries beyond the applied index are handed out."""
     entries = [entry(1, index, b"%d" % index) for index in (1, 2, 3)]
-    member = Member(1, storage_of(entries=entries, hard_state=HardState(1, 2, 3)), applied=1)
+    member = RaftMember(1, storage_of(entries=entries, hard_state=HardState(1, 2, 3)), applied=1)
     member.work()
     assert member.applied == entries[1:]
     assert (member.node.term, member.node.raft.vote) == (1, 2)

@@ -24,7 +24,7 @@ from coordinator.wire.raft import (
     Snapshot,
     SnapshotMetadata,
 )
-from tests.raft.group import Member, config_of, entry, group_of, storage_of
+from tests.raft.group import RaftMember, config_of, entry, group_of, storage_of
 
 APP = MessageType.MSG_APP
 APP_RESP = MessageType.MSG_APP_RESP
@@ -39,7 +39,7 @@ def snapshot_at(index: int, term: int, voters: tuple[int, ...] = (1, 2, 3)) -> S
     return Snapshot(b"", SnapshotMetadata(ConfState(voters), index, term))
 
 
-def lead(member: Member) -> Member:
+def lead(member: RaftMember) -> RaftMember:
     member.node.campaign()
     member.work()
     for voter in (2, 3):
@@ -58,7 +58,7 @@ def lead(member: Member) -> Member:
 )
 def test_a_candidate_yields_to_a_heartbeat_or_snapshot(message: Message) -> None:
     """A heartbeat or a snapshot of its term makes a candidate a follower."""
-    member = Member(1, storage_of())
+    member = RaftMember(1, storage_of())
     member.node.campaign()
     member.work()
     member.step(message)
@@ -122,7 +122,7 @@ def test_a_joint_configuration_is_left_after_a_failed_transfer() -> None:
 def test_invalid_changes_become_empty_entries() -> None:
     """In a joint configuration only a change that leaves it is appended; outside of one, only other
     changes are."""
-    member = lead(Member(1, storage_of((1,))))
+    member = lead(RaftMember(1, storage_of((1,))))
     node = member.node
     node.propose_conf_change(ConfChangeV2())
     member.work()
@@ -138,9 +138,9 @@ def test_invalid_changes_become_empty_entries() -> None:
 
 def test_commands_and_changes_may_be_mixed() -> None:
     """A proposal may hold both; the change is noted at its own position."""
-    member = lead(Member(1, storage_of((1,))))
+    member = lead(RaftMember(1, storage_of((1,))))
     change = ConfChange(LEARN, 2)
-    source = lead(Member(1, storage_of((1,))))
+    source = lead(RaftMember(1, storage_of((1,))))
     source.node.propose_conf_change(change)
     encoded = source.node.raft.log.entries(2, 1 << 20)[0]
     mixed = [Entry(data=b"x"), Entry(type=encoded.type, data=encoded.data), Entry(data=b"y")]
@@ -151,14 +151,14 @@ def test_commands_and_changes_may_be_mixed() -> None:
 
 def test_a_cancelled_change_changes_nothing() -> None:
     """A change whose member has been set to 0 is applied to nothing."""
-    node = Member(1, storage_of()).node
+    node = RaftMember(1, storage_of()).node
     assert node.apply_conf_change(ConfChange(REMOVE, 0)) == ConfState((1, 2, 3))
     assert node.apply_conf_change(ConfChange(ConfChangeType.UPDATE_NODE, 2)) == ConfState((1, 2, 3))
 
 
 def test_reports_about_non_members_are_ignored() -> None:
     """A leader ignores reports about non-members."""
-    node = lead(Member(1, storage_of((1,)))).node
+    node = lead(RaftMember(1, storage_of((1,)))).node
     node.report_unreachable(9)
     node.report_snapshot(9, delivered=False)
     node.raft.step(Message(APP_RESP, 1, 9, 1, index=5))
@@ -179,7 +179,7 @@ def test_an_unreachable_follower_is_probed() -> None:
 
 def test_an_early_answer_does_not_end_the_wait_for_a_snapshot() -> None:
     """A follower that is still behind the log keeps waiting for its snapshot."""
-    member = lead(Member(1, storage_of(index=5, term=1)))
+    member = lead(RaftMember(1, storage_of(index=5, term=1)))
     member.step(Message(APP_RESP, 1, 2, 1, index=5, reject=True))
     assert member.node.status().progress[2].state == ProgressState.SNAPSHOT
     member.step(Message(APP_RESP, 1, 2, 1, index=3))
@@ -199,7 +199,7 @@ def test_a_read_without_leader_is_lost() -> None:
 
 def test_a_lone_member_reads_at_once() -> None:
     """A single member needs no round of heartbeats to read."""
-    member = lead(Member(1, storage_of((1,))))
+    member = lead(RaftMember(1, storage_of((1,))))
     member.node.read_index(b"alone")
     member.work()
     assert member.reads == {b"alone": 1}
@@ -207,7 +207,7 @@ def test_a_lone_member_reads_at_once() -> None:
 
 def test_repeated_answers_to_a_round_confirm_nothing_new() -> None:
     """An answer that arrives again confirms no other read."""
-    member = lead(Member(1, storage_of()))
+    member = lead(RaftMember(1, storage_of()))
     member.step(Message(APP_RESP, 1, 2, 1, index=1))
     member.node.read_index(b"first")
     pulse = next(one for one in member.work() if one.to == 2 and one.context)
@@ -218,7 +218,7 @@ def test_repeated_answers_to_a_round_confirm_nothing_new() -> None:
 
 def test_reads_beyond_the_bound_are_dropped() -> None:
     """A leader whose rounds are not answered keeps a bounded number of reads."""
-    member = lead(Member(1, storage_of(), max_pending_reads=2))
+    member = lead(RaftMember(1, storage_of(), max_pending_reads=2))
     member.step(Message(APP_RESP, 1, 2, 1, index=1))
     for number in range(5):
         member.node.read_index(b"%d" % number)
@@ -230,7 +230,7 @@ def test_reads_beyond_the_bound_are_dropped() -> None:
 
 def test_a_foreign_or_old_snapshot_is_refused() -> None:
     """A snapshot that is old, or whose configuration lacks this member, is not installed."""
-    member = Member(1, storage_of(index=5, term=1))
+    member = RaftMember(1, storage_of(index=5, term=1))
     for snapshot in (snapshot_at(9, 1, (2, 3)), snapshot_at(4, 1), None):
         [answer] = member.step(Message(SNAP, 1, 2, 1, snapshot=snapshot))
         assert answer == Message(APP_RESP, 2, 1, 1, index=5)
@@ -238,7 +238,7 @@ def test_a_foreign_or_old_snapshot_is_refused() -> None:
 
 def test_a_leader_installs_no_snapshot() -> None:
     """Should a leader ever be given a snapshot, it steps down instead of installing it."""
-    member = lead(Member(1, storage_of()))
+    member = lead(RaftMember(1, storage_of()))
     assert not follower.restore(member.node.raft, snapshot_at(9, 9))
     assert (member.node.raft.state, member.node.term) == (StateType.FOLLOWER, 2)
 
@@ -262,7 +262,7 @@ def test_a_snapshot_stored_in_an_earlier_term_counts() -> None:
 def test_an_empty_snapshot_is_never_sent() -> None:
     """A storage that compacts without having a snapshot stops the leader."""
     storage = storage_of(entries=[entry(1, 1), entry(1, 2)])
-    member = lead(Member(1, storage))
+    member = lead(RaftMember(1, storage))
     storage.compact(2)
     with pytest.raises(InvariantBroken, match="non-empty"):
         member.step(Message(APP_RESP, 1, 2, 1, index=2, reject=True, log_term=0))
@@ -270,19 +270,19 @@ def test_an_empty_snapshot_is_never_sent() -> None:
 
 def test_impossible_transitions_stop_the_member() -> None:
     """No leader becomes a candidate, and no follower a leader, without an election."""
-    raft = lead(Member(1, storage_of((1,)))).node.raft
+    raft = lead(RaftMember(1, storage_of((1,)))).node.raft
     with pytest.raises(InvariantBroken):
         raft.become_candidate()
     with pytest.raises(InvariantBroken):
         raft.become_pre_candidate()
     with pytest.raises(InvariantBroken):
-        Member(1, storage_of()).node.raft.become_leader()
+        RaftMember(1, storage_of()).node.raft.become_leader()
 
 
 def test_messages_are_checked_before_they_are_sent() -> None:
     """A message with a term where none belongs, without a required term, or addressed to its sender
     is an error."""
-    raft = lead(Member(1, storage_of())).node.raft
+    raft = lead(RaftMember(1, storage_of())).node.raft
     with pytest.raises(InvariantBroken, match="should be set"):
         raft.send(Message(MessageType.MSG_VOTE, 2))
     with pytest.raises(InvariantBroken, match="should not be set"):
@@ -293,7 +293,7 @@ def test_messages_are_checked_before_they_are_sent() -> None:
 
 def test_an_unrestorable_configuration_stops_the_member() -> None:
     """A stored configuration that cannot be restored as it is stops the member."""
-    raft = Member(1, storage_of()).node.raft
+    raft = RaftMember(1, storage_of()).node.raft
     for state in (
         ConfState((1,), voters_outgoing=(1, 2), learners_next=(3,)),
         ConfState((), learners=(1,)),

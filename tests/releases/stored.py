@@ -9,9 +9,9 @@ from typing import Any
 
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.chaos.running import START_SECONDS
 from tests.releases.answers import ask, missing
 from tests.releases.released import Release, run, today
+from tests.support.processes import START_SECONDS
 
 KEYS = "/v1/kv?prefix="
 MESSAGES = "/v1/topics/kept.a/messages"

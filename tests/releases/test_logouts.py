@@ -11,9 +11,9 @@ import pytest
 
 from coordinator.state.permissions.logouts import LOGOUTS_FORMAT
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
-from tests.api.users import COST, PASSWORD
+from tests.releases.engines import Engine, etcd, postgres
 from tests.releases.released import today, unpack
-from tests.releases.test_shared_log import Engine, etcd, postgres
+from tests.support.users import COST, PASSWORD
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 

@@ -14,9 +14,9 @@ from coordinator import __version__
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.load import Load
-from tests.chaos.running import leader_of
-from tests.cli.ctl import Ctl
 from tests.releases.released import FORMATS, Release, today, unpack
+from tests.support.ctl import Ctl
+from tests.support.processes import leader_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(400)]
 

@@ -11,8 +11,8 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.chaos.load import Load
-from tests.chaos.running import START_SECONDS, leader_of
 from tests.releases.released import Release, today
+from tests.support.processes import START_SECONDS, leader_of
 
 
 async def lead(cluster: ClusterProcess, member: CoordinatorProcess) -> None:

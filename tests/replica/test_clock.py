@@ -6,33 +6,17 @@ import pytest
 
 from coordinator.node.housekeeping import STEADY_MS, HistoryRetention, Housekeeping
 from coordinator.state.machine.clock import EARLIEST_MS, JUMP_FINAL_MS, ClockJump
-from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import ApiKeyCreate, UserGrantRole
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.replica.member import MEMBER, Member, state_of
+from tests.replica.durations import DAY_MS, HOUR_MS, YEAR_MS, keep_writing
 from tests.state.access.people import allow, guarded, who
-
-HOUR_MS = 3_600_000
-DAY_MS = 24 * HOUR_MS
-YEAR_MS = 365 * DAY_MS
+from tests.support.formats import upgraded
+from tests.support.stepped import SteppedMember, state_of
 
 
-def upgraded(member: Member | None = None) -> Member:
-    """Give a member whose cluster lets the clock come back."""
-    member = member or Member()
-    member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:2380"]))
-    return member
-
-
-def keep_writing(member: Member, ms: int, step_ms: int = 5000) -> None:
-    for _ in range(ms // step_ms):
-        member.advance(step_ms)
-        member.execute(Put(b"k", b"v"))
-
-
-def wrong_for_a_moment(member: Member, ahead_ms: int = YEAR_MS) -> None:
+def wrong_for_a_moment(member: SteppedMember, ahead_ms: int = YEAR_MS) -> None:
     """Write twice while the clock of the leader is wrong."""
     for step_ms in (ahead_ms, 700, -ahead_ms):
         member.wall_ms += step_ms
@@ -123,7 +107,7 @@ def test_a_clock_jump_causes_no_early_compaction():
 
 def test_the_clock_stays_ahead_with_older_members():
     """While any member does not know that the clock may go back, it does not go back."""
-    member = Member()
+    member = SteppedMember()
     member.execute(Put(b"k", b"v"))
     wrong_for_a_moment(member)
     ahead_ms = member.machine.clock_ms

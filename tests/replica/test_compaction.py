@@ -8,13 +8,13 @@ from coordinator.state.machine.machine import SWEEP_PER_ENTRY
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.errors import Compacted, FutureRevision
 from coordinator_sdk.protocol.kv import Compact, Delete, Put, Range
-from tests.replica.member import Member, state_of
 from tests.state.keyspace.support import past_versions
+from tests.support.stepped import SteppedMember, state_of
 
 
-def churned(rounds: int) -> Member:
+def churned(rounds: int) -> SteppedMember:
     """Make a member with a past."""
-    member = Member()
+    member = SteppedMember()
     for number in range(rounds):
         member.execute(Put(b"k%d" % (number % 7), b"%d" % number))
     return member

@@ -13,12 +13,12 @@ from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.tickets import QUEUED
 from tests.replica import probe
-from tests.replica.member import TICK_MS, Member, state_of
 from tests.replica.probe import PROBE, Do
 from tests.replica.raw import order_of
+from tests.support.stepped import TICK_MS, SteppedMember, state_of
 
 
-def expiries(member: Member) -> list[LeaseExpire]:
+def expiries(member: SteppedMember) -> list[LeaseExpire]:
     """Give the expiry entries in the log, in order."""
     log = order_of(member.replica).log
     entries = log.entries(log.first_index(), log.last_index() + 1, 1 << 60)
@@ -28,7 +28,7 @@ def expiries(member: Member) -> list[LeaseExpire]:
 
 def test_expiry_is_an_entry_with_the_term():
     """A lease ends by an entry that carries the term of the leader that saw it end."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 1000)
     member.execute(Put(b"a", b"1", lease=5))
     member.advance(1000 + TICK_MS)
@@ -41,7 +41,7 @@ def test_expiry_is_an_entry_with_the_term():
 
 def test_expiry_of_another_term_is_void():
     """An expiry that an earlier leader proposed, or for an earlier lease, does nothing."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 60_000)
     granted = granted_at(member.machine.keyspace.leases.get(5))
     member.execute(LeaseExpire(5, member.replica.standing.term - 1, granted))
@@ -52,7 +52,7 @@ def test_expiry_of_another_term_is_void():
 
 def test_no_lease_expires_early():
     """A lease lives until its TTL after the last renewal has passed, and not much longer."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 3000)
     for _ in range(20):
         member.advance(2900)
@@ -68,7 +68,7 @@ def test_no_lease_expires_early():
 
 def test_keepalive_never_revives():
     """A lease whose end has been proposed is not renewed, although it still exists."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 1000)
     while member.replica.clock.remaining_ms(5, member.now_ms):
         member.advance(TICK_MS, settles=False)
@@ -81,7 +81,7 @@ def test_keepalive_never_revives():
 
 def test_new_leader_gives_the_full_ttl():
     """After taking office every lease gets its full TTL again, also one that was nearly over."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 5000)
     member.advance(4900)
     member.restart()
@@ -95,7 +95,7 @@ def test_new_leader_gives_the_full_ttl():
 def test_mass_expiry_is_proposed_one_batch_at_a_time(keys: int):
     """However many leases are due, one batch of records is in flight; the next follows when that is
     applied, and each lease ends."""
-    member = Member()
+    member = SteppedMember()
     for lease in range(1, 3 * WORK_MAX + 1):
         member.grant(lease, 1000)
         if keys and lease <= WORK_MAX:
@@ -115,7 +115,7 @@ def test_mass_expiry_is_proposed_one_batch_at_a_time(keys: int):
     assert len(expiries(member)) == 3 * WORK_MAX
 
 
-def stand_still(member: Member, ms: int) -> None:
+def stand_still(member: SteppedMember, ms: int) -> None:
     """Let time pass of which the member notices nothing, until it wakes."""
     member.now_ms += ms
     member.wall_ms += ms
@@ -125,7 +125,7 @@ def stand_still(member: Member, ms: int) -> None:
 @pytest.mark.parametrize("still_ms", [400, 3000, 3_600_000])
 def test_a_leader_pause_does_not_shorten_a_lease(still_ms: int):
     """After a pause of the leader a lease has as much time as before it; then it ends, once."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 1000)
     member.advance(800)
     stand_still(member, still_ms)
@@ -141,7 +141,7 @@ def test_a_leader_pause_does_not_shorten_a_lease(still_ms: int):
 
 def test_renewals_queued_during_a_pause_precede_expiry():
     """A renewal that waited in a socket while the leader was paused counts, however late it is."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 500)
     for _ in range(20):
         member.advance(300)
@@ -153,7 +153,7 @@ def test_renewals_queued_during_a_pause_precede_expiry():
 
 def test_repeated_pauses_expire_no_renewed_lease():
     """However often the leader pauses, a client that renews in between keeps its lease."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 2000)
     for _ in range(30):
         stand_still(member, 5000)
@@ -163,7 +163,7 @@ def test_repeated_pauses_expire_no_renewed_lease():
 
 def test_leases_expire_despite_repeated_leader_pauses():
     """A leader that is hardly ever awake still ends a lease, after a bounded number of pauses."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 2000)
     pauses = 0
     while member.machine.keyspace.leases.get(5) is not None:
@@ -176,7 +176,7 @@ def test_leases_expire_despite_repeated_leader_pauses():
 
 def test_a_leader_pause_does_not_shorten_a_timer():
     """A wait for a lock does not time out because the leader was paused."""
-    member = Member()
+    member = SteppedMember()
     for session in (1, 2):
         member.open_session(session, 60_000)
     member.execute(LockAcquire("default", "job", 1, "a", "t1"))
@@ -192,7 +192,7 @@ def test_a_leader_pause_does_not_shorten_a_timer():
 def test_a_recreated_lease_is_not_ended_by_an_old_expiry():
     """An expiry that waits behind a stalled disk does not end a lease that was granted again
     meanwhile."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 1000)
     member.advance(12_000, settles=False)
     answer = member.propose(LeaseGrant(60_000, 5))
@@ -205,7 +205,7 @@ def test_a_recreated_lease_is_not_ended_by_an_old_expiry():
 @pytest.mark.parametrize("how", [LeaseRevoke(5), None], ids=["revoked", "expired"])
 def test_keys_are_deleted_with_their_lease_in_one_revision(how: object):
     """All keys of a lease go in one revision, whether it is revoked or expires."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 1000)
     for number in range(10):
         member.execute(Put(b"%d" % number, b"1", lease=5))
@@ -223,7 +223,7 @@ def test_keys_are_deleted_with_their_lease_in_one_revision(how: object):
 
 def test_hooks_beyond_a_thousand_continue():
     """Beyond 1,000 records the hooks run in continuation entries, in order, across a restart."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.open_session(6, 60_000)
     count = 2 * HOOKS_PER_ENTRY + 500
     names = [f"{number:05}" for number in range(count)]
@@ -249,7 +249,7 @@ def test_hooks_beyond_a_thousand_continue():
 
 def test_continuation_without_work_does_nothing():
     """A continuation that comes once too often changes nothing."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     before = member.machine.keyspace.meta
     member.execute(LeaseContinue())
     assert member.machine.keyspace.meta == before
@@ -257,7 +257,7 @@ def test_continuation_without_work_does_nothing():
 
 def test_an_expired_session_passes_its_locks_on():
     """When a session expires, its lock goes to the next waiter in the same revision."""
-    member = Member()
+    member = SteppedMember()
     member.open_session(6, 1000)
     member.open_session(8, 60_000)
     member.execute(LockAcquire("default", "l", 6, "me", "t6"))
@@ -272,7 +272,7 @@ def test_an_expired_session_passes_its_locks_on():
 
 def test_lease_bookkeeping_is_exact_after_reload():
     """After a reload leases hold the keys they held before."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5)
     member.grant(7)
     member.execute(Put(b"a", b"1", lease=5))
@@ -285,7 +285,7 @@ def test_lease_bookkeeping_is_exact_after_reload():
 
 def test_rolled_back_entries_leave_lease_deadlines_alone():
     """An entry that is undone has neither stopped the clock of a lease nor started one."""
-    member = Member()
+    member = SteppedMember()
     member.grant(5, 1000)
     txn = EntryTxn(member.machine, Meta(member.machine.index + 1, 1, 0, 0, "", "", 0))
     txn.end_lease(5)

@@ -5,13 +5,13 @@ import pytest
 from coordinator.raft.messages import NO_ONE
 from coordinator_sdk.errors import CoordinatorError, NoLeader
 from coordinator_sdk.protocol.kv import Put
-from tests.replica.member import Member
 from tests.replica.raw import raw_of
+from tests.support.stepped import SteppedMember
 
 
 def test_read_sees_every_acknowledged_write():
     """A read that begins after a write was acknowledged sees it."""
-    member = Member()
+    member = SteppedMember()
     seen: list[bytes | None] = []
     for number in range(20):
         member.execute(Put(b"a", b"%d" % number))
@@ -24,7 +24,7 @@ def test_read_sees_every_acknowledged_write():
 def test_read_after_a_crash_sees_what_was_acknowledged_before(saves: bool):
     """After a crash no read is answered before everything acknowledged earlier is applied,
     although the commit index on disk lags behind."""
-    member = Member()
+    member = SteppedMember()
     seen: list[bytes | None] = []
 
     def note(error: CoordinatorError | None) -> None:
@@ -48,7 +48,7 @@ def test_read_after_a_crash_sees_what_was_acknowledged_before(saves: bool):
 def test_a_read_without_a_leader_waits_and_then_fails():
     """Without a leader a read waits for one, then is rejected; it is never answered from local
     state."""
-    member = Member()
+    member = SteppedMember()
     member.execute(Put(b"a", b"1"))
     member.stop()
     member.start(campaigns=False)
@@ -64,7 +64,7 @@ def test_a_read_without_a_leader_waits_and_then_fails():
 
 def test_a_process_pause_does_not_time_out_a_read():
     """A read made just before or during a pause of the process waits as long as any other."""
-    member = Member()
+    member = SteppedMember()
     member.stop()
     member.start(campaigns=False)
     answers: list[CoordinatorError | None] = []
@@ -78,7 +78,7 @@ def test_a_process_pause_does_not_time_out_a_read():
     assert answers == [None]
 
 
-def _pass_time(member: Member, ms: int) -> None:
+def _pass_time(member: SteppedMember, ms: int) -> None:
     """Let time pass in steps, without the beats that lead to an election."""
     for _ in range(ms // 500):
         member.now_ms += 500
@@ -88,7 +88,7 @@ def _pass_time(member: Member, ms: int) -> None:
 
 def test_one_round_serves_all_reads_of_a_turn():
     """Reads that arrive in one turn are answered together, each once."""
-    member = Member()
+    member = SteppedMember()
     answers: list[CoordinatorError | None] = []
     for _ in range(100):
         member.replica.read(answers.append)

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.replica.commands import MEETING
-from tests.replica.member import Member, state_of
+from tests.support.stepped import SteppedMember, state_of
 
 STEPS = st.lists(
     st.one_of(
@@ -17,7 +17,7 @@ STEPS = st.lists(
 )
 
 
-def play(member: Member, step: Any, number: int) -> Any:
+def play(member: SteppedMember, step: Any, number: int) -> Any:
     """Take one step: let time pass, or apply a command, every other one with a request id."""
     if isinstance(step, int):
         member.advance(step)
@@ -29,7 +29,7 @@ def play(member: Member, step: Any, number: int) -> Any:
     return answer.outcome
 
 
-def settled(member: Member) -> dict[str, Any]:
+def settled(member: SteppedMember) -> dict[str, Any]:
     """Give the state without what differs between a member that went on and one that restarted."""
     state = state_of(member.machine)
     for name in ("index", "term", "clock", "chain", "timers", "requests"):
@@ -40,7 +40,7 @@ def settled(member: Member) -> dict[str, Any]:
 @given(STEPS)
 def test_a_reload_restores_the_whole_state(steps: list[Any]):
     """Whatever was applied, loading the saved rows gives the same state, chain and all."""
-    member = Member()
+    member = SteppedMember()
     member.register(21)
     for number, step in enumerate(steps, 1):
         play(member, step, number)
@@ -52,7 +52,7 @@ def test_a_reload_restores_the_whole_state(steps: list[Any]):
 @given(STEPS, st.integers(0, 40), st.booleans())
 def test_replay_over_a_saved_state_gives_the_same(steps: list[Any], at: int, tears: bool):
     """Saving anywhere, losing power at the end and replaying the rest gives the same state."""
-    member = Member()
+    member = SteppedMember()
     member.register(21)
     for number, step in enumerate(steps, 1):
         if number == at:
@@ -70,7 +70,7 @@ def test_restarts_do_not_change_outcomes(steps: list[Any], restarts: set[int]):
 
     Time stands still: how long leases and timers have run is forgotten by a restart.
     """
-    plain, restarting = Member(), Member()
+    plain, restarting = SteppedMember(), SteppedMember()
     plain.register(21)
     restarting.register(21)
     for number, step in enumerate(steps, 1):

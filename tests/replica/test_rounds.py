@@ -125,7 +125,7 @@ def test_a_late_response_to_an_old_round_is_ignored():
     assert later == [None]
 
 
-def test_contexts_differ_between_members_and_runs():
+def test_contexts_differ_between_members_and_incarnations():
     """A member never accepts the response to another member's round, or to one of an earlier
     run."""
     group = Watched()

@@ -464,7 +464,7 @@ class Open:
         self.told: tuple[str, int] | None = None
 
 
-class Member:
+class ModelConnection:
     """One connection to the cluster, seen from the server.
 
     Attributes:

@@ -11,7 +11,7 @@ from websockets.asyncio.server import ServerConnection, serve
 from websockets.exceptions import ConnectionClosed
 
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_MSGPACK
-from tests.sdk.model import Cluster, Member
+from tests.sdk.model import Cluster, ModelConnection
 
 
 class FakeServer:
@@ -34,14 +34,14 @@ class FakeServer:
         self.garbage: bytes | str | list[bytes] | None = None
         self.mute = False
         self.frames = 0
-        self.members: list[Member] = []
-        self.connections: dict[ServerConnection, Member] = {}
+        self.members: list[ModelConnection] = []
+        self.connections: dict[ServerConnection, ModelConnection] = {}
         self.changed = asyncio.Event()
-        self.before: Callable[[Member, bytes], None] = lambda member, data: None
+        self.before: Callable[[ModelConnection, bytes], None] = lambda member, data: None
 
     async def serve(self, socket: ServerConnection) -> None:
         """Serve one connection."""
-        member = Member(self.cluster)
+        member = ModelConnection(self.cluster)
         self.members.append(member)
         self.connections[socket] = member
         try:

@@ -36,9 +36,10 @@ from coordinator_sdk._connection.clock import now
 from coordinator_sdk.kv import KV
 from coordinator_sdk.protocol.kv import Compact, Delete, Put
 from coordinator_sdk.testing import free_port
-from tests.api.member import Running, running, until
-from tests.api.together import together
 from tests.sdk.server import fake_server
+from tests.support.cluster import together
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 FAST = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
 

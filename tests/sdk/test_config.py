@@ -33,7 +33,8 @@ from coordinator_sdk import (
     sync,
 )
 from coordinator_sdk.testing import free_port
-from tests.api.member import Running, running, until
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 FAST = RetryPolicy(deadline=20.0, base=0.001, cap=0.01)
 anew = pytest.mark.asyncio(loop_scope="module")

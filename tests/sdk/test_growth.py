@@ -15,7 +15,7 @@ from coordinator_sdk.protocol.services import (
     ServiceSnapshot,
 )
 from coordinator_sdk.sessions import Session
-from tests.steps import steps_of
+from tests.support.steps import steps_of
 
 
 async def test_opening_a_session_takes_constant_time(client: Client) -> None:

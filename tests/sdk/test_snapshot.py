@@ -22,7 +22,7 @@ from coordinator_sdk.errors import (
     Exhausted,
     NoSpace,
 )
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 
 def names(folder: Path) -> list[str]:

@@ -8,19 +8,8 @@ from coordinator.state.machine.membership import CHANGES
 from coordinator.state.permissions.core_rules import CORE_RULES, INTERNAL_COMMANDS
 from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.cluster import ClientRegister
+from tests.support.open_operations import ANYBODY
 from tools.permission_table import PAGE, with_table
-
-ANYBODY = {
-    "hello",
-    "ping",
-    "stream.credit",
-    "stream.cancel",
-    "watch.progress",
-    "auth.login",
-    "auth.reauthenticate",
-    "auth.whoami",
-}
-"""What is open to somebody who has not proved to be a user."""
 
 
 def rules() -> dict[type, object]:

@@ -16,7 +16,7 @@ from coordinator.domains.services.probing import Prober
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.engines.raft.engine import RaftEngine
 from coordinator.metrics import Histogram
-from coordinator.node.group import MembershipEnded
+from coordinator.node.cluster_view import MembershipEnded
 from coordinator.node.membership.bootstrap import CannotJoin
 from coordinator.node.node import Node
 from coordinator.raft import StateType

@@ -10,12 +10,12 @@ from typing import Any
 
 from coordinator.node.environment import DiskDirectory
 from coordinator.storage.errors import DirectoryForeign, StorageError, StorageFailed
-from coordinator.storage.group import BatchCallback, LogState
 from coordinator.storage.identity import MemberIdentity
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
 from coordinator.storage.segment import RECORDS_START, SUFFIX
 from coordinator.storage.state import StateBatch
+from coordinator.storage.sync_queue import BatchCallback, LogState
 from tests.storage.memory import MemoryFiles, MemoryLog, open_memory_log
 from tests.storage.memory_state import MemoryDatabase, MemoryInstaller, MemoryStateStore
 

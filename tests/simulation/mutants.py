@@ -24,11 +24,11 @@ from coordinator.domains.services import commands as service_commands
 from coordinator.domains.services import model as service_model
 from coordinator.domains.topics.consumers import commands as consumer_commands
 from coordinator.domains.topics.consumers import open_group
+from coordinator.domains.topics.plain_publishes import TopicEnd
 from coordinator.domains.topics.planned.due_messages import DueMessages
-from coordinator.domains.topics.publish_runs import TopicEnd
+from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.engines.raft.exchange import Peers
 from coordinator.engines.raft.forward import Forwarding
-from coordinator.engines.raft.group import RaftGroup
 from coordinator.engines.raft.keepalive import Keepalive
 from coordinator.engines.shared.core.appending import BatchAppender
 from coordinator.engines.shared.core.order import SharedOrder
@@ -259,7 +259,9 @@ MUTANTS: dict[str, Mutant] = {
     "deny what is in doubt": Mutant(
         Forwarding, "_in_doubt", members.deny_what_is_in_doubt, TOGETHER, BROKEN_LINKS
     ),
-    "keep changes in doubt": Mutant(RaftGroup, "propose", doubt.keep_for_ever, TOGETHER, LONG_CUTS),
+    "keep changes in doubt": Mutant(
+        RaftClusterView, "propose", doubt.keep_for_ever, TOGETHER, LONG_CUTS
+    ),
     "renew without a quorum": Mutant(
         Keepalive, "_answer_as_leader", members.renew_without_a_quorum, TOGETHER, LATE_RENEWALS
     ),

@@ -8,9 +8,9 @@ from typing import Any
 
 from coordinator.storage.errors import StorageError
 from coordinator.storage.files import DiskFiles
-from coordinator.storage.group import BatchCallback, LogState
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
+from coordinator.storage.sync_queue import BatchCallback, LogState
 from coordinator.storage.wal import LogWriter, open_log
 from coordinator.wire.raft import Entry
 from tests.storage.memory import MemoryFiles, MemoryLog, open_memory_log

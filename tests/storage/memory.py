@@ -13,16 +13,16 @@ from collections.abc import Callable
 from typing import Final
 
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
-from coordinator.storage.group import (
-    BatchCallback,
-    BatchOutcome,
-    GroupCommit,
-    LogState,
-    encode_waiting,
-)
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
 from coordinator.storage.segments import SegmentedLog, open_segments
+from coordinator.storage.sync_queue import (
+    BatchCallback,
+    BatchOutcome,
+    LogState,
+    SyncQueue,
+    encode_waiting,
+)
 
 MEMORY_SEGMENT_BYTES: Final = 64 << 10
 
@@ -272,7 +272,7 @@ class MemoryLog:
         self, log: SegmentedLog, on_state: Callable[[LogState], None] | None = None
     ) -> None:
         """Drive an open log; use `open_memory_log` instead."""
-        self._group = GroupCommit(log)
+        self._syncs = SyncQueue(log)
         self._on_state = on_state
         self._reported_state = LogState.OPEN
         self._is_closed = False
@@ -280,33 +280,33 @@ class MemoryLog:
     @property
     def state(self) -> LogState:
         """See `LogWriter.state`."""
-        return self._group.state
+        return self._syncs.state
 
     @property
     def error(self) -> StorageError | None:
         """See `LogWriter.error`."""
-        return self._group.error
+        return self._syncs.error
 
     @property
     def waiting_bytes(self) -> int:
         """Encoded bytes of the batches that `sync` would write."""
-        return self._group.waiting_bytes
+        return self._syncs.waiting_bytes
 
     def submit(self, batch: LogBatch, callback: BatchCallback, *, reserve: bool = False) -> None:
         """See `LogWriter.submit`."""
         if self._is_closed:
             raise StorageClosed("the log has been closed")
-        self._group.add(encode_waiting(batch, callback, reserve=reserve))
+        self._syncs.add(encode_waiting(batch, callback, reserve=reserve))
 
     def write_now(self, batch: LogBatch) -> bool:
         """See `LogWriter.write_now`."""
         if self._is_closed:
             raise StorageClosed("the log has been closed")
-        return self._group.write_now(batch)
+        return self._syncs.write_now(batch)
 
     def cut(self, index: int) -> None:
         """See `LogWriter.cut`."""
-        self._group.cut(index)
+        self._syncs.cut(index)
 
     def sync(self) -> None:
         """Make what waits durable, run the callbacks, then prepare and remove segments."""
@@ -315,17 +315,17 @@ class MemoryLog:
 
     def retry_space(self) -> None:
         """Prepare and remove segments; see also `LogWriter.retry_space`."""
-        group = self._group
-        if group.state is not LogState.FAILED:
+        syncs = self._syncs
+        if syncs.state is not LogState.FAILED:
             try:
-                group.log.remove_dropped()
-                group.log.prepare_spare()
+                syncs.log.remove_dropped()
+                syncs.log.prepare_spare()
             except DiskFull:
-                group.set_space(has_space=False)
+                syncs.set_space(has_space=False)
             except StorageError as error:
-                group.fail(error)
+                syncs.fail(error)
             else:
-                group.set_space(has_space=True)
+                syncs.set_space(has_space=True)
         self._turns()
 
     def close(self) -> None:
@@ -333,18 +333,18 @@ class MemoryLog:
         if not self._is_closed:
             self._is_closed = True
             self._turns()
-            self._tell(self._group.close())
-            self._group.log.close()
+            self._tell(self._syncs.close())
+            self._syncs.log.close()
 
     def _turns(self) -> None:
-        group = self._group
+        syncs = self._syncs
         while True:
-            self._tell(group.turn())
-            if group.state is not self._reported_state:
-                self._reported_state = group.state
+            self._tell(syncs.turn())
+            if syncs.state is not self._reported_state:
+                self._reported_state = syncs.state
                 if self._on_state is not None:
-                    self._on_state(group.state)
-            if not group.has_more:
+                    self._on_state(syncs.state)
+            if not syncs.has_more:
                 break
 
     def _tell(self, outcome: BatchOutcome | None) -> None:

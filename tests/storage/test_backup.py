@@ -24,7 +24,7 @@ from coordinator.storage.errors import ArchiveDamaged, SchemaTooNew, StorageErro
 from coordinator.storage.files import DiskFiles
 from coordinator.storage.state import StateStore
 from coordinator.storage.write_behind import WriteBehind
-from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
+from tests.storage.batches import all_versions, batch, check_integrity, row
 
 
 @pytest.fixture

@@ -7,10 +7,10 @@ import pytest
 
 from coordinator.storage.record import LogBatch
 from coordinator.wire.raft import SnapshotMetadata
+from tests.storage.batches import batch as state_batch
 from tests.storage.logs import batch
 from tests.storage.memory import MemoryFiles, open_memory_log
 from tests.storage.memory_state import MemoryDatabase, MemoryStateStore
-from tests.storage.test_state_contract import batch as state_batch
 
 SEGMENT_BYTES = 4096
 
@@ -19,7 +19,7 @@ class Stopped(Exception):
     """The machine stopped here."""
 
 
-class Member:
+class LogAndState:
     """Log and state of one member, driven as the node does."""
 
     def __init__(self) -> None:
@@ -62,7 +62,7 @@ def test_no_stop_leaves_a_gap_between_log_and_state(keep_bytes: int):
     """Stopped anywhere between write, state write and cut, the log has what the state lacks."""
     reached = 0
     for steps in itertools.chain(range(40), range(40, 400, 13)):
-        member = Member()
+        member = LogAndState()
         for _ in range(2):
             with contextlib.suppress(Stopped):
                 member.live(steps)
@@ -80,7 +80,7 @@ def test_no_stop_leaves_a_gap_between_log_and_state(keep_bytes: int):
 @pytest.mark.parametrize("is_noted", [False, True])
 def test_log_says_whether_an_installation_is_to_be_finished(is_noted: bool):
     """After a stop during an installation the log says whether the snapshot counts."""
-    member = Member()
+    member = LogAndState()
     with pytest.raises(Stopped):
         member.live(12)
     log, _ = open_memory_log(member.files, segment_bytes=SEGMENT_BYTES)

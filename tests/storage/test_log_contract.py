@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from coordinator.storage.errors import LogDamaged, StorageClosed, StorageFailed
-from coordinator.storage.group import LogState
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
+from coordinator.storage.sync_queue import LogState
 from coordinator.wire.raft import ConfState, Entry, HardState, SnapshotMetadata
 from tests.storage.logs import (
     SEGMENT_BYTES,

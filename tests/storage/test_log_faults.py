@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from coordinator.storage.errors import DiskFull, LogDamaged, StorageError, StorageFailed
-from coordinator.storage.group import LogState
 from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents
+from coordinator.storage.sync_queue import LogState
 from coordinator.wire.raft import HardState, SnapshotMetadata
 from tests.storage.logs import batch
 from tests.storage.memory import MemoryFiles, MemoryLog, open_memory_log

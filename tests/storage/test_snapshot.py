@@ -21,8 +21,8 @@ from coordinator.storage.stream import (
     read_snapshot,
 )
 from coordinator.wire.command import FORMAT
+from tests.storage.batches import all_versions, batch, check_integrity, row
 from tests.storage.memory_state import MemoryStateStore
-from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
 
 
 async def chunks_of(index: int, count: int = 100) -> list[bytes]:

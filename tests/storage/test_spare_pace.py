@@ -37,7 +37,7 @@ class PacedLog:
 
     @property
     def segments(self) -> SegmentedLog:
-        return self.writer._group.log
+        return self.writer._syncs.log
 
     def wait_until(self, is_met: Callable[[], bool]) -> None:
         """Poll the log's threads, which report these steps to nobody."""

@@ -16,19 +16,8 @@ import pytest
 from sqlalchemy import event, exc
 
 from coordinator.storage.errors import DiskFull, StateDamaged, StorageError, StorageFailed
-from coordinator.storage.state import StateBatch, StateStore
-from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
-
-
-def full_batch(index: int) -> StateBatch:
-    """A batch that touches everything, and says everywhere which one it was."""
-    change = batch(index, *(row(index * 10 + n, size=400) for n in range(5)), revision=index)
-    if index > 1:
-        change.drop_versions.append(((index - 1) * 10, 0))
-    change.put("leases", 1, str(index).encode())
-    change.put("users", f"user-{index - 1}", None)
-    change.put("users", f"user-{index}", b"")
-    return change
+from coordinator.storage.state import StateStore
+from tests.storage.batches import all_versions, batch, check_integrity, full_batch, row
 
 
 async def assert_consistent(store: StateStore) -> int:
@@ -75,7 +64,7 @@ async def test_power_cut_leaves_whole_batches(tmp_path: Path):
 WRITER = """
 import asyncio, sys
 from coordinator.storage.state import StateStore
-from tests.storage.test_state import full_batch
+from tests.storage.batches import full_batch
 
 async def main():
     store = await StateStore.open(sys.argv[1])

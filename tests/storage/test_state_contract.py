@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 
 from coordinator.storage import schema
-from coordinator.storage.errors import ArchiveDamaged, DiskFull, StateDamaged, StorageClosed
-from coordinator.storage.queries import execute
+from coordinator.storage.errors import ArchiveDamaged, DiskFull, StorageClosed
 from coordinator.storage.snapshot import SnapshotInstaller, finish_install
 from coordinator.storage.state import ROWS_PER_INSERT, StateBatch, StateStore, VersionRow
 from coordinator.storage.stream import read_snapshot
+from tests.storage.batches import all_versions, batch, row
 from tests.storage.memory_state import MemoryDatabase, MemoryInstaller, MemoryStateStore
 
 
@@ -74,20 +74,6 @@ async def bench(request: pytest.FixtureRequest, tmp_path: Path):
     await bench.open()
     yield bench
     await bench.store.close()
-
-
-def row(revision: int, sub: int = 0, *, key: bytes = b"k", size: int = 8) -> VersionRow:
-    return (revision, sub, 0, key, revision, 1, 0, revision.to_bytes(8, "big") * (size // 8))
-
-
-def batch(index: int, *rows: VersionRow, **facts: Any) -> StateBatch:
-    batch = StateBatch(rows)
-    batch.meta.update(facts, applied_index=index)
-    return batch
-
-
-async def all_versions(store: Any) -> list[VersionRow]:
-    return [row async for rows in store.load_versions(3) for row in rows]
 
 
 async def test_new_database_is_empty(bench: Bench):
@@ -217,14 +203,6 @@ async def test_closed_database_refuses_reads_and_writes(bench: Bench):
         await bench.store.write(batch(1))
     with pytest.raises(StorageClosed):
         await bench.store.load_meta()
-
-
-async def check_integrity(store: StateStore) -> None:
-    """Have SQLite read a whole database; raises StateDamaged if its structure is broken."""
-    async with store.snapshot() as connection:
-        rows = await execute(connection, "PRAGMA integrity_check(5)")
-    if rows != [("ok",)]:
-        raise StateDamaged(f"{store.path} is damaged: {rows}")
 
 
 async def snapshot_of(index: int, count: int, **facts: Any) -> list[bytes]:

@@ -16,7 +16,7 @@ from coordinator.storage.errors import DiskFull, StateDamaged
 from coordinator.storage.snapshot import SnapshotInstaller
 from coordinator.storage.state import StateBatch, StateStore
 from coordinator.storage.stream import read_snapshot
-from tests.storage.test_state_contract import batch
+from tests.storage.batches import batch
 
 
 def keys(name: str) -> list[Any]:

@@ -10,7 +10,7 @@ from coordinator.storage.record import LogBatch
 from coordinator.storage.recovery import LogContents, recover
 from coordinator.storage.segments import open_segments
 from coordinator.storage.tail import used_length
-from coordinator.storage.term_runs import span_of
+from coordinator.storage.term_ranges import span_of
 from coordinator.wire.raft import Entry, HardState
 from tests.storage.logs import MemoryLogBench
 from tests.storage.memory import MemoryFiles

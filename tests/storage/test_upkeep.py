@@ -12,7 +12,7 @@ import pytest
 from coordinator.storage import upkeep
 from coordinator.storage.state import StateBatch, StateStore
 from coordinator.storage.upkeep import SpaceReclaimer, make_shrinkable, release_space
-from tests.storage.test_state_contract import all_versions, batch, check_integrity, row
+from tests.storage.batches import all_versions, batch, check_integrity, row
 
 ROWS = 60
 VALUE_BYTES = 50_000

@@ -16,8 +16,8 @@ import pytest
 
 from coordinator.storage import wal
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageFailed
-from coordinator.storage.group import LogState
 from coordinator.storage.recovery import LogContents
+from coordinator.storage.sync_queue import LogState
 from coordinator.storage.wal import open_log
 from tests.storage.logs import DiskLogBench, FaultyDisk, batch, entries
 
@@ -140,7 +140,7 @@ def write_until_spare(bench: DiskLogBench) -> int:
     """Write until the spare segment is there; return the next index."""
     index = 1
     # The file is there before it is filled and synced: only the log knows when it is ready.
-    while index == 1 or not bench.log._group.log.has_spare:
+    while index == 1 or not bench.log._syncs.log.has_spare:
         bench.write(batch(index, index))
         index += 1
     return index
@@ -309,7 +309,7 @@ def test_log_recovers_from_a_real_full_disk(tmp_path: Path):
         outcomes += [None] * (index - 1)
         with pytest.raises(OSError, match="No space"):
             ballast.write_bytes(bytes(1 << 20))
-        while bench.log._group.log.has_spare:  # Nothing can take its place.
+        while bench.log._syncs.log.has_spare:  # Nothing can take its place.
             bench.log.submit(batch(index, index, size=4000), outcomes.append)
             while len(outcomes) < index:
                 bench.calls.get(timeout=30)()

@@ -9,8 +9,8 @@ import pytest
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError, StorageFailed
 from coordinator.storage.state import StateBatch, StateStore, VersionRow
 from coordinator.storage.write_behind import ROWS_FREED_PER_TURN, WriteBehind
+from tests.storage.batches import all_versions, batch, row
 from tests.storage.memory_state import MemoryStateStore
-from tests.storage.test_state_contract import all_versions, batch, row
 
 
 class GatedStore(MemoryStateStore):

@@ -172,7 +172,7 @@ def answer_json(
 
 def age(request: Request) -> dict[str, str]:
     """Build the header that says how stale an answer may be while there is no leader."""
-    age_ms = request.app.state.node.group.leader_watch.leaderless_ms
+    age_ms = request.app.state.node.cluster.leader_watch.leaderless_ms
     return {"coordinator-leaderless-ms": str(age_ms)} if age_ms else {}
 
 
@@ -239,7 +239,7 @@ def new_router(tag: str, prefix: str = "/v1") -> LazyRouter:
 
 
 def router_of(tag: str, operations: Mapping[type[Any], Operation]) -> LazyRouter:
-    """Make a router for those operations of a group that have a route."""
+    """Make a router for those operations of a table that have a route."""
     router = new_router(tag)
     for kind, operation in operations.items():
         if operation.route is not None:

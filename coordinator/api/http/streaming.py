@@ -168,7 +168,7 @@ async def answer_stream(
         stream.authenticate(serving.authenticator, request_credential(scope, serving.origin_check))
         serving.dispatcher.table[type(body)](stream, 1, body)
         await stream.opened
-        if age_ms := serving.node.group.leader_watch.leaderless_ms:
+        if age_ms := serving.node.cluster.leader_watch.leaderless_ms:
             stream.stand_still(age_ms)
     except BaseException:
         serving.forget_stream(stream)

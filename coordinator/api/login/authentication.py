@@ -85,7 +85,7 @@ class Authenticator:
 
     def register(self, metrics: Metrics) -> None:
         """Register the metrics of logins."""
-        metrics.group = "Clients"
+        metrics.section = "Clients"
         metrics.counter(
             "coordinator_logins_total",
             "Login attempts by result.",

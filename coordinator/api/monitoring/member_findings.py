@@ -29,7 +29,7 @@ class MemberFindings:
     def __init__(self, node: Node, events: EventLog) -> None:
         self._node = node
         self._events = events
-        self._leader = node.group.leader
+        self._leader = node.cluster.leader
         self._silent_since_ms: dict[int, int] = {}
 
     def name(self, member: int) -> str:
@@ -39,10 +39,10 @@ class MemberFindings:
 
     def tick(self) -> None:
         """Log an event if the leader has changed."""
-        lead = self._node.group.leader
+        lead = self._node.cluster.leader
         if lead and lead != self._leader:
             name = self.name(lead)
-            verb = "leads" if self._node.group.engine == "raft" else "is on duty"
+            verb = "leads" if self._node.cluster.engine == "raft" else "is on duty"
             happening = EventDescription(
                 "leader", INFO, name, f"{name} {verb} since term {self._node.term}"
             )
@@ -53,7 +53,7 @@ class MemberFindings:
         """Yield the current problems, given Unix time."""
         node = self._node
         silent = self._silent(now_ms)
-        leaderless_ms = node.group.leader_watch.leaderless_ms
+        leaderless_ms = node.cluster.leader_watch.leaderless_ms
         if leaderless_ms:
             yield self._no_leader(now_ms - leaderless_ms)
         yield from self._lost(silent, has_leader=not leaderless_ms)
@@ -70,7 +70,7 @@ class MemberFindings:
 
     def _silent(self, now_ms: int) -> dict[int, int]:
         """Return the members that have been unreachable for `SILENT_MS`, and since when."""
-        reached = {*self._node.group.reachable_members(), self._node.member_id}
+        reached = {*self._node.cluster.reachable_members(), self._node.member_id}
         self._silent_since_ms = {
             member: self._silent_since_ms.get(member, now_ms)
             for member, info in self._node.machine.members.items()
@@ -84,7 +84,7 @@ class MemberFindings:
 
     def _no_leader(self, since_ms: int) -> ClusterFinding:
         node = self._node
-        if node.group.engine != "raft":
+        if node.cluster.engine != "raft":
             name = self.name(node.member_id)
             return ClusterFinding(
                 "no_leader",
@@ -95,7 +95,7 @@ class MemberFindings:
                 node.member_id,
             )
         voters = node.machine.conf_state.voters
-        reached = {*node.group.reachable_members(), node.member_id}
+        reached = {*node.cluster.reachable_members(), node.member_id}
         lost = sorted(self.name(voter) for voter in voters if voter not in reached)
         reachable, own = len(voters) - len(lost), self.name(node.member_id)
         if 2 * reachable > len(voters):
@@ -112,7 +112,7 @@ class MemberFindings:
     def _lost(self, silent: dict[int, int], *, has_leader: bool) -> Iterator[ClusterFinding]:
         voters = self._node.machine.conf_state.voters
         spare = sum(voter not in silent for voter in voters) - (len(voters) // 2 + 1)
-        if self._node.group.engine != "raft":
+        if self._node.cluster.engine != "raft":
             more = ""
         elif spare > 0:
             more = f"; {spare} more may fail"
@@ -140,7 +140,7 @@ class MemberFindings:
                 "itself.",
                 member=node.member_id,
             )
-        if node.group.lacks_space:
+        if node.cluster.lacks_space:
             yield no_space(
                 "The system that keeps the log has no space left. Writes are refused",
                 "Free space there, or raise its quota; the cluster then goes on by itself.",

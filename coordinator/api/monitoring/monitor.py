@@ -88,8 +88,8 @@ class Monitor:
 
     def findings(self) -> list[ClusterFinding]:
         """Return the current findings of this member and the reachable others, the worst first."""
-        reached = set(self._node.group.reachable_members())
-        received = self._node.group.statuses.received
+        reached = set(self._node.cluster.reachable_members())
+        received = self._node.cluster.statuses.received
         findings = list(self._findings.values())
         for member, report in received.items():
             if member in reached:
@@ -123,7 +123,7 @@ class Monitor:
         node = self._node
         others = [member for member in node.machine.members if member != node.member_id]
         if others:
-            node.group.statuses.ask(others)
+            node.cluster.statuses.ask(others)
         finders = (self._find_floods, *self._finders)
         self._deep_findings = [each for find in finders for each in self._run_finder(find, wall_ms)]
 
@@ -157,7 +157,7 @@ class Monitor:
         self._findings = findings
         own = self._node.member_id
         # The other members get only the findings that they can't make themselves.
-        self._node.group.statuses.findings = [
+        self._node.cluster.statuses.findings = [
             finding
             for finding in findings.values()
             if finding.member == own or finding.kind == "subscriber_stuck"
@@ -195,14 +195,14 @@ class Monitor:
     # ------------------------------------------------------------- metrics
 
     def _statuses(self) -> Iterator[Any]:
-        statuses = self._node.group.statuses
+        statuses = self._node.cluster.statuses
         if statuses.status is not None:
             yield statuses.status()
         for report in statuses.received.values():
             yield report.status
 
     def _slowest_peer_ms(self) -> float | None:
-        received = self._node.group.statuses.received.values()
+        received = self._node.cluster.statuses.received.values()
         return max((report.round_trip * 1000 for report in received), default=0.0)
 
     def _time_a_read(self) -> None:

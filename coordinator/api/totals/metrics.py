@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 def register(metrics: Metrics, node: Node, tallies: Sequence[Tally]) -> None:
     """Register the metrics that the domains share, and each domain's own."""
-    metrics.group = "What is stored"
+    metrics.section = "What is stored"
     for tally in tallies:
         tally.register(metrics, node)
     metrics.counter(

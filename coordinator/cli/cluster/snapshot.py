@@ -288,7 +288,7 @@ async def _restore_directory(
 def _shared_log(context: Context) -> SharedLog | None:
     """Return the shared log to restore into; None to restore into a data directory."""
     from coordinator.engines.select import shared_log_of
-    from coordinator.node.group import LogUnusable
+    from coordinator.node.cluster_view import LogUnusable
 
     flags = context.flags
     try:
@@ -313,7 +313,7 @@ async def _restore_log(
     from coordinator.domains import DOMAINS
     from coordinator.engines.shared.core.ports import LogError
     from coordinator.engines.shared.restore import restore_log
-    from coordinator.node.group import LogUnusable
+    from coordinator.node.cluster_view import LogUnusable
 
     try:
         restored = await restore_log(file, log, DOMAINS, revision)

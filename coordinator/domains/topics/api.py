@@ -23,8 +23,8 @@ from coordinator.domains.topics.planned.operations import OPERATIONS as PLANNED
 from coordinator.domains.topics.planned.operations import PUBLISH_ERRORS, PUBLISH_FIELDS
 from coordinator.domains.topics.planned.totals import PlannedTally
 from coordinator.domains.topics.publishing import check_publish, is_plain
-from coordinator.domains.topics.serving import serve_subscribe, serve_subscribers
 from coordinator.domains.topics.signals.operations import OPERATIONS as SIGNALS
+from coordinator.domains.topics.subscriptions import serve_subscribe, serve_subscribers
 from coordinator.domains.topics.totals import TopicTally
 from coordinator_sdk import errors
 from coordinator_sdk.errors import InvalidRequest, NotFound

@@ -20,8 +20,8 @@ from coordinator.domains.topics.consumers import rules as consumer_rules
 from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, MessageRecord, TopicRecord, read_topic
 from coordinator.domains.topics.patterns import pattern_prefix
+from coordinator.domains.topics.plain_publishes import plain_publishes
 from coordinator.domains.topics.planned import commands as planned
-from coordinator.domains.topics.publish_runs import plain_publishes
 from coordinator.domains.topics.signals import commands as signals
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token

@@ -10,7 +10,7 @@ from coordinator.api.monitoring.domain_events import DomainEvents
 from coordinator.api.monitoring.formatting import span
 from coordinator.domains.topics import model
 from coordinator.domains.topics.outstanding import Outstanding
-from coordinator.domains.topics.serving import feeds
+from coordinator.domains.topics.subscriptions import feeds
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
 
 if TYPE_CHECKING:

@@ -1,17 +1,17 @@
 """Delivers messages to subscriptions: by replay until they have caught up, then live.
 
 One `Fanout` carries the messages of a namespace. It decodes each published message once for all
-subscriptions, encodes each batch once per group and codec, and sends each connection one item with
-the ids of all its subscriptions that get it. A batch is what one turn of the loop published; a
-group is live subscriptions with the same pattern and header filter, not a consumer group.
+subscriptions, encodes each batch once per audience and codec, and sends each connection one item with
+the ids of all its subscriptions that get it. A batch is what one turn of the loop published; an
+audience is live subscriptions with the same pattern and header filter.
 
 A subscription is *live*, and gets these batches, or it *replays* at its own pace:
 
 1. It begins with `TopicReady`, and replays until nothing is left to read (`Replay`).
-2. In the same step it joins its group. Pending batches may still have messages that it has
+2. In the same step it joins its audience. Pending batches may still have messages that it has
    replayed: those are not above its revision, and are skipped.
 3. Without credit (the number of messages that its client still allows), or with a connection that
-   is full, it leaves the group before the batch that it cannot take, and replays from its
+   is full, it leaves the audience before the batch that it cannot take, and replays from its
    positions once it can continue. Nothing is buffered for it.
 
 No clock, no I/O: the state, the scheduling and the connections are passed in.
@@ -52,14 +52,14 @@ BATCH_MESSAGES_MAX = 500
 BATCH_BYTES_MAX = 256 << 10
 """Most payload bytes in one item, unless a single revision has more."""
 ROUTES_MAX = 10_000
-"""Most topics whose groups are cached."""
+"""Most topics whose audiences are cached."""
 POSITIONS_SHOWN_MAX = 1000
 """Most positions that are listed for one subscription."""
 SUBSCRIPTIONS_SHOWN_MAX = 1000
 _NAME_END = -10
 """Where the topic's name ends in the key of a message: a zero byte and the sequence follow."""
-GROUP_MEMBERS_MAX = 500
-"""Most subscriptions in a group; once a turn has served this many, other groups may wait."""
+AUDIENCE_MEMBERS_MAX = 500
+"""Most subscriptions in an audience; once a turn has served this many, other audiences may wait."""
 
 
 class Encoder(Protocol):
@@ -97,24 +97,24 @@ class Outlet(Protocol):
         """Report an unexpected exception, and end the streams ``ids`` with an error."""
 
 
-_GroupKey = tuple[int, str, tuple[tuple[str, str], ...]]
-"""Identifies a group: number, pattern and sorted header filter. The first `GROUP_MEMBERS_MAX`
-subscriptions with a pattern and filter are group number 0, the next ones group 1."""
+_AudienceKey = tuple[int, str, tuple[tuple[str, str], ...]]
+"""Identifies an audience: number, pattern and sorted header filter. The first `AUDIENCE_MEMBERS_MAX`
+subscriptions with a pattern and filter are audience number 0, the next ones audience 1."""
 
 
 @dataclass(slots=True, eq=False)
-class _PatternGroup:
+class _PatternAudience:
     """Live subscriptions with the same pattern and header filter, which get the same batches.
 
     Attributes:
         revision: Everything up to this revision was sent to the members.
-        positions: The last sequence of each topic that was sent while the group has existed.
+        positions: The last sequence of each topic that was sent while the audience has existed.
         filtered_out: Messages filtered out since the members were last sent their progress.
-        turns_waited: Turns in which it had something to send, but other groups went first.
+        turns_waited: Turns in which it had something to send, but other audiences went first.
     """
 
     headers: Mapping[str, str]
-    key: _GroupKey
+    key: _AudienceKey
     revision: int
     members: dict[LiveSubscription, None] = field(default_factory=dict)
     pending: list[TopicMessage] = field(default_factory=list)
@@ -139,7 +139,7 @@ class LiveSubscription:
         """Its remaining credit, in messages; None for any number."""
         self.first_sequence = request.position if request.start == SEQUENCE else 0
         """The first sequence wanted of topics for which the client sent no position."""
-        self.group: _PatternGroup | None = None
+        self.audience: _PatternAudience | None = None
         """Set while it is live."""
         self._fanout = fanout
         self._is_scheduled = False
@@ -154,7 +154,7 @@ class LiveSubscription:
         """Allow ``amount`` more messages."""
         if self.budget is not None:
             self.budget += amount
-            if self.group is None:
+            if self.audience is None:
                 self.schedule()
 
     def cancel(self) -> None:
@@ -171,7 +171,7 @@ class LiveSubscription:
 
     def _step(self) -> None:
         self._is_scheduled = False
-        if self.is_closed or self.group is not None or self.budget == 0:
+        if self.is_closed or self.audience is not None or self.budget == 0:
             return
         if self.outlet.defer(self.schedule):
             return
@@ -198,9 +198,9 @@ class LiveSubscription:
 
     def fall_behind(self) -> None:
         """Switch from live to replay, from the last batch that was sent."""
-        assert self.group is not None
-        self.replay.resume(self.group.revision, self.group.positions)
-        self.group = None
+        assert self.audience is not None
+        self.replay.resume(self.audience.revision, self.audience.positions)
+        self.audience = None
         self._fanout.mark_behind(self)
         self.schedule()
 
@@ -212,15 +212,15 @@ class LiveSubscription:
 
     def positions(self, limit: int) -> dict[str, int]:
         """Return the last sequence sent or reported as gone, for at most ``limit`` topics."""
-        later = self.group.positions if self.group is not None else {}
+        later = self.audience.positions if self.audience is not None else {}
         return self.replay.positions_with(later, limit)
 
     def lag(self, outstanding: Outstanding) -> int:
         """Count the messages that are still to be sent; if it is live, only this turn's."""
         replay = self.replay
-        if self.group is None:
+        if self.audience is None:
             return outstanding.count(self.request.pattern, replay.revision, replay.positions)
-        pending = [m for m in self.group.pending if m.revision > replay.revision]
+        pending = [m for m in self.audience.pending if m.revision > replay.revision]
         wanted = self.wanted(pending, 0) if self.first_sequence else None
         return len(pending if wanted is None else wanted)
 
@@ -270,12 +270,12 @@ class Fanout:
         self.behind: dict[LiveSubscription, int] = {}
         self.clock_ms = clock_ms
         self._name_at = len(systemkey.pack(namespace, model.DOMAIN, "message")) + 1
-        self._groups: dict[_GroupKey, _PatternGroup] = {}
-        self._patterns: Patterns[_PatternGroup] = Patterns()
-        self._routes: dict[bytes, tuple[str, list[_PatternGroup]]] = {}
-        """Cache of a topic's name and its matching groups, by the name's bytes in keys."""
-        self._pending: list[_PatternGroup] = []
-        """The groups that have messages to send."""
+        self._audiences: dict[_AudienceKey, _PatternAudience] = {}
+        self._patterns: Patterns[_PatternAudience] = Patterns()
+        self._routes: dict[bytes, tuple[str, list[_PatternAudience]]] = {}
+        """Cache of a topic's name and its matching audiences, by the name's bytes in keys."""
+        self._pending: list[_PatternAudience] = []
+        """The audiences that have messages to send."""
         self._revision = 0
 
     def subscribe(
@@ -303,7 +303,7 @@ class Fanout:
             if subscription.is_closed or (topic and not model.matches(pattern, topic)):
                 yield None
                 continue
-            if subscription.group is None:
+            if subscription.audience is None:
                 for _ in outstanding.scan(self.records(), pattern):
                     yield None
             yield subscription.info(outstanding)
@@ -314,42 +314,42 @@ class Fanout:
     def join(self, subscription: LiveSubscription) -> None:
         """Make a subscription live that has replayed everything."""
         request = subscription.request
-        key = _key_with_room(self._groups, request)
-        group = self._groups.get(key)
-        if group is None:
-            group = _PatternGroup(request.headers, key, subscription.replay.revision)
-            self._groups[key] = group
-            self._patterns.add(request.pattern, group)
+        key = _key_with_room(self._audiences, request)
+        audience = self._audiences.get(key)
+        if audience is None:
+            audience = _PatternAudience(request.headers, key, subscription.replay.revision)
+            self._audiences[key] = audience
+            self._patterns.add(request.pattern, audience)
             self._routes.clear()
-        group.members[subscription] = None
-        subscription.group = group
+        audience.members[subscription] = None
+        subscription.audience = audience
         self.behind.pop(subscription, None)
 
     def leave(self, subscription: LiveSubscription) -> None:
         """Remove a subscription."""
         self.subscriptions.pop(subscription, None)
         self.behind.pop(subscription, None)
-        if subscription.group is not None:
-            self._remove(subscription, subscription.group)
+        if subscription.audience is not None:
+            self._remove(subscription, subscription.audience)
 
-    def _remove(self, subscription: LiveSubscription, group: _PatternGroup) -> None:
-        del group.members[subscription]
-        if not group.members:
-            del self._groups[group.key]
-            self._patterns.remove(subscription.request.pattern, group)
+    def _remove(self, subscription: LiveSubscription, audience: _PatternAudience) -> None:
+        del audience.members[subscription]
+        if not audience.members:
+            del self._audiences[audience.key]
+            self._patterns.remove(subscription.request.pattern, audience)
             self._routes.clear()
 
     def lose_track(self) -> None:
         """Switch all subscriptions to replay, as events may have been missed."""
         self._pending = []
-        for group in list(self._groups.values()):
-            group.pending = []
-            for member in list(group.members):
-                self._remove(member, group)
+        for audience in list(self._audiences.values()):
+            audience.pending = []
+            for member in list(audience.members):
+                self._remove(member, audience)
                 member.fall_behind()
 
     def on_events(self, revision: int, events: Sequence[Event]) -> None:
-        """Queue the messages that one revision published for the groups that want them."""
+        """Queue the messages that one revision published for the audiences that want them."""
         self._revision = revision
         for event in events:
             if event.type != EventType.PUT:
@@ -358,90 +358,90 @@ class Fanout:
             route = self._routes.get(name)
             if route is None:
                 route = self._route(name, event.kv.key)
-            topic, groups = route
-            if groups:
+            topic, audiences = route
+            if audiences:
                 try:
                     message = model.message_view(topic, event.kv)
                 except Exception as error:
                     mark_culprit(error, event.kv.key)
                     raise
-                for group in groups:
-                    if group.headers and not group.headers.items() <= message.headers.items():
-                        group.filtered_out += 1
-                        if group.filtered_out == FILTER_SCAN_MAX:
-                            self._flush_soon(group)
+                for audience in audiences:
+                    if audience.headers and not audience.headers.items() <= message.headers.items():
+                        audience.filtered_out += 1
+                        if audience.filtered_out == FILTER_SCAN_MAX:
+                            self._flush_soon(audience)
                         continue
-                    if not group.pending:
-                        self._flush_soon(group)
-                    group.pending.append(message)
+                    if not audience.pending:
+                        self._flush_soon(audience)
+                    audience.pending.append(message)
 
-    def _flush_soon(self, group: _PatternGroup) -> None:
+    def _flush_soon(self, audience: _PatternAudience) -> None:
         if not self._pending:
             self.call_soon(self.flush)
-        self._pending.append(group)
+        self._pending.append(audience)
 
-    def _route(self, name: bytes, key: bytes) -> tuple[str, list[_PatternGroup]]:
+    def _route(self, name: bytes, key: bytes) -> tuple[str, list[_PatternAudience]]:
         if len(self._routes) >= ROUTES_MAX:
             self._routes.clear()
         topic = model.topic_of(key)
-        groups = self._patterns.match(topic)
-        self._routes[name] = topic, groups
-        return topic, groups
+        audiences = self._patterns.match(topic)
+        self._routes[name] = topic, audiences
+        return topic, audiences
 
     def flush(self) -> None:
-        """Send the pending messages; with very many subscriptions, some groups wait a turn."""
-        groups, self._pending = self._pending, []
-        later: list[_PatternGroup] = []
+        """Send the pending messages; with very many subscriptions, some audiences wait a turn."""
+        audiences, self._pending = self._pending, []
+        later: list[_PatternAudience] = []
         sent_to = 0
-        longest_wait = max([group.turns_waited for group in groups], default=0)
-        for group in sorted(groups, key=_send_order):
-            has_waited_longest = longest_wait and group.turns_waited == longest_wait
-            # A group with a full batch does not wait, or its backlog would keep growing.
+        longest_wait = max([audience.turns_waited for audience in audiences], default=0)
+        for audience in sorted(audiences, key=_send_order):
+            has_waited_longest = longest_wait and audience.turns_waited == longest_wait
+            # An audience with a full batch does not wait, or its backlog would keep growing.
             if (
-                sent_to >= GROUP_MEMBERS_MAX
-                and len(group.pending) < BATCH_MESSAGES_MAX
+                sent_to >= AUDIENCE_MEMBERS_MAX
+                and len(audience.pending) < BATCH_MESSAGES_MAX
                 and not has_waited_longest
             ):
-                group.turns_waited += 1
-                later.append(group)
+                audience.turns_waited += 1
+                later.append(audience)
                 continue
             if has_waited_longest:
-                longest_wait = 0  # Only one group per turn jumps the queue.
-            group.turns_waited = 0
-            sent_to += len(group.members)
+                longest_wait = 0  # Only one audience per turn jumps the queue.
+            audience.turns_waited = 0
+            sent_to += len(audience.members)
             try:
-                self._flush_group(group)
+                self._flush_audience(audience)
             except Exception as error:
-                for member in list(group.members):
+                for member in list(audience.members):
                     member.outlet.break_off([member.id], error)
                     member.cancel()
         if later:
             self._pending += later
             self.call_soon(self.flush)
 
-    def _flush_group(self, group: _PatternGroup) -> None:
-        pending, group.pending = group.pending, []
+    def _flush_audience(self, audience: _PatternAudience) -> None:
+        pending, audience.pending = audience.pending, []
         for batch in _batches(pending) if pending else ():
-            self._send(group, batch)
+            self._send(audience, batch)
             for message in batch:
-                group.positions[message.topic] = message.sequence
-            group.revision = batch[-1].revision
-        if group.filtered_out >= FILTER_SCAN_MAX:
-            self._send_progress(group)
+                audience.positions[message.topic] = message.sequence
+            audience.revision = batch[-1].revision
+        if audience.filtered_out >= FILTER_SCAN_MAX:
+            self._send_progress(audience)
 
-    def _send_progress(self, group: _PatternGroup) -> None:
+    def _send_progress(self, audience: _PatternAudience) -> None:
         """Send the members their progress, because many messages were filtered out."""
-        group.filtered_out, group.revision = 0, self._revision
-        for member in group.members:
+        audience.filtered_out, audience.revision = 0, self._revision
+        for member in audience.members:
             if not member.outlet.is_full:
                 member.outlet.send([member.id], TopicMessages([], self._revision))
 
-    def _send(self, group: _PatternGroup, batch: list[TopicMessage]) -> None:
+    def _send(self, audience: _PatternAudience, batch: list[TopicMessage]) -> None:
         """Send a batch to the members that can take it; the others fall behind."""
         ids: dict[tuple[Outlet, int], list[int]] = {}
         first, last, count = batch[0].revision, batch[-1].revision, len(batch)
-        group.revision = max(group.revision, first - 1)
-        for member in list(group.members):
+        audience.revision = max(audience.revision, first - 1)
+        for member in list(audience.members):
             replayed_to = member.replay.revision
             skip = 0
             if replayed_to >= first:
@@ -451,7 +451,7 @@ class Fanout:
             if not cost:
                 continue
             if member.outlet.is_full or (member.budget is not None and member.budget < cost):
-                self._remove(member, group)
+                self._remove(member, audience)
                 member.fall_behind()
                 continue
             if member.budget is not None:
@@ -470,17 +470,21 @@ class Fanout:
             outlet.deliver(members, last, value)
 
 
-def _key_with_room(groups: Mapping[_GroupKey, _PatternGroup], request: TopicSubscribe) -> _GroupKey:
+def _key_with_room(
+    audiences: Mapping[_AudienceKey, _PatternAudience], request: TopicSubscribe
+) -> _AudienceKey:
     selection = request.pattern, tuple(sorted(request.headers.items()))
     number = 0
-    while (group := groups.get((number, *selection))) and len(group.members) >= GROUP_MEMBERS_MAX:
+    while (audience := audiences.get((number, *selection))) and len(
+        audience.members
+    ) >= AUDIENCE_MEMBERS_MAX:
         number += 1
     return number, *selection
 
 
-def _send_order(group: _PatternGroup) -> tuple[int, int]:
-    """Sort key that serves the first group of each pattern first, and small before large."""
-    return group.key[0], len(group.members)
+def _send_order(audience: _PatternAudience) -> tuple[int, int]:
+    """Sort key that serves the first audience of each pattern first, and small before large."""
+    return audience.key[0], len(audience.members)
 
 
 def _batches(messages: list[TopicMessage]) -> list[list[TopicMessage]]:

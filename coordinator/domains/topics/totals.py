@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from coordinator.api.totals.grants import name_of
 from coordinator.api.totals.tally import Named, NamedTally
 from coordinator.domains.topics import model
-from coordinator.domains.topics.serving import feeds
 from coordinator.domains.topics.signals.exchange import exchange_of
+from coordinator.domains.topics.subscriptions import feeds
 from coordinator.metrics import by_label
 from coordinator.wire import systemkey
 

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node")
 
 FIRST_INDEX: Final = 1
-"""A new group starts as if from a snapshot at this index that lists its members."""
+"""A new cluster starts as if from a snapshot at this index that lists its members."""
 FIRST_TERM: Final = 1
 UNCOMMITTED_BYTES_MAX: Final = 64 << 20
 """Limit on the payload that a leader has proposed but not committed; more is refused."""
@@ -76,7 +76,7 @@ class Booted(OpenedMember):
 
     @property
     def is_only_voter(self) -> bool:
-        """Whether the group has no other voter."""
+        """Whether the cluster has no other voter."""
         return self.machine.conf_state.voters == (self.identity.member_id,)
 
 
@@ -130,7 +130,7 @@ async def boot(
             peers = dict(origin.peers) if origin else await _rejoin_peers(config, identity, inquire)
         elif machine.index == 0:
             origin = origin or await _former_origin(config, identity, environment, inquire)
-            await _begin_group(machine, identity, origin.members, store, log, contents)
+            await _begin_cluster(machine, identity, origin.members, store, log, contents)
         elif machine.index > contents.last_index:
             await _drop_log(machine, log, contents)
         if machine.index:
@@ -215,7 +215,7 @@ def raft_config(
     )
 
 
-async def _begin_group(
+async def _begin_cluster(
     machine: Machine,
     identity: MemberIdentity,
     members: Sequence[Member],
@@ -223,12 +223,12 @@ async def _begin_group(
     log: LogWriter,
     contents: LogContents,
 ) -> None:
-    """Bootstrap a new group, or finish a bootstrap that was interrupted.
+    """Bootstrap a new cluster, or finish a bootstrap that was interrupted.
 
     Args:
         machine: The empty state.
         identity: This member's identity.
-        members: The initial members; empty for a group of one.
+        members: The initial members; empty for a cluster of one.
         store: The state database.
         log: The log.
         contents: The recovered contents of the log.
@@ -265,7 +265,7 @@ async def _mark_joiner(log: LogWriter, contents: LogContents) -> None:
 
 
 def _is_joiner(contents: LogContents) -> bool:
-    """Return whether the log waits for its first snapshot; a new group's log starts with one."""
+    """Return whether the log waits for its first snapshot; a new cluster's log starts with one."""
     is_empty = contents.install is None and contents.last_index == 0
     return is_empty and contents.hard_state.term > 0
 
@@ -299,7 +299,7 @@ async def _drop_log(machine: Machine, log: LogWriter, contents: LogContents) -> 
 
 
 def first_snapshot(members: Sequence[int], contents: LogContents) -> SnapshotMetadata:
-    """Return the snapshot that a new group starts from; it lists all members as voters.
+    """Return the snapshot that a new cluster starts from; it lists all members as voters.
 
     Raises:
         StateDamaged: The log is not new, so the state database must have been lost.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.engines.raft.boot import Booted, boot
-from coordinator.engines.raft.group import RaftGroup
+from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator.net.peers.network import StreamNetwork
 
 if TYPE_CHECKING:
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from coordinator.config import Config
     from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.net.tls.credentials import TlsCredentials
+    from coordinator.node.cluster_view import ClusterHost
     from coordinator.node.environment import Environment
-    from coordinator.node.group import GroupHost
     from coordinator.replica.effects import OnEvents
     from coordinator.state.domain import Domain
 
@@ -41,10 +41,10 @@ class RaftEngine:
         self._booted = await boot(config, domains, environment, on_events, self._network.inquire)
         return self._booted
 
-    def group(self, host: GroupHost) -> RaftGroup:
+    def cluster_view(self, host: ClusterHost) -> RaftClusterView:
         """Build the booted member's view of its cluster, not yet started."""
         assert self._network is not None
-        return RaftGroup(self._booted, self._network, host)
+        return RaftClusterView(self._booted, self._network, host)
 
     async def close(self) -> None:
         """Close the peer network."""

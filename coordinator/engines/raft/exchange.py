@@ -52,7 +52,7 @@ OTHER_DIRECTORY: Final = "other data directory"
 """The peer's data directory is not the one that it has voted with."""
 TWO_PROCESSES: Final = "two processes"
 """A newer process runs as the same member, from a copy of its data directory."""
-RUNS_KEPT: Final = 16
+INCARNATIONS_KEPT: Final = 16
 """Incarnations remembered for each member."""
 MSG_SNAP: Final = MessageType.MSG_SNAP
 COMMIT_SECONDS: Final = 0.005
@@ -67,12 +67,12 @@ class _Incarnations:
     """The processes that have sent a hello as one member.
 
     Attributes:
-        runs: Their incarnations, in order of first appearance.
+        seen: Their incarnations, in order of first appearance.
         returned: Incarnations that sent a hello again after another one had.
         latest: The incarnation of the last hello.
     """
 
-    runs: list[int]
+    seen: list[int]
     returned: set[int]
     latest: int = 0
 
@@ -84,7 +84,7 @@ class Peers:
     Implements `coordinator.net.peers.interfaces.PeerHandler`.
 
     Attributes:
-        incarnation: Identifies this process among all runs of the member.
+        incarnation: Identifies this process among all starts of the member.
         own_urls: This member's peer URLs, used until the replicated state has them.
         schedule: Requests a turn of the node's loop.
         on_refused: Called with the reason if a peer refuses this member permanently.
@@ -116,7 +116,7 @@ class Peers:
         self.heard_ms: dict[int, int] = {}
         self._commits_timer: asyncio.TimerHandle | None = None
         self._peer_urls: Mapping[int, tuple[str, ...]] = {}
-        self._runs: dict[int, _Incarnations] = {}
+        self._incarnations: dict[int, _Incarnations] = {}
         self._unknown: dict[int, tuple[str, ...]] = {}
 
     @property
@@ -247,17 +247,17 @@ class Peers:
         A hello may arrive late, long after its process ended. So a newer process counts only once
         it has sent a hello again after another one did, which shows that both are running.
         """
-        run = hello.incarnation
-        history = self._runs.setdefault(hello.member, _Incarnations([], set()))
-        if run in history.runs:
+        incarnation = hello.incarnation
+        history = self._incarnations.setdefault(hello.member, _Incarnations([], set()))
+        if incarnation in history.seen:
             if run != history.latest:
-                history.returned.add(run)
+                history.returned.add(incarnation)
         else:
-            history.runs.append(run)
-            del history.runs[:-RUNS_KEPT]
-            history.returned.intersection_update(history.runs)
+            history.seen.append(incarnation)
+            del history.seen[:-INCARNATIONS_KEPT]
+            history.returned.intersection_update(history.seen)
         history.latest = run
-        later = history.runs[history.runs.index(run) + 1 :]
+        later = history.seen[history.seen.index(incarnation) + 1 :]
         return not history.returned.isdisjoint(later)
 
     def refused(self, member: int, reason: str) -> None:

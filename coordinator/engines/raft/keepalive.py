@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
-from coordinator.node.group import OnLeaseTimes
+from coordinator.node.cluster_view import OnLeaseTimes
 from coordinator.replica.effects import no_leader
 from coordinator.wire.peer import Renew, Renewed
 from coordinator_sdk.errors import CoordinatorError
@@ -37,7 +37,7 @@ class Keepalive:
     Args:
         replica: This member's replica.
         outbox: Queues frames for the peers.
-        first_call: The first call number. It must be far from those of this member's earlier runs,
+        first_call: The first call number. It must be far from those of this member's earlier starts,
             which the leader may still answer.
         timeout_ms: How long to wait for a leader's answer.
     """

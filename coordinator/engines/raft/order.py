@@ -41,7 +41,7 @@ class RaftOrder:
     Args:
         raw: The consensus core, with asynchronous storage writes, over ``log``.
         log: The entries in memory that are durable; written by ``persisted`` only.
-        incarnation: Differs between runs of this member; makes read contexts unique.
+        incarnation: Differs between starts of this member; makes read contexts unique.
     """
 
     def __init__(self, raw: RawNode, log: ReplicaLog, *, incarnation: int) -> None:
@@ -126,7 +126,7 @@ class RaftOrder:
     def _note_in_flight(self, proposals: list[Proposal], first: int) -> None:
         term = self.raw.term
         if len(proposals) > 1 and None not in map(_answer_all_of, proposals):
-            # A run from local clients: all have a `done` callback, and none has `placed`.
+            # A batch from local clients: all have a `done` callback, and none has `placed`.
             for proposal in proposals:
                 proposal.term = term
             self._in_flight.update(zip(count(first), proposals, strict=False))

@@ -18,8 +18,8 @@ from coordinator.engines.shared.core.order import SharedOrder, begin
 from coordinator.engines.shared.core.ports import LogError, LogUnreachable, SharedLog
 from coordinator.engines.shared.driver import require_cluster, unusable
 from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
+from coordinator.node.cluster_view import ReleaseTooOld
 from coordinator.node.environment import DiskDirectory
-from coordinator.node.group import ReleaseTooOld
 from coordinator.node.opened import OpenedMember
 from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.replica import Replica

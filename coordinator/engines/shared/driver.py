@@ -19,7 +19,7 @@ from coordinator.engines.shared.core.ports import (
     LogUnreachable,
 )
 from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
-from coordinator.node.group import LogUnusable
+from coordinator.node.cluster_view import LogUnusable
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from coordinator.engines.shared.boot import BootedReplica
     from coordinator.engines.shared.core.order import LogRequest
     from coordinator.engines.shared.core.ports import LoggedBatch
-    from coordinator.node.group import GroupHost
+    from coordinator.node.cluster_view import ClusterHost
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -76,7 +76,7 @@ class LogDriver:
     def __init__(
         self,
         booted: BootedReplica,
-        host: GroupHost,
+        host: ClusterHost,
         *,
         on_batches: Callable[[list[LoggedBatch]], None],
         on_appending: Callable[[], None],

@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.engines.shared.boot import BootedReplica, boot_replica
-from coordinator.engines.shared.group import SharedGroup
+from coordinator.engines.shared.cluster_view import SharedClusterView
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from coordinator.config import Config
     from coordinator.engines.shared.core.ports import SharedLog
+    from coordinator.node.cluster_view import ClusterHost
     from coordinator.node.environment import Environment
-    from coordinator.node.group import GroupHost
     from coordinator.replica.effects import OnEvents
     from coordinator.state.domain import Domain
 
@@ -41,12 +41,12 @@ class SharedEngine:
         self._booted = await boot_replica(config, domains, environment, on_events, self._shared_log)
         return self._booted
 
-    def group(self, host: GroupHost) -> SharedGroup:
+    def cluster_view(self, host: ClusterHost) -> SharedClusterView:
         """Build the booted replica's view of its cluster, not yet started."""
-        return SharedGroup(self._booted, host)
+        return SharedClusterView(self._booted, host)
 
     async def close(self) -> None:
-        """Do nothing: the group closes the log when it stops, and so does a failed boot."""
+        """Do nothing: the cluster view closes the log when it stops, and so does a failed boot."""
 
     @property
     def peer_credentials(self) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.engines.shared import streams
 from coordinator.engines.shared.core.batch import LogPlace, facts_of
 from coordinator.engines.shared.retry import LogRetry
-from coordinator.node.group import LogUnusable
+from coordinator.node.cluster_view import LogUnusable
 from coordinator.node.snapshots.restore import Restored, prepare_new_cluster, write_first_state
 from coordinator.storage.backup import restore_backup
 from coordinator.storage.state import StateStore

@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
     from coordinator.engines.shared.boot import BootedReplica
     from coordinator.engines.shared.core.ports import LoggedBatch, SnapshotManifest
+    from coordinator.node.cluster_view import ClusterHost
     from coordinator.node.faults.comparison import Comparison
-    from coordinator.node.group import GroupHost
 
 _log = logging.getLogger("coordinator.node.shared_log")
 
@@ -81,7 +81,7 @@ def etcd_pause_ms(nbytes: int) -> int:
 class SnapshotWriter:
     """Periodically writes the state into the shared log, and trims the log."""
 
-    def __init__(self, booted: BootedReplica, host: GroupHost, comparison: Comparison) -> None:
+    def __init__(self, booted: BootedReplica, host: ClusterHost, comparison: Comparison) -> None:
         self._log = booted.shared_log
         self._order = order = booted.order
         self._replica = booted.replica

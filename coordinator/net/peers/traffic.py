@@ -77,7 +77,7 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
         own: Id of this member.
         links: Returns the state of its links.
     """
-    metrics.group = "Other members"
+    metrics.section = "Other members"
     local = ("Local", f"{own:x}")
 
     def counted(label: str, field: str) -> Callable[[], list[Sample]]:

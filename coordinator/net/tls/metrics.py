@@ -26,7 +26,7 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
             for kind, at_s in port.expiries_s().items()
         ]
 
-    metrics.group = "Certificates"
+    metrics.section = "Certificates"
     metrics.gauge(
         "coordinator_tls_expiry_timestamp_seconds",
         "Unix time at which a certificate, the last authority or a list of revocations expires.",

@@ -200,7 +200,7 @@ def require_leader(node: Node) -> None:
     Raises:
         StatusError: The member knows no leader, or has lost contact with the quorum.
     """
-    if not node.replica.standing.lead or node.group.leader_watch.is_leaderless:
+    if not node.replica.standing.lead or node.cluster.leader_watch.is_leaderless:
         raise etcd_error(NO_LEADER)
 
 

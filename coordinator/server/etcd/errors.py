@@ -82,7 +82,7 @@ _TEXTS: dict[Code, tuple[str, ...]] = {
     ),
     Code.UNKNOWN: (NO_ELECTION_LEADER, NOT_ELECTED, LEADER_MISSING, SESSION_EXPIRED),
 }
-_CODE_OF_TEXT = {text: code for code, group in _TEXTS.items() for text in group}
+_CODE_OF_TEXT = {text: code for code, texts in _TEXTS.items() for text in texts}
 
 # The first matching class decides, so subclasses come first. An empty text keeps the error's own.
 _STATUS_OF_CLASS: tuple[tuple[type[CoordinatorError], Code, str], ...] = (

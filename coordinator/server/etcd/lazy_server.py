@@ -57,7 +57,7 @@ class LazyEtcdServer:
 
     def register(self, metrics: Metrics) -> None:
         """Register the metrics of calls; they have no samples before the first client."""
-        metrics.group = "Clients of etcd"
+        metrics.section = "Clients of etcd"
         metrics.counter(
             "grpc_server_started_total",
             "Calls started by etcd clients, over gRPC or the JSON gateway.",

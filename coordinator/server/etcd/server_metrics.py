@@ -22,13 +22,13 @@ ROUND_TRIP_BOUNDS: Final = (0.0001, 0.0002, 0.0004, 0.0008, 0.0016, 0.0032, *DIS
 def register(metrics: Metrics, serving: Serving) -> None:
     """Register these metrics."""
     node = serving.node
-    group, replica = node.group, node.replica
-    metrics.group = "For etcd's alerts and dashboards"
+    cluster, replica = node.cluster, node.replica
+    metrics.section = "For etcd's alerts and dashboards"
     gauge, counter = metrics.gauge, metrics.counter
     metrics.histogram(
         "etcd_disk_backend_commit_duration_seconds",
         "Duration of commits to the state database; no client waits for them.",
-        group.commit_times,
+        cluster.commit_times,
     )
     gauge(
         "etcd_mvcc_db_total_size_in_use_in_bytes",
@@ -38,7 +38,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     counter(
         "etcd_server_leader_changes_seen_total",
         "Changes of the leader that this member has seen.",
-        lambda: group.leader_watch.leaders_seen,
+        lambda: cluster.leader_watch.leaders_seen,
     )
     gauge(
         "etcd_server_proposals_pending",
@@ -66,7 +66,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     gauge("os_fd_used", "The same as `process_open_fds`.", open_files)
     gauge("os_fd_limit", "The same as `process_max_fds`.", open_files_max)
     _register_constants(metrics, f"{node.member_id:x}")
-    _register_round_trips(metrics, group.links)
+    _register_round_trips(metrics, cluster.links)
 
 
 def _register_constants(metrics: Metrics, member: str) -> None:

@@ -31,6 +31,7 @@ from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import stop
 from coordinator.api.retries import retry_error
 from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
+from coordinator.server.websocket.batch_proposals import propose_batch
 from coordinator.server.websocket.greeting import Greeting, greet, record_departure
 from coordinator.server.websocket.handshake import (
     admit_upgrade,
@@ -41,7 +42,6 @@ from coordinator.server.websocket.handshake import (
 )
 from coordinator.server.websocket.large_changes import ConnectionLargeChanges
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
-from coordinator.server.websocket.run_proposals import propose_run
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
@@ -60,7 +60,7 @@ if TYPE_CHECKING:
 WRITE_HIGH_BYTES = 262_144
 """A client with this many unsent bytes counts as slow."""
 REQUESTS_PER_TURN = 64
-"""How many requests of a frame are served in one turn; a run of plain changes is never split."""
+"""How many requests of a frame are served in one turn; a batch of plain changes is never split."""
 BEFORE_HELLO = (Login, Reauthenticate)
 _CONTROL = 0x08  # Set in the opcodes of control frames.
 _frame_start = struct.Struct(">BBH").unpack_from
@@ -395,7 +395,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._accounts.count(self.caller.origin, len(requests))
         self._serving.dispatcher.check_sizes(len(payload), requests, failures)
         for id, failed in failures:
-            self._in_flight += 1
+            self.in_flight += 1
             self.fail(id, retry_error(self, id, failed))
         if len(payload) > SMALL_BYTES:
             self._count_large(requests, len(payload))
@@ -404,16 +404,16 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._is_greeted
             and not self._backlog
             and not self.is_full
-            and self._in_flight + count <= self.limits.in_flight
+            and self.in_flight + count <= self.limits.in_flight
         ):
-            self._in_flight += count
+            self.in_flight += count
             self.sent_ms = sent_ms
             table, plain, position = self._table, self._plain, 0
             while position < count:
                 request = requests[position]
                 kind = type(request.body)
                 if kind in plain:
-                    proposed = propose_run(self, requests, position, plain[kind])
+                    proposed = propose_batch(self, requests, position, plain[kind])
                     if proposed:
                         dispatcher = self._serving.dispatcher
                         dispatcher.count(kind, proposed)
@@ -428,7 +428,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 except Exception as error:
                     self.fail(request.id, error)
                 if REQUESTS_PER_TURN <= position < count:
-                    self._in_flight -= count - position
+                    self.in_flight -= count - position
                     self._backlog.extend([(each, sent_ms) for each in requests[position:]])
                     self._wait_for_turn()
                     break
@@ -439,7 +439,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     def _count_large(self, requests: Sequence[Request[Any]], size: int) -> None:
         id = self._large.take(requests, size)
         if id is not None:
-            self._opening.add(id)  # Answers check this one set, which is usually empty.
+            self.opening.add(id)  # Answers check this one set, which is usually empty.
 
     def pump(self) -> None:
         """Serve waiting requests as far as the limits allow, and pause reading while any wait."""
@@ -449,13 +449,13 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self._wait_for_turn()
                 break
             if not self._is_greeted:
-                if self._in_flight:
+                if self.in_flight:
                     break
                 self._greet(backlog.popleft()[0])
                 continue
-            if self._in_flight >= limit or self.is_full:
+            if self.in_flight >= limit or self.is_full:
                 break
-            self._in_flight += 1
+            self.in_flight += 1
             request, self.sent_ms = backlog.popleft()
             self._serve(request)
             served += 1
@@ -488,7 +488,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     # ------------------------------------------------------------- the greeting
 
     def _greet(self, request: Request[Any]) -> None:
-        self._in_flight += 1
+        self.in_flight += 1
         if type(request.body) in BEFORE_HELLO:
             self._serve(request)
         else:
@@ -504,11 +504,11 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def answer(self, id: int, revision: int, result: Struct | Raw | None) -> None:
         """Answer request ``id``."""
-        self._in_flight -= 1
+        self.in_flight -= 1
         if self.clocks:
             stop(self.clocks, id)
-        if self._opening:
-            self._opening.discard(id)
+        if self.opening:
+            self.opening.discard(id)
             self._large.answered(id)
         self.put(self.codec.encode_result(id, revision, result))
 
@@ -516,7 +516,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Answer request ``id`` with a struct whose list may be too long to encode in one turn."""
         self.answer(id, revision, await encoded_in_turns(self.node, self.codec, result))
 
-    def answer_run(self, answers: list[tuple[int, int, Any]]) -> None:
+    def answer_batch(self, answers: list[tuple[int, int, Any]]) -> None:
         """Answer several plain changes, given by their ids, revisions and results."""
         encode = self.codec.encode_result
         try:
@@ -525,13 +525,13 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             for id, _, _ in answers:
                 self.fail(id, error)
             return
-        self._in_flight -= len(answers)
+        self.in_flight -= len(answers)
         if self.clocks:
             for id, _, _ in answers:
                 stop(self.clocks, id)
-        if self._opening:
-            for id in self._opening.intersection([id for id, _, _ in answers]):
-                self._opening.discard(id)
+        if self.opening:
+            for id in self.opening.intersection([id for id, _, _ in answers]):
+                self.opening.discard(id)
                 self._large.answered(id)
         self.put(items[0])
         if self._items and not self.parts.waiting:
@@ -545,9 +545,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self.clocks:
             stop(self.clocks, id)
         stream = self.close_stream(id)
-        if stream is None or id in self._opening:
-            self._in_flight -= 1
-            self._opening.discard(id)
+        if stream is None or id in self.opening:
+            self.in_flight -= 1
+            self.opening.discard(id)
             self._large.answered(id)
         if stream is not None:
             stream.cancel()

@@ -71,7 +71,7 @@ def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
     connection.greeting = greeting = Greeting(connection, request.id, request.body)
     if GRANTS in greeting.features:
         connection.grants = NewGrants(connection)
-    if not (connection.node.group.leader_watch.is_leaderless and greeting.stay()):
+    if not (connection.node.cluster.leader_watch.is_leaderless and greeting.stay()):
         greeting.register()
 
 
@@ -156,7 +156,7 @@ class Greeting:
         """Answer without registration if no leader can be reached, so that the client may read."""
         if self._is_answered or self._connection.is_closed:
             return
-        if self._connection.node.group.reaches_leader():
+        if self._connection.node.cluster.reaches_leader():
             self._schedule_leader_check()
         else:
             self.is_early = True
@@ -170,9 +170,9 @@ class Greeting:
         if self._is_answered:
             connection.announce()
         else:
-            group = connection.node.group
+            cluster = connection.node.cluster
             # The client takes a leaderless time of 0 to mean that it is registered.
-            alone = max(1, group.leader_watch.leaderless_ms), group.reachable_members()
+            alone = max(1, cluster.leader_watch.leaderless_ms), cluster.reachable_members()
             self._answer(connection.node.revision, hello.client, is_known=False, alone=alone)
         return True
 

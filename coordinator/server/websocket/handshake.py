@@ -89,7 +89,7 @@ def frame_of(connection: WebSocketConnection, items: Sequence[bytes]) -> bytes:
         machine.members_version,
         replica.now_ms,
         # At least 1 while the client's registration is pending.
-        node.group.leader_watch.leaderless_ms or int(greeting is not None and greeting.is_early),
+        node.cluster.leader_watch.leaderless_ms or int(greeting is not None and greeting.is_early),
     )
     return connection.codec.join_frame(header, items)
 

@@ -132,11 +132,13 @@ class Selection:
         if self._is_reversed:
             kvs.reverse()
         elif self._needs_sorting:
-            runs = []
+            chunks = []
             for start in range(0, len(kvs), SORT_CHUNK_RECORDS):
-                runs.append(_ordered(op, kvs[start : start + SORT_CHUNK_RECORDS]))
+                chunks.append(_ordered(op, kvs[start : start + SORT_CHUNK_RECORDS]))
                 yield
-            merged = merge(*runs, key=_SORT_KEYS[op.sort_target], reverse=op.sort_order == _DESCEND)
+            merged = merge(
+                *chunks, key=_SORT_KEYS[op.sort_target], reverse=op.sort_order == _DESCEND
+            )
             kvs = []
             while not 0 < self._keep_max <= len(kvs) and (
                 chunk := list(islice(merged, SORT_CHUNK_RECORDS))

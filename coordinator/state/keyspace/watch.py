@@ -42,8 +42,8 @@ from .watcher import (
     Fetch,
     Lag,
     LocalSink,
-    SinkGroup,
-    SpanGroup,
+    SinkAudience,
+    SpanAudience,
     Watcher,
     WatcherState,
     WatchFilter,
@@ -61,8 +61,8 @@ FETCH_REVISIONS_MAX: Final = 1000
 
 DELIVERIES_MAX: Final = 250
 """Limit on deliveries to clients per turn; the remaining watchers catch up between other work."""
-FEW_GROUPS_MAX: Final = 5
-"""A span with at most this many sink groups has the higher limit `DELIVERIES_TO_FEW_MAX`, so that a
+FEW_AUDIENCES_MAX: Final = 5
+"""A span with at most this many sink audiences has the higher limit `DELIVERIES_TO_FEW_MAX`, so that a
 crowd on another span does not delay it."""
 DELIVERIES_TO_FEW_MAX: Final = 1000
 """Limit on deliveries per turn for such spans."""
@@ -72,8 +72,8 @@ DELIVERY_EVENTS: Final = 20
 LOCAL_STREAM: Final = 0
 """The id of the only stream of a `LocalSink`."""
 
-_Hit = tuple[SpanGroup, tuple[int, ...]]
-"""A group, and the positions of the events in its span."""
+_Hit = tuple[SpanAudience, tuple[int, ...]]
+"""An audience, and the positions of the events in its span."""
 _Batches = dict[tuple[WatchFilter, tuple[int, ...]], EncodedBatch | None]
 
 
@@ -96,8 +96,8 @@ class WatchHub:
         self._log = log
         self.latest = log.last
         self._is_publishing = False
-        self._matcher: Matcher[SpanGroup] = Matcher()
-        self._groups: dict[Span, SpanGroup] = {}
+        self._matcher: Matcher[SpanAudience] = Matcher()
+        self._audiences: dict[Span, SpanAudience] = {}
         self._sinks: dict[EventSink, dict[int, Watcher]] = {}
         self._waiting: dict[int, dict[Watcher, None]] = {}
         """Watchers that start at a future revision, by that revision."""
@@ -128,7 +128,7 @@ class WatchHub:
             return
         assert revision == self.revision + 1, "every revision is published once, in order"
         self.revision = self.latest = revision
-        if self._groups:
+        if self._audiences:
             self._deliver_all(events)
         if self._waiting:
             self._wake(self._waiting.pop(revision + 1, ()))
@@ -146,18 +146,20 @@ class WatchHub:
                 self.publish(revision, events)
             return
         self.revision = self.latest = first + len(changes) - 1
-        if self._groups:
+        if self._audiences:
             self._deliver_all([event for events in changes for event in events])
 
     def _deliver_all(self, events: Events) -> None:
         """Deliver events to the synced watchers that match them."""
-        hits: dict[SpanGroup, list[int]] = {}
+        hits: dict[SpanAudience, list[int]] = {}
         match = self._matcher.match
         for number, (space, event) in enumerate(events):
-            for group in match(space, event.kv.key):
-                hits.setdefault(group, []).append(number)
+            for audience in match(space, event.kv.key):
+                hits.setdefault(audience, []).append(number)
         if hits:
-            self._deliver([(group, tuple(numbers)) for group, numbers in hits.items()], events)
+            self._deliver(
+                [(audience, tuple(numbers)) for audience, numbers in hits.items()], events
+            )
 
     def publish_steps(self, revision: int, events: Events) -> Steps[None]:
         """Deliver a revision to the synced watchers, all events a watcher sees in one item.
@@ -176,7 +178,7 @@ class WatchHub:
         events = self._with_derived(events)
         self.latest = revision
         self._is_publishing = True
-        hits: dict[SpanGroup, list[int]] = {}
+        hits: dict[SpanAudience, list[int]] = {}
         match = self._matcher.match
         watched = self._matcher.spaces  # Nobody joins meanwhile.
         for start in range(0, len(events), CHUNK_KEYS):
@@ -184,10 +186,10 @@ class WatchHub:
                 yield
             for number, (space, event) in enumerate(events[start : start + CHUNK_KEYS], start):
                 if space in watched:
-                    for group in match(space, event.kv.key):
-                        hits.setdefault(group, []).append(number)
+                    for audience in match(space, event.kv.key):
+                        hits.setdefault(audience, []).append(number)
         self.revision = revision
-        self._deliver([(group, tuple(numbers)) for group, numbers in hits.items()], events)
+        self._deliver([(audience, tuple(numbers)) for audience, numbers in hits.items()], events)
         self._wake(self._waiting.pop(revision + 1, ()))
 
     def _with_derived(self, events: Events) -> Events:
@@ -207,51 +209,53 @@ class WatchHub:
         self._is_publishing = True
         batches: _Batches = {}
         try:
-            for group, numbers in hits:
-                self._deliver_group(group, numbers, events, batches)
+            for audience, numbers in hits:
+                self._deliver_audience(audience, numbers, events, batches)
         finally:
             self._is_publishing = False
 
-    def _deliver_group(
-        self, group: SpanGroup, numbers: tuple[int, ...], events: Events, batches: _Batches
+    def _deliver_audience(
+        self, audience: SpanAudience, numbers: tuple[int, ...], events: Events, batches: _Batches
     ) -> None:
         revision = self.revision
         deliveries_max = (
-            DELIVERIES_MAX if len(group.sink_groups) > FEW_GROUPS_MAX else DELIVERIES_TO_FEW_MAX
+            DELIVERIES_MAX
+            if len(audience.sink_audiences) > FEW_AUDIENCES_MAX
+            else DELIVERIES_TO_FEW_MAX
         )
-        for sink_group in tuple(group.sink_groups.values()):
-            # Groups that hit the same events share what is encoded.
-            place = (sink_group.variant, numbers)
+        for sink_audience in tuple(audience.sink_audiences.values()):
+            # Audiences that hit the same events share what is encoded.
+            place = (sink_audience.variant, numbers)
             if place in batches:
                 batch = batches[place]
             else:
-                seen = sink_group.variant.view([events[number][1] for number in numbers])
+                seen = sink_audience.variant.view([events[number][1] for number in numbers])
                 last = seen[-1].kv.mod_revision if seen else 0
                 batch = EncodedBatch(WatchEvents(last, seen)) if seen else None
                 batches[place] = batch
-            if batch is None or not sink_group.watchers:
+            if batch is None or not sink_audience.watchers:
                 continue
             item = batch.item
             assert isinstance(item, WatchEvents)
             first = item.events[0].kv.mod_revision
             # Several revisions must fit the credit; a single one is sent whole, even beyond it.
             exceeds_credit = (
-                first < revision and sink_group.spent + len(item.events) > sink_group.ends_at
+                first < revision and sink_audience.spent + len(item.events) > sink_audience.ends_at
             )
             # The server's own watches are exempt from the limit per turn: there are few of them.
             must_wait = (
-                self._deliveries >= deliveries_max and type(sink_group.sink) is not LocalSink
+                self._deliveries >= deliveries_max and type(sink_audience.sink) is not LocalSink
             )
-            if exceeds_credit or sink_group.sink.is_full or must_wait:
-                for watcher in tuple(sink_group.watchers.values()):
+            if exceeds_credit or sink_audience.sink.is_full or must_wait:
+                for watcher in tuple(sink_audience.watchers.values()):
                     self._fall_behind(watcher, first)
                 continue
-            sink_group.spent += len(item.events)
-            sink_group.delivered = revision
+            sink_audience.spent += len(item.events)
+            sink_audience.delivered = revision
             self._deliveries += 1
-            sink_group.sink.deliver(sink_group.ids(), item.revision, batch)
-            if sink_group.spent >= sink_group.ends_at:
-                for watcher in sink_group.exhausted():
+            sink_audience.sink.deliver(sink_audience.ids(), item.revision, batch)
+            if sink_audience.spent >= sink_audience.ends_at:
+                for watcher in sink_audience.exhausted():
                     self._fall_behind(watcher, revision + 1)
 
     def _wake(self, watchers: Iterable[Watcher]) -> None:
@@ -357,34 +361,36 @@ class WatchHub:
         elif not watcher.has_credit:
             watcher.state = WatcherState.BLOCKED
         elif watcher.next_revision <= self.revision or self._is_publishing:
-            # Nobody joins while a revision is being published: the group may have had it already.
+            # Nobody joins while a revision is being published: the audience may have had it already.
             self._lagging.add(watcher)
         else:
             self._join(watcher)
 
     def _join(self, watcher: Watcher) -> None:
-        group = self._groups.get(watcher.span)
-        if group is None:
-            group = self._groups[watcher.span] = SpanGroup(watcher.span)
-            self._matcher.add(watcher.span, group)
+        audience = self._audiences.get(watcher.span)
+        if audience is None:
+            audience = self._audiences[watcher.span] = SpanAudience(watcher.span)
+            self._matcher.add(watcher.span, audience)
         place = (watcher.sink, watcher.variant)
-        sink_group = group.sink_groups.get(place)
-        if sink_group is None:
-            sink_group = group.sink_groups[place] = SinkGroup(group, watcher.sink, watcher.variant)
-        sink_group.add(watcher)
+        sink_audience = audience.sink_audiences.get(place)
+        if sink_audience is None:
+            sink_audience = audience.sink_audiences[place] = SinkAudience(
+                audience, watcher.sink, watcher.variant
+            )
+        sink_audience.add(watcher)
         watcher.state = WatcherState.SYNCED
 
     def _leave(self, watcher: Watcher) -> None:
-        sink_group = watcher.sink_group
-        assert sink_group is not None, "only a synced watcher has a group to leave"
-        sink_group.remove(watcher)
-        if sink_group.watchers:
+        sink_audience = watcher.sink_audience
+        assert sink_audience is not None, "only a synced watcher has an audience to leave"
+        sink_audience.remove(watcher)
+        if sink_audience.watchers:
             return
-        group = sink_group.span_group
-        del group.sink_groups[sink_group.sink, sink_group.variant]
-        if not group.sink_groups:
-            del self._groups[group.span]
-            self._matcher.remove(group.span)
+        audience = sink_audience.span_audience
+        del audience.sink_audiences[sink_audience.sink, sink_audience.variant]
+        if not audience.sink_audiences:
+            del self._audiences[audience.span]
+            self._matcher.remove(audience.span)
 
     def _fall_behind(self, watcher: Watcher, next_revision: int) -> None:
         """Move a synced watcher to the lagging ones, because it cannot take an item now."""
@@ -579,10 +585,10 @@ class WatchHub:
             due = []
             for watcher in self._sinks.get(sink, {}).values():
                 examined += 1
-                sink_group = watcher.sink_group
-                if not watcher.wants_progress or sink_group is None:
+                sink_audience = watcher.sink_audience
+                if not watcher.wants_progress or sink_audience is None:
                     continue
-                if sink_group.delivered <= watcher.progress_revision:
+                if sink_audience.delivered <= watcher.progress_revision:
                     due.append(watcher.stream)
                 watcher.progress_revision = revision
             if due:

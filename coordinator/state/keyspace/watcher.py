@@ -1,8 +1,8 @@
-"""A watcher, its filter and its state, and the groups of watchers that share deliveries.
+"""A watcher, its filter and its state, and the audiences of watchers that share deliveries.
 
 Pure. Watchers of one sink with the same span (key range) and filter (``variant``) form a
-`SinkGroup` within the span's `SpanGroup`: they get one delivery with all their ids. Credit is how
-many more events a client has allowed. The group counts the events delivered, and each watcher knows
+`SinkAudience` within the span's `SpanAudience`: they get one delivery with all their ids. Credit is how
+many more events a client has allowed. The audience counts the events delivered, and each watcher knows
 the count at which its credit ends.
 """
 
@@ -135,10 +135,10 @@ class Watcher:
     progress_revision: int
     """The revision at which it was opened, or last considered for a progress notice."""
     state: WatcherState = WatcherState.WAITING
-    sink_group: SinkGroup | None = None
-    """Its group while it is synced."""
+    sink_audience: SinkAudience | None = None
+    """Its audience while it is synced."""
     limit_at: int = NEVER
-    """While it is synced: the group's ``spent`` at which its credit is used up."""
+    """While it is synced: the audience's ``spent`` at which its credit is used up."""
 
     @property
     def has_credit(self) -> bool:
@@ -152,10 +152,10 @@ class Watcher:
 
 
 @dataclass(slots=True, eq=False)
-class SinkGroup:
+class SinkAudience:
     """The synced watchers of one sink that see the same events."""
 
-    span_group: SpanGroup
+    span_audience: SpanAudience
     sink: EventSink
     variant: WatchFilter
     watchers: dict[int, Watcher] = field(default_factory=dict)
@@ -177,7 +177,7 @@ class SinkGroup:
         """Add a watcher, with its credit."""
         self.watchers[watcher.stream] = watcher
         self._ids = None
-        watcher.sink_group = self
+        watcher.sink_audience = self
         if watcher.credit is not None:
             watcher.limit_at = self.spent + watcher.credit
             self.ends_at = min(self.ends_at, watcher.limit_at)
@@ -186,7 +186,7 @@ class SinkGroup:
         """Remove a watcher, which keeps its remaining credit."""
         del self.watchers[watcher.stream]
         self._ids = None
-        watcher.sink_group = None
+        watcher.sink_audience = None
         if watcher.credit is not None:
             watcher.credit = watcher.limit_at - self.spent
 
@@ -202,14 +202,14 @@ class SinkGroup:
         return watchers
 
 
-class SpanGroup:
+class SpanAudience:
     """The synced watchers of one span."""
 
-    __slots__ = ("sink_groups", "span")
+    __slots__ = ("sink_audiences", "span")
 
     def __init__(self, span: Span) -> None:
         self.span = span
-        self.sink_groups: dict[tuple[EventSink, WatchFilter], SinkGroup] = {}
+        self.sink_audiences: dict[tuple[EventSink, WatchFilter], SinkAudience] = {}
 
 
 class Fetch(NamedTuple):

@@ -25,17 +25,17 @@ class ClientPart:
         self._sessions = sessions
         self._namespace = namespace
 
-    def _begin_serving(self) -> None:
+    def _start_workers(self) -> None:
         """Start the part's background work, if any; called when the client has connected."""
 
-    async def _end_serving(self, within: float) -> None:
+    async def _stop_workers(self, within: float) -> None:
         """End the part's background work, if any; called before the client's sessions end."""
 
     def _settle(self) -> None:
         """Send what the part has held back; called after all parts have ended their work."""
 
 
-class ServingPart(ClientPart):
+class WorkerPart(ClientPart):
     """A part that runs a background task for each registered function while it is connected."""
 
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
@@ -43,25 +43,27 @@ class ServingPart(ClientPart):
         self._starters: list[Callable[[], asyncio.Task[None]]] = []
         self._served: ClusterConnection | None = None
         """The connection for which the tasks were started."""
-        self._serving: list[asyncio.Task[None]] = []
+        self._worker_tasks: list[asyncio.Task[None]] = []
 
     def _add_task(self, start: Callable[[], asyncio.Task[None]]) -> None:
         """Start a task now if the client is connected, and whenever it gets a new connection."""
         self._starters.append(start)
         if self._served is self._link:
-            self._serving.append(start())
+            self._worker_tasks.append(start())
 
-    def _begin_serving(self) -> None:
+    def _start_workers(self) -> None:
         """Start all tasks; called when the client has connected."""
         if self._served is not self._link:
             self._served = self._link
-            self._serving = [start() for start in self._starters]
+            self._worker_tasks = [start() for start in self._starters]
 
-    async def _end_serving(self, within: float) -> None:
+    async def _stop_workers(self, within: float) -> None:
         """Cancel the tasks, and wait up to ``within`` seconds for them to clean up."""
         # The tasks of an earlier event loop have ended with it.
         loop, caller = asyncio.get_running_loop(), asyncio.current_task()
-        tasks = [task for task in self._serving if task is not caller and task.get_loop() is loop]
+        tasks = [
+            task for task in self._worker_tasks if task is not caller and task.get_loop() is loop
+        ]
         running = [task for task in tasks if task.cancel()]
         if running:
             await asyncio.wait(running, timeout=within)

@@ -24,7 +24,7 @@ class LoopClient(Client):
 
         def begin_for_this_loop() -> asyncio.Future[None]:
             ready = begin()
-            self._begin_serving()
+            self._start_workers()
             self._cleanup = self._close_with_the_loop(link)
             self._cleanup_starter = link.own_loop.create_task(_start(self._cleanup))
             return ready

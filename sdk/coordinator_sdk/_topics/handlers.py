@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from .._base.work import check_function, check_workers
 from .._connection.failures import TRANSIENT_ERRORS
-from .._parts.part import ServingPart
+from .._parts.part import WorkerPart
 from ..errors import CoordinatorError
 from ..sessions import DEFAULT_TTL
 from .consumer import Consumer
@@ -32,7 +32,7 @@ def _log_crash(group: str, task: asyncio.Task[None]) -> None:
         _log.error("consumer group %r: its handler has stopped", group, exc_info=error)
 
 
-class HandlerCalls(ServingPart):
+class HandlerCalls(WorkerPart):
     """Provides ``handler`` for `Client.topics`."""
 
     def handler(

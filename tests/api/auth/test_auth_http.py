@@ -12,7 +12,7 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.cluster import Hello, Ping
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Put, Watch
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -10,8 +10,8 @@ import pytest_asyncio
 from websockets.exceptions import InvalidStatus
 
 from coordinator_sdk.protocol import auth
-from tests.api.member import Answer
-from tests.api.users import PASSWORD, Guarded, guarded
+from tests.support.raw_clients import Answer
+from tests.support.users import PASSWORD, Guarded, guarded
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -14,9 +14,10 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Put, Watch
-from tests.api.auth.test_tls import Authority
-from tests.api.member import Answer, Raw, Running, Socket, running
-from tests.api.users import COST, PASSWORD
+from tests.support.certificates import Authority
+from tests.support.member import Running, running
+from tests.support.raw_clients import Answer, Raw, Socket
+from tests.support.users import COST, PASSWORD
 
 pytestmark = pytest.mark.asyncio
 

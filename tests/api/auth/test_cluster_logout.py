@@ -20,9 +20,9 @@ from coordinator_sdk.protocol.auth import Reauthenticate
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Put, Range, Watch
 from tests.api.credentials import keys
-from tests.api.member import until
-from tests.api.together import NAMES, guard, together
-from tests.api.users import COST, KEYS, Guarded, guarded
+from tests.support.cluster import NAMES, guard, together
+from tests.support.users import COST, KEYS, Guarded, guarded
+from tests.support.waiting import until
 
 HOUR_MS = 3_600_000
 
@@ -97,7 +97,7 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
         token = await alone.token("root")
         successor = await renewed(alone, token)
         cluster.cut_off(name)
-        leader_watch = alone.member.node.group.leader_watch
+        leader_watch = alone.member.node.cluster.leader_watch
         await until(lambda: leader_watch.is_leaderless)
         own = f"127.0.0.1:{alone.member.port}"
         page = [("host", own), ("origin", f"http://{own}"), ("x-coordinator-csrf", "1")]
@@ -213,7 +213,7 @@ async def test_a_cut_off_member_serves_only_serializable_reads_after_a_logout(
         token, stale_read = await alone.token("root"), "/v1/kv/a?serializable=true"
         cluster.cut_off(name)
         assert (await leader.ask("POST", "/v1/auth/logout", token=token)).status == 204
-        leader_watch = alone.member.node.group.leader_watch
+        leader_watch = alone.member.node.cluster.leader_watch
         await until(lambda: leader_watch.is_leaderless)
         assert (await alone.ask("GET", stale_read, token=token)).status == 404
         answers = await asyncio.gather(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.api.users import KEYS, Guarded, guarded
+from tests.support.users import KEYS, Guarded, guarded
 
 _ADMIN = {"domain": {"action": "auth:admin"}}
 

@@ -17,8 +17,8 @@ from coordinator_sdk.protocol.auth import Login, LoginResult, Reauthenticate
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Put, Range, Watch
 from tests.api.credentials.keys import private_pem, rsa_key, token, written
-from tests.api.member import until
-from tests.api.users import KEYS, PASSWORD, Guarded, guarded
+from tests.support.users import KEYS, PASSWORD, Guarded, guarded
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

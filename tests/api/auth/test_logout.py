@@ -15,8 +15,8 @@ from coordinator_sdk.protocol.auth import Identity, Reauthenticate, WhoAmI
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Watch
 from tests.api.credentials import keys
-from tests.api.member import Answer
-from tests.api.users import KEYS, Guarded, guarded
+from tests.support.raw_clients import Answer
+from tests.support.users import KEYS, Guarded, guarded
 
 _PAGE = ("x-coordinator-csrf", "1")
 

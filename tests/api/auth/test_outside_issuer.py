@@ -18,8 +18,8 @@ from coordinator.api.login.credentials.keys import private_key
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Reauthenticate
 from tests.api.credentials.keys import private_pem, rsa_key, token
-from tests.api.users import KEYS, Guarded, guarded
 from tests.server.etcd.client import connected
+from tests.support.users import KEYS, Guarded, guarded
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

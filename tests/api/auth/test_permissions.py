@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 import pytest_asyncio
-from msgspec import Struct, inspect
+from msgspec import Struct
 
 from coordinator.api.login.authorization import authorize, require_root
 from coordinator.api.monitoring.domain_events import EventDescription
@@ -43,7 +43,6 @@ from coordinator_sdk.protocol.kv import (
 )
 from coordinator_sdk.protocol.locks import LockAcquire, LockGet, LockList, LockTicket
 from coordinator_sdk.protocol.monitoring import ClusterEvents, ClusterFindings, ClusterMetrics
-from coordinator_sdk.protocol.publishing import MessageDraft
 from coordinator_sdk.protocol.search import NameSearch
 from coordinator_sdk.protocol.services import (
     ServiceChange,
@@ -55,9 +54,10 @@ from coordinator_sdk.protocol.services import (
 from coordinator_sdk.protocol.sessions import SessionGet, SessionList, SessionOpen
 from coordinator_sdk.protocol.signals import TopicListen, TopicServe
 from coordinator_sdk.protocol.topics import TopicItem, TopicList, TopicPublish, TopicSubscribe
-from tests.api.member import Running, running
 from tests.api.people import ROOT, Person, allow, ask, caller, propose
-from tests.shape.test_permissions import ANYBODY
+from tests.support.member import Running, running
+from tests.support.open_operations import ANYBODY
+from tests.support.requests import body_of
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -72,43 +72,6 @@ async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Runn
 
 
 # ---------------------------------------------------------------- everything has a door
-
-
-def body_of(kind: type[Any]) -> Any:
-    """Make a request that is right in itself."""
-    own: dict[str, Any] = {
-        "cluster.blame": {"key": b"k"},
-        "cluster.grants": {"domain": "locks"},
-        "discovery.new": {"token": "0" * 32},
-        "discovery.get": {"token": "0" * 32},
-        "discovery.register": {"token": "0" * 32, "peer_urls": ["http://h:1"]},
-        "schedules.set": {"every": "1s"},
-        "topics.publish_many": {"messages": [MessageDraft("x", b"x")]},
-        "members.add": {"peer_urls": ["http://h:1"]},
-        "members.update": {"peer_urls": ["http://h:1"]},
-        "roles.grant": {"key": KeyPermission(0, b"k")},
-        "roles.revoke": {"key": KeyPermission(0, b"k")},
-        "sessions.open": {"application": "x"},
-        "auth.init": {"password": "x"},
-        "users.add": {"password": "x"},
-        "users.change_password": {"password": "x"},
-    }
-    fields = {}
-    info = inspect.type_info(kind)
-    assert isinstance(info, inspect.StructType)
-    for part in info.fields:
-        if not part.required:
-            continue
-        inner = part.type.type if isinstance(part.type, inspect.Metadata) else part.type
-        values: dict[Any, Any] = {
-            inspect.IntType: 1,
-            inspect.StrType: "passing" if part.name == "status" else "x",
-            inspect.BytesType: b"x",
-            inspect.ListType: [],
-            inspect.StructType: Txn(),
-        }
-        fields[part.name] = values[type(inner)]
-    return kind(**fields | own.get(str(kind.__struct_config__.tag), {}))
 
 
 WHOLE = [kind for kind in REQUESTS if str(kind.__struct_config__.tag) not in ANYBODY]

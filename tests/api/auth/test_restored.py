@@ -17,9 +17,10 @@ from coordinator.node.snapshots.restore import restore_directory, restored_origi
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.kv import Put
 from tests.api.credentials.keys import private_pem, rsa_key, written
-from tests.api.member import few, running, until
-from tests.api.together import CLUSTER, NAMES, together
-from tests.api.users import COST, KEYS, PASSWORD, Guarded, guarded
+from tests.support.cluster import CLUSTER, NAMES, together
+from tests.support.member import few, running
+from tests.support.users import COST, KEYS, PASSWORD, Guarded, guarded
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("signed_by", ["the cluster", "a key of the settings"])

@@ -19,7 +19,7 @@ from coordinator.wire.command import TokenKeyAdd
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, Reauthenticate
 from tests.api.credentials.keys import private_pem, rsa_key, written
-from tests.api.users import KEYS, Guarded, guarded
+from tests.support.users import KEYS, Guarded, guarded
 
 PLANTED = "planted-Pa55word-7f3e9c"
 WRONG = "planted-wr0ng-9c7f3e"

@@ -6,7 +6,6 @@ import contextlib
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -18,18 +17,13 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import Login, LoginResult, Reauthenticate
 from coordinator_sdk.protocol.frames import Failure, Stream
 from coordinator_sdk.protocol.kv import Put, Watch
-from tests.api.member import Socket, running, until
-from tests.api.together import together
-from tests.api.users import KEYS, PASSWORD, Guarded, guarded
+from tests.support.cluster import together
+from tests.support.member import running
+from tests.support.raw_clients import Socket
+from tests.support.users import KEYS, PASSWORD, Guarded, guarded, later
+from tests.support.waiting import until
 
 HOUR_MS = 3_602_000
-
-
-def later(member: Any, ms: int) -> None:
-    """Let time pass for tokens."""
-    credentials = member.serving.authenticator.credentials
-    clock_ms = credentials._clock_ms
-    credentials._clock_ms = lambda: clock_ms() + ms
 
 
 @contextlib.asynccontextmanager

@@ -35,7 +35,7 @@ from tests.api.credentials.keys import (
 )
 
 
-class Member:
+class MemberCredentials:
     """The credentials of one member, its users and its clock."""
 
     def __init__(self, store: AuthStore | None = None, **flags: str) -> None:
@@ -77,9 +77,9 @@ class Member:
 
 async def test_members_accept_each_others_tokens() -> None:
     """By default one secret is generated and shared, so members accept each other's tokens."""
-    one = Member()
+    one = MemberCredentials()
     texts = await asyncio.gather(one.token(), one.token("eve"))
-    other = Member(one.store)
+    other = MemberCredentials(one.store)
     assert [other.user(text) for text in texts] == ["ana", "eve"]
     assert one.user(await other.token("bob")) == "bob"
     assert (one.shared, other.shared) == (1, 0)
@@ -91,7 +91,7 @@ async def test_members_accept_each_others_tokens() -> None:
 
 async def test_the_shared_secret_is_rotated() -> None:
     """An old secret is replaced by a new one, which signs only once all members can know it."""
-    member = Member()
+    member = MemberCredentials()
     old = await member.token()
     member.now_ms += shared_secrets.ROTATION_MS
     between = await member.token()
@@ -106,7 +106,7 @@ async def test_the_shared_secret_is_rotated() -> None:
 
 async def test_a_token_expires() -> None:
     """A token is accepted only until it expires, even if it was verified before."""
-    member = Member(auth_token="jwt,ttl=10s")
+    member = MemberCredentials(auth_token="jwt,ttl=10s")
     text = await member.token()
     assert member.user(text) == "ana"
     member.now_ms += 10_000
@@ -115,7 +115,7 @@ async def test_a_token_expires() -> None:
 
 async def test_another_cluster_rejects_the_token() -> None:
     """A token of one cluster is invalid in another one that has the same secret."""
-    member, other = Member(), Member(jwt_audience="other")
+    member, other = MemberCredentials(), MemberCredentials(jwt_audience="other")
     text = await member.token()
     other.store.token_keys = member.store.token_keys
     other.store.revision += 1
@@ -132,7 +132,7 @@ async def test_tokens_are_signed_with_the_configured_key(tmp_path: Path, method:
     key = pairs.get(method)
     data = SECRET + b"\n" if key is None else private_pem(key)
     file = written(tmp_path, "key", data)
-    member = Member(auth_token=f"jwt,priv-key={file},sign-method={method},ttl=5m")
+    member = MemberCredentials(auth_token=f"jwt,priv-key={file},sign-method={method},ttl=5m")
     text = await member.token()
     assert member.user(text) == "ana"
     assert parts_of(text)[0]["alg"] == method
@@ -141,7 +141,7 @@ async def test_tokens_are_signed_with_the_configured_key(tmp_path: Path, method:
     assert member.shared == 0
     if key is not None:
         public = written(tmp_path, "public", public_bytes(key))
-        verifier = Member(auth_token=f"jwt,pub-key={public},sign-method={method}")
+        verifier = MemberCredentials(auth_token=f"jwt,pub-key={public},sign-method={method}")
         assert verifier.user(text) == "ana"
         with pytest.raises(Conflict, match="priv-key"):
             await verifier.token()
@@ -152,9 +152,11 @@ async def test_key_rotation_leaves_no_gap(tmp_path: Path) -> None:
     old = written(tmp_path, "old.pem", private_pem(rsa_key()))
     new = written(tmp_path, "new.pem", private_pem(rsa_key("second")))
     old_public = written(tmp_path, "old.pub", public_bytes(rsa_key()))
-    first = Member(auth_token=f"jwt,priv-key={old},sign-method=RS256")
+    first = MemberCredentials(auth_token=f"jwt,priv-key={old},sign-method=RS256")
     text = await first.token()
-    second = Member(auth_token=f"jwt,priv-key={new},pub-key={old_public},sign-method=RS256")
+    second = MemberCredentials(
+        auth_token=f"jwt,priv-key={new},pub-key={old_public},sign-method=RS256"
+    )
     assert second.user(text) == second.user(await second.token()) == "ana"
     assert len(second.credentials.keys.public_keys()["keys"]) == 2
     written(tmp_path, "old.pem", private_pem(rsa_key("second")))
@@ -175,7 +177,7 @@ def test_an_unusable_key_fails_at_startup(tmp_path: Path, method: str) -> None:
     """An unusable key is rejected at startup; the error names its file but not its content."""
     file = written(tmp_path, "key", b"-----BEGIN nonsense")
     with pytest.raises(InvalidKey, match="key") as refused:
-        Member(auth_token=f"jwt,priv-key={file},sign-method={method}")
+        MemberCredentials(auth_token=f"jwt,priv-key={file},sign-method={method}")
     assert file in str(refused.value)
     assert "nonsense" not in str(refused.value)
 
@@ -215,10 +217,10 @@ def test_auth_token_is_read_as_etcd_writes_it() -> None:
 
 async def test_simple_tokens_are_valid_on_all_members_while_used() -> None:
     """A simple token is accepted by every member, stays valid while used, and can't be altered."""
-    member = Member(auth_token="simple")
+    member = MemberCredentials(auth_token="simple")
     text = await member.token()
     assert text.count(".") == 1
-    other = Member(member.store, auth_token="simple")
+    other = MemberCredentials(member.store, auth_token="simple")
     assert member.user(text) == other.user(text) == "ana"
     for _ in range(5):
         member.now_ms += 299_000
@@ -244,15 +246,15 @@ async def test_simple_tokens_are_valid_on_all_members_while_used() -> None:
 # ---------------------------------------------------------------- outside issuers
 
 
-def outside(tmp_path: Path, *names: str, **flags: str) -> Member:
+def outside(tmp_path: Path, *names: str, **flags: str) -> MemberCredentials:
     """Give a member that believes an outside issuer."""
     keys = [private_key(private_pem(rsa_key(name)), "RS256").public for name in names]
     file = written(tmp_path, "jwks.json", json.dumps({"keys": [*keys, {"kty": "oct"}]}).encode())
     issuer = {"oidc_issuer": "https://id", "oidc_audience": "us", "oidc_jwks_file": file}
-    return Member(None, **(issuer | flags))
+    return MemberCredentials(None, **(issuer | flags))
 
 
-def their(member: Member, name: str = "first", **changes: Any) -> str:
+def their(member: MemberCredentials, name: str = "first", **changes: Any) -> str:
     """Make a token of the outside issuer."""
     public = private_key(private_pem(rsa_key(name)), "RS256").public
     assert public is not None
@@ -394,7 +396,9 @@ async def test_keys_are_fetched_off_the_hot_path(
         return answer
 
     monkeypatch.setattr(room, "fetch_key_set", fetch)
-    member = Member(oidc_issuer="https://id", oidc_audience="us", oidc_jwks_url="https://id/keys")
+    member = MemberCredentials(
+        oidc_issuer="https://id", oidc_audience="us", oidc_jwks_url="https://id/keys"
+    )
     for is_refused in (True, False, False):
         member.credentials.keys.tick()
         assert member.credentials.keys._refreshing is not None
@@ -426,7 +430,7 @@ def test_inconsistent_issuer_settings_are_rejected(flags: dict[str, str], wrong:
 def test_a_certificate_maps_to_a_user_by_its_names() -> None:
     """A certificate maps to the user who lists one of its names, else to the user with its
     first."""
-    member = Member()
+    member = MemberCredentials()
     member.store.user_add("ana", "", no_password=True, certificate_names=["spiffe://x/ana", "web"])
     member.store.user_add("bob", "hash")
     find = member.credentials.verify_certificate
@@ -452,7 +456,7 @@ async def test_verified_tokens_are_cached(monkeypatch: pytest.MonkeyPatch) -> No
     """A token is verified once; the cache is bounded, and is invalidated when users change."""
     from coordinator.api.login.credentials import credentials as room
 
-    member = Member()
+    member = MemberCredentials()
     text = await member.token()
     assert member.user(text) == "ana"
     with monkeypatch.context() as patch:
@@ -471,7 +475,7 @@ async def test_verified_tokens_are_cached(monkeypatch: pytest.MonkeyPatch) -> No
 )
 def test_malformed_credentials_are_refused(text: str) -> None:
     """Text that is not a credential of any kind is rejected."""
-    assert Member().refuses(text)
+    assert MemberCredentials().refuses(text)
 
 
 def test_refusals_do_not_quote_the_credential() -> None:
@@ -479,7 +483,7 @@ def test_refusals_do_not_quote_the_credential() -> None:
     secret = part(b"very secret")
     for text in (f"{secret}.{secret}.{secret}", f"{secret}.1", f"ck_{'0' * 16}_{secret * 3}"):
         with pytest.raises(CredentialRefused) as refused:
-            Member().credentials.verify(text)
+            MemberCredentials().credentials.verify(text)
         assert secret not in str(refused.value)
 
 
@@ -489,8 +493,8 @@ def test_refusals_do_not_quote_the_credential() -> None:
 async def test_no_renewal_outlasts_the_logout_of_its_login() -> None:
     """Whichever lifetime each member gives to tokens, all tokens of a login have one digest, and
     expire by the time that each of them names for a logout."""
-    short = Member(auth_token="jwt,ttl=1h")
-    long = Member(short.store, auth_token="jwt,ttl=100h")
+    short = MemberCredentials(auth_token="jwt,ttl=1h")
+    long = MemberCredentials(short.store, auth_token="jwt,ttl=100h")
     for first, second in ((short, long), (long, short)):
         text = await first.token()
         original = second.credentials.verify(text)
@@ -502,6 +506,6 @@ async def test_no_renewal_outlasts_the_logout_of_its_login() -> None:
 
 async def test_a_simple_token_is_never_exchanged() -> None:
     """Even a member that issues JSON Web Tokens extends a simple token instead of replacing it."""
-    simple = Member(auth_token="simple")
-    text, credentials = await simple.token(), Member(simple.store).credentials
+    simple = MemberCredentials(auth_token="simple")
+    text, credentials = await simple.token(), MemberCredentials(simple.store).credentials
     assert (await credentials.renew(text, credentials.verify(text)))[0] == text

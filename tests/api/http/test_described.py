@@ -10,7 +10,7 @@ import pytest_asyncio
 from coordinator.api.http.description import CORE_TAGS
 from coordinator.domains.latches.api import API as LATCHES
 from coordinator.server.http.pages import page_folder
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -9,7 +9,8 @@ import msgspec
 import pytest
 
 from coordinator_sdk.protocol import REQUESTS
-from tests.api.member import Running, until
+from tests.support.member import Running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

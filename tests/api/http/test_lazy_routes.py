@@ -18,7 +18,7 @@ from coordinator.api.http import description, models
 from coordinator.api.http.lazy_routes import LazyRouter, lazy_endpoints
 from coordinator.api.http.routes import new_router
 from coordinator.node.clients.turns import Turns
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from tests.api.member import Running
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

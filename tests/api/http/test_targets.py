@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 
 from coordinator.domains import apis
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

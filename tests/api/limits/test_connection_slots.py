@@ -20,9 +20,10 @@ from coordinator_sdk.errors import CoordinatorError, Exhausted
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Range
-from tests.api.member import few, running, until
-from tests.api.users import KEYS, PASSWORD, guarded
 from tests.server.etcd.client import Refused, connected
+from tests.support.member import few, running
+from tests.support.users import KEYS, PASSWORD, guarded
+from tests.support.waiting import until
 
 ROOT = Caller("root", "192.0.2.9:1")
 USER = Caller("hog", "192.0.2.9:1")

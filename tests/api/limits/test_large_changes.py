@@ -10,8 +10,9 @@ import pytest
 
 from coordinator.api.limits.large_changes import LargeChangeBudget, LargeSender
 from coordinator_sdk import Client
-from tests.api.member import few, running, until
 from tests.server.etcd.client import connected
+from tests.support.member import few, running
+from tests.support.waiting import until
 
 VALUE_BYTES = 100_000
 TOGETHER_BYTES = 300_000

@@ -7,8 +7,9 @@ from pathlib import Path
 from coordinator.api.limits.large_changes import LargeChangeBudget
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator_sdk.errors import Exhausted
-from tests.api.member import few, running, until
 from tests.drill.fuzz.wire import close_code, frame, upgrade
+from tests.support.member import few, running
+from tests.support.waiting import until
 
 
 class Part:

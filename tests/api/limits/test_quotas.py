@@ -17,9 +17,10 @@ from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.auth import Login
 from coordinator_sdk.protocol.frames import Failure
 from coordinator_sdk.protocol.kv import Cancel, Watch
-from tests.api.member import few, until
-from tests.api.users import KEYS, PASSWORD, Guarded, guarded
 from tests.server.etcd.client import Refused, connected
+from tests.support.member import few
+from tests.support.users import KEYS, PASSWORD, Guarded, guarded
+from tests.support.waiting import until
 
 WATCH = Watch(b"app/a")
 LEFT, RIGHT = Caller("left", "192.0.2.1:1"), Caller("right", "192.0.2.1:2")

@@ -15,9 +15,10 @@ from coordinator_sdk.protocol.kv import LeaseGrant, LeaseGrantResult, LeaseRevok
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen, SessionOpenResult
-from tests.api.member import Socket, few
-from tests.api.users import KEYS, PASSWORD, Guarded, guarded
 from tests.server.etcd.client import Refused, connected
+from tests.support.member import few
+from tests.support.raw_clients import Socket
+from tests.support.users import KEYS, PASSWORD, Guarded, guarded
 
 ACTIONS = ("session:open", "lock:acquire", "service:register")
 RIGHTS = [KEYS, *({"domain": {"action": action, "name": "*"}} for action in ACTIONS)]

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk.protocol.kv import Range
-from tests.api.member import few, running, until
+from tests.support.member import few, running
+from tests.support.waiting import until
 
 VALUE = b"x" * 1_000_000
 OUTPUT_BYTES = 3_000_000

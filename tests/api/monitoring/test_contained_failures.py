@@ -313,7 +313,7 @@ async def test_a_listener_for_changes(rig):
 
 async def test_a_listener_for_the_leader(rig):
     """The listeners after it are still called."""
-    calls, watch = [], rig.node.group.leader_watch
+    calls, watch = [], rig.node.cluster.leader_watch
 
     def broken():
         raise RuntimeError("planted")

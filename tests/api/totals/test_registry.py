@@ -12,8 +12,8 @@ import pytest
 import pytest_asyncio
 
 from coordinator.domains import apis
-from tests.api.member import Running, running
 from tests.deploy.programs import program
+from tests.support.member import Running, running
 from tools.metrics_page import PAGE, with_tables
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

@@ -24,8 +24,8 @@ from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
 from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegister, ServiceSetStatus
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
-from tests.api.member import running
 from tests.api.people import caller
+from tests.support.member import running
 
 NS = "default"
 

@@ -19,8 +19,8 @@ from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegister, ServiceSetStatus
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.api.member import Running, running
 from tests.api.people import caller
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 NS = "default"

@@ -88,7 +88,7 @@ def _absent(program: Path) -> str | None:
     return None if program.exists() else "no package registry here had it"
 
 
-class Members:
+class PeerProcesses:
     """One or three processes of a peer; `port` is that of the leader."""
 
     def __init__(
@@ -142,7 +142,7 @@ class Members:
             process.wait()
 
 
-def etcd(program: Program, directory: Path, count: int) -> Members:
+def etcd(program: Program, directory: Path, count: int) -> PeerProcesses:
     """Start etcd with its defaults: the log is synced before a write is answered."""
     clients, peers = ([free_port() for _ in range(count)] for _ in "cp")
     together = ",".join(f"m{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
@@ -165,12 +165,12 @@ def etcd(program: Program, directory: Path, count: int) -> Members:
             status = json.load(answer)
         return bool(status["leader"] == status["header"]["member_id"] != "0")
 
-    members = Members(program, commands, clients)
+    members = PeerProcesses(program, commands, clients)
     members.start(leads)
     return members
 
 
-def redis(program: Program, directory: Path, count: int) -> Members:
+def redis(program: Program, directory: Path, count: int) -> PeerProcesses:
     """Start Redis so that a write is in its log and synced before it is answered."""
     assert count == 1, "its replicas are no members that agree"
     port = free_port()
@@ -182,12 +182,12 @@ def redis(program: Program, directory: Path, count: int) -> Members:
     def leads(port: int) -> bool:
         return said(port, b"PING\r\n").startswith(b"+PONG")
 
-    members = Members(program, [command], [port])
+    members = PeerProcesses(program, [command], [port])
     members.start(leads)
     return members
 
 
-def zookeeper(program: Program, directory: Path, count: int) -> Members:
+def zookeeper(program: Program, directory: Path, count: int) -> PeerProcesses:
     """Start ZooKeeper with its defaults: the transaction log is synced before an answer."""
     clients, quorum, election = ([free_port() for _ in range(count)] for _ in "cqe")
     together = [
@@ -212,14 +212,14 @@ def zookeeper(program: Program, directory: Path, count: int) -> Members:
     def leads(port: int) -> bool:
         return any(mode in said(port, b"srvr") for mode in (b"Mode: leader", b"Mode: standalone"))
 
-    members = Members(program, commands, clients)
+    members = PeerProcesses(program, commands, clients)
     members.start(leads)
     return members
 
 
-def apscheduler(program: Program, directory: Path, count: int) -> Members:
+def apscheduler(program: Program, directory: Path, count: int) -> PeerProcesses:
     """Start nothing: its client has the database."""
-    return Members(program, [], [0])
+    return PeerProcesses(program, [], [0])
 
 
 def said(port: int, question: bytes) -> bytes:
@@ -229,7 +229,7 @@ def said(port: int, question: bytes) -> bytes:
         return connection.recv(4096)
 
 
-Peer = tuple[Callable[[Path], Program], Callable[[Program, Path, int], Members]]
+Peer = tuple[Callable[[Path], Program], Callable[[Program, Path, int], PeerProcesses]]
 
 PEERS: dict[str, Peer] = {
     "etcd": (etcd_program, etcd),
@@ -258,7 +258,7 @@ class Ours:
 @contextlib.contextmanager
 def serving(
     peer: str, program: Program | None, directory: Path, count: int
-) -> Iterator[Members | Ours]:
+) -> Iterator[PeerProcesses | Ours]:
     """Run a peer's members, or ours, until the end of the block."""
     members = (
         Ours(directory, count) if program is None else PEERS[peer][1](program, directory, count)

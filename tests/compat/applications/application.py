@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from tests.compat.applications.checks import Checks
-from tests.compat.applications.members import Members
+from tests.compat.applications.members import StaticCluster
 
-Run = Callable[[Members, Path, Path], Awaitable[Checks]]
+Run = Callable[[StaticCluster, Path, Path], Awaitable[Checks]]
 """Works with members that serve: where the programs are, and a folder to work in."""
 
 

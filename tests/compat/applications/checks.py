@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 
 import msgspec
 
@@ -35,9 +35,3 @@ class Checks(msgspec.Struct):
             self.failed[name] = repr(error)
         else:
             self.passed.append(name)
-
-
-async def until(condition: Callable[[], Awaitable[object]]) -> None:
-    """Ask other programs until something is so; the check around it limits the time."""
-    while not await condition():  # noqa: ASYNC110 - nobody would tell us
-        await asyncio.sleep(0.1)

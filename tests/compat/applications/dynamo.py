@@ -7,12 +7,12 @@ from pathlib import Path
 
 from tests.compat.applications.application import Application
 from tests.compat.applications.checks import Checks
-from tests.compat.applications.members import Members
+from tests.compat.applications.members import StaticCluster
 
 DRIVER = Path(__file__).parents[1] / "clients" / "drive_dynamo.py"
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Let workers come, be killed, and come after etcd's member was killed."""
     checks = Checks()
     endpoints = ",".join(f"http://{endpoint}" for endpoint in members.endpoints)

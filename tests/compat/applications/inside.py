@@ -15,7 +15,7 @@ import msgspec
 
 from tests.compat.applications import isolated
 from tests.compat.applications.all import APPLICATIONS
-from tests.compat.applications.members import Members
+from tests.compat.applications.members import StaticCluster
 
 
 async def run(name: str, part: str, folder: Path, installed: Path, program: list[str]) -> None:
@@ -23,7 +23,7 @@ async def run(name: str, part: str, folder: Path, installed: Path, program: list
     application = APPLICATIONS[name]
     work = application.quick if part == "quick" else application.run
     assert work is not None
-    members = Members(program, folder, application.members)
+    members = StaticCluster(program, folder, application.members)
     await members.start()
     try:
         checks = await work(members, installed, folder)

@@ -14,8 +14,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from tests.compat.applications.application import Application
-from tests.compat.applications.checks import Checks, until
-from tests.compat.applications.members import Members, killed_in_turn
+from tests.compat.applications.checks import Checks
+from tests.compat.applications.members import StaticCluster, killed_in_turn
+from tests.support.waiting import poll
 
 URL = "https://127.0.0.1:6443"
 TOKEN = "of-this-test"
@@ -44,7 +45,7 @@ DEFINITION: dict[str, Any] = {
 }
 
 
-def arguments(members: Members, folder: Path) -> list[str]:
+def arguments(members: StaticCluster, folder: Path) -> list[str]:
     """Write keys and tokens; give the flags of the API server."""
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     secret, public = folder / "accounts.key", folder / "accounts.pub"
@@ -80,7 +81,7 @@ async def watching(http: httpx.AsyncClient, revision: str) -> AsyncIterator[Asyn
         yield (json.loads(line) async for line in answer.aiter_lines())
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Work with objects by way of the API server, then write on while its members are killed."""
     checks = Checks()
     with (folder / "apiserver.log").open("wb") as log:
@@ -112,8 +113,8 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
 
     try:
         async with checks.check("it gets ready"):
-            await until(lambda: answers("/readyz"))
-            await until(lambda: answers("/api/v1/namespaces/default"))
+            await poll(lambda: answers("/readyz"))
+            await poll(lambda: answers("/api/v1/namespaces/default"))
         async with checks.check("objects are listed in pages"):
             await _pages(http, write)
         async with checks.check("a write on an old version is refused"):
@@ -122,7 +123,7 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
             await _changes(http, write)
         async with checks.check("kinds of one's own"):
             (await http.post(DEFINITIONS, json=DEFINITION)).raise_for_status()
-            await until(lambda: answers("/apis/example.org/v1/shops"))
+            await poll(lambda: answers("/apis/example.org/v1/shops"))
             body = {"apiVersion": "example.org/v1", "kind": "Shop", "metadata": {"name": "one"}}
             (await http.post("/apis/example.org/v1/shops", json=body)).raise_for_status()
         async with checks.check("nothing is lost while members are killed in turn"):
@@ -167,7 +168,7 @@ async def _changes(http: httpx.AsyncClient, write: Any) -> None:
     assert seen == ["ADDED", "MODIFIED", "DELETED"]
 
 
-async def _through_kills(http: httpx.AsyncClient, write: Any, members: Members) -> None:
+async def _through_kills(http: httpx.AsyncClient, write: Any, members: StaticCluster) -> None:
     revision = (await http.get(MAPS)).json()["metadata"]["resourceVersion"]
     written: list[str] = []
     async with killed_in_turn(members, 4) as restarted:

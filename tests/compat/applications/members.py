@@ -17,7 +17,7 @@ FIRST_PORT = 2379
 """The port of the first member, which some programs insist on; the others' are 1000 apart."""
 
 
-class Members:
+class StaticCluster:
     """A static cluster.
 
     Args:
@@ -112,7 +112,7 @@ class Members:
 
 
 @contextlib.asynccontextmanager
-async def killed_in_turn(members: Members, rest_seconds: float) -> AsyncIterator[list[int]]:
+async def killed_in_turn(members: StaticCluster, rest_seconds: float) -> AsyncIterator[list[int]]:
     """Kill and restart one member after the other, while something else goes on.
 
     Gives the numbers of those that were killed and serve again, in their order.

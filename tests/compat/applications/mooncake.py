@@ -6,8 +6,9 @@ import asyncio
 from pathlib import Path
 
 from tests.compat.applications.application import Application
-from tests.compat.applications.checks import Checks, until
-from tests.compat.applications.members import Members
+from tests.compat.applications.checks import Checks
+from tests.compat.applications.members import StaticCluster
+from tests.support.waiting import poll
 
 VIEW = "mooncake-store/mooncake_cluster/master_view"
 """The key that tells who leads."""
@@ -21,7 +22,7 @@ def master(installed: Path) -> Path:
 
 
 async def started(
-    members: Members, installed: Path, folder: Path, port: int
+    members: StaticCluster, installed: Path, folder: Path, port: int
 ) -> asyncio.subprocess.Process:
     """Start a master."""
     with (folder / f"master-{port}.log").open("ab") as log:
@@ -36,7 +37,7 @@ async def started(
         )
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Kill the master that leads, and let etcd's member be killed before it is done once more."""
     checks = Checks()
 
@@ -47,17 +48,17 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
     first, second = PORTS
     try:
         async with checks.check("the first master leads"):
-            await until(lambda: leads(first))
+            await poll(lambda: leads(first))
         masters[second] = await started(members, installed, folder, second)
         async with checks.check("the other one takes over when it is killed"):
             masters[first].kill()
-            await until(lambda: leads(second))
+            await poll(lambda: leads(second))
         masters[first] = await started(members, installed, folder, first)
         async with checks.check("and back, after the member was killed and restarted"):
             await members.kill(0)
             await members.restart(0)
             masters[second].kill()
-            await until(lambda: leads(first))
+            await poll(lambda: leads(first))
     finally:
         for process in masters.values():
             if process.returncode is None:

@@ -9,7 +9,7 @@ import msgspec
 
 from tests.compat.applications.application import Application, NotInstalled, command
 from tests.compat.applications.checks import Checks
-from tests.compat.applications.members import Members
+from tests.compat.applications.members import StaticCluster
 
 DRIVER = Path(__file__).parents[1] / "clients" / "drive_etcd3.mjs"
 PACKAGE = "node/node_modules/etcd3/package.json"
@@ -22,7 +22,7 @@ def node() -> Path:
     return Path(program)
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Make its calls in a process of Node."""
     status, printed = await command(
         node(), DRIVER, installed / "node", *members.endpoints, folder=folder

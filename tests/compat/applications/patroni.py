@@ -12,9 +12,10 @@ from pathlib import Path
 from typing import Any
 
 from tests.compat.applications.application import Application, command
-from tests.compat.applications.checks import Checks, until
-from tests.compat.applications.members import Members, killed_in_turn
+from tests.compat.applications.checks import Checks
+from tests.compat.applications.members import StaticCluster, killed_in_turn
 from tests.compat.applications.postgres_node import SETTINGS, PostgresNode, postgres_folder
+from tests.support.waiting import poll
 
 SCOPE = "shop"
 
@@ -28,7 +29,7 @@ class Scenarios:
         folder: Where data and logs go.
     """
 
-    def __init__(self, members: Members, installed: Path, folder: Path) -> None:
+    def __init__(self, members: StaticCluster, installed: Path, folder: Path) -> None:
         self.checks = Checks()
         self._members, self._installed, self._folder = members, installed, folder
         self._nodes = [self._node(number) for number in range(3)]
@@ -66,8 +67,8 @@ class Scenarios:
             counts = [await node.sql("SELECT count(*) FROM t") for node in self._nodes]
             return counts == [str(row)] * len(self._nodes)
 
-        await until(written)
-        await until(arrived)
+        await poll(written)
+        await poll(arrived)
 
     async def _are_settled(self) -> bool:
         """Tell whether etcd says of every server that it runs: settings reach it from then on."""
@@ -95,11 +96,11 @@ class Scenarios:
             assert await nodes[0].sql("CREATE TABLE t (n int PRIMARY KEY)") is not None
         async with check("two more join and follow it"):
             await asyncio.gather(*(node.start() for node in nodes[1:]))
-            await until(self._are_settled)
+            await poll(self._are_settled)
             await self.write()
         async with check("settings reach all servers"):
             await self._change(postgresql={"parameters": {"work_mem": "8MB"}})
-            await until(lambda: self._shown("work_mem", "8MB"))
+            await poll(lambda: self._shown("work_mem", "8MB"))
         async with check("a primary whose PostgreSQL crashed starts again"):
             nodes[0].crash()
             assert await self._primary() is nodes[0]
@@ -107,7 +108,7 @@ class Scenarios:
         async with check("a switchover on request"):
             answer = await nodes[0].ask("POST", "/switchover", leader="pg0", candidate="pg1")
             assert answer.status_code == 200, answer.text
-            await until(lambda: nodes[1].has_role("primary"))
+            await poll(lambda: nodes[1].has_role("primary"))
             await self.write()
 
     async def be_replaced(self) -> None:
@@ -122,14 +123,14 @@ class Scenarios:
             await self._paused()
         async with check("with synchronous replication, nothing that was written is lost"):
             await self._change(synchronous_mode=True)
-            await until(self._has_synchronous)
+            await poll(self._has_synchronous)
             await self._failover()
             await self._change(synchronous_mode=False)
         async with check("a replica is built anew"):
             await self._rebuilt()
         async with check("slots that are to stay are on every server"):
             await self._change(slots={"kept": {"type": "physical"}})
-            await until(self._have_slots)
+            await poll(self._have_slots)
         async with check("another cluster follows this one"):
             await self._standby()
 
@@ -137,7 +138,7 @@ class Scenarios:
         primary = await self._primary()
         await self._control("pause", "--wait", SCOPE)
         primary.crash()
-        await until(primary.is_down)
+        await poll(primary.is_down)
         roles = [await node.has_role("primary") for node in self._nodes if node is not primary]
         assert roles == [False, False]
         await self._control("resume", "--wait", SCOPE)
@@ -148,7 +149,7 @@ class Scenarios:
         await former.kill()
         assert await self._primary() is not former
         await former.start()
-        await until(former.is_streaming)
+        await poll(former.is_streaming)
         await self.write()
 
     async def _has_synchronous(self) -> bool:
@@ -164,8 +165,8 @@ class Scenarios:
         async def is_new() -> bool:
             return await replica.sql("SELECT pg_postmaster_start_time()") not in (born, None)
 
-        await until(is_new)
-        await until(replica.is_streaming)
+        await poll(is_new)
+        await poll(replica.is_streaming)
         await self.write()
 
     async def _have_slots(self) -> bool:
@@ -178,8 +179,8 @@ class Scenarios:
         rows = await (await self._primary()).sql("SELECT count(*) FROM t")
         try:
             await copy.start()
-            await until(lambda: copy.has_role("standby_leader"))
-            await until(lambda: copy.shows("SELECT count(*) FROM t", rows))
+            await poll(lambda: copy.has_role("standby_leader"))
+            await poll(lambda: copy.shows("SELECT count(*) FROM t", rows))
         finally:
             await copy.close()
 
@@ -196,22 +197,22 @@ class Scenarios:
         async with check("without etcd the primary stays one if all servers agree"):
             await self._change(failsafe_mode=True)
             primary = await self._primary()
-            await until(lambda: self._know_each_other(primary))
+            await poll(lambda: self._know_each_other(primary))
             for number in numbers:
                 await self._members.kill(number)
-            await until(lambda: primary.is_failsafe(True))
+            await poll(lambda: primary.is_failsafe(True))
             await self.write()
             assert await self._primary() is primary
             await self._members.start()
-            await until(lambda: primary.is_failsafe(False))
+            await poll(lambda: primary.is_failsafe(False))
         async with check("else it steps down, and there is one again when etcd is back"):
             parameters = {"parameters": {"work_mem": "16MB"}}  # which shows that they heard of it
             await self._change(failsafe_mode=False, postgresql=parameters)
-            await until(lambda: self._shown("work_mem", "16MB"))
+            await poll(lambda: self._shown("work_mem", "16MB"))
             primary = await self._primary()
             for number in numbers:
                 await self._members.kill(number)
-            await until(lambda: primary.has_role("replica"))
+            await poll(lambda: primary.has_role("replica"))
             await self._members.start()
             await self.write()
 
@@ -220,7 +221,7 @@ class Scenarios:
         return answer.status_code == 200 and len(answer.json()) == len(self._nodes)
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Let everything happen while the members of etcd stay, and take them away at the end."""
     scenarios = Scenarios(members, installed, folder)
     try:
@@ -233,18 +234,18 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
     return scenarios.checks
 
 
-async def run_through_kills(members: Members, installed: Path, folder: Path) -> Checks:
+async def run_through_kills(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Let everything happen while the members of etcd are killed and restarted in turn."""
     return await _through_kills(members, installed, folder, is_whole=True)
 
 
-async def run_quickly(members: Members, installed: Path, folder: Path) -> Checks:
+async def run_quickly(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Let servers join and be replaced while the members are killed and restarted in turn."""
     return await _through_kills(members, installed, folder, is_whole=False)
 
 
 async def _through_kills(
-    members: Members, installed: Path, folder: Path, *, is_whole: bool
+    members: StaticCluster, installed: Path, folder: Path, *, is_whole: bool
 ) -> Checks:
     scenarios = Scenarios(members, installed, folder)
     restarted: list[int] = []
@@ -259,7 +260,7 @@ async def _through_kills(
             if is_whole:
                 await scenarios.be_looked_after()
             async with scenarios.checks.check("every member was killed and restarted meanwhile"):
-                await until(all_were)
+                await poll(all_were)
                 await scenarios.write()
     finally:
         await scenarios.close()

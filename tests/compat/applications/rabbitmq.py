@@ -9,14 +9,15 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from tests.compat.applications.application import Application, command
-from tests.compat.applications.checks import Checks, until
-from tests.compat.applications.members import Members
+from tests.compat.applications.checks import Checks
+from tests.compat.applications.members import StaticCluster
+from tests.support.waiting import poll
 
 NODES = ("a", "b", "c")
 PROGRAMS = "rabbitmq/lib/rabbitmq/sbin"
 
 
-def settings(folder: Path, installed: Path, members: Members, node: str) -> dict[str, str]:
+def settings(folder: Path, installed: Path, members: StaticCluster, node: str) -> dict[str, str]:
     """Write the configuration of a node; give its environment."""
     home = folder / node
     home.mkdir()
@@ -58,7 +59,7 @@ async def node_running(folder: Path, environment: dict[str, str]) -> AsyncIterat
         await process.wait()
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Start three nodes one after the other, the last one after etcd's member was killed."""
     checks = Checks()
     environments = {node: settings(folder, installed, members, node) for node in NODES}
@@ -78,7 +79,7 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
         return "completed with" in log.read_text(errors="replace")
 
     async def joined(node: str, *wanted: str) -> bool:
-        await until(lambda: is_up(node))
+        await poll(lambda: is_up(node))
         return await together(node) == list(wanted)
 
     async def registered() -> bool:
@@ -87,16 +88,16 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
     async with contextlib.AsyncExitStack() as running:
         async with checks.check("the first node registers itself"):
             await running.enter_async_context(node_running(folder, environments["a"]))
-            await until(registered)
-            await until(lambda: joined("a", "a"))
+            await poll(registered)
+            await poll(lambda: joined("a", "a"))
         async with checks.check("a second node finds it and joins"):
             await running.enter_async_context(node_running(folder, environments["b"]))
-            await until(lambda: joined("b", "a", "b"))
+            await poll(lambda: joined("b", "a", "b"))
         async with checks.check("a third one joins after the member was killed and restarted"):
             await members.kill(0)
             await members.restart(0)
             await running.enter_async_context(node_running(folder, environments["c"]))
-            await until(lambda: joined("c", "a", "b", "c"))
+            await poll(lambda: joined("c", "a", "b", "c"))
     return checks
 
 

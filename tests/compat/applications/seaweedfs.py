@@ -10,8 +10,9 @@ from pathlib import Path
 import httpx
 
 from tests.compat.applications.application import Application
-from tests.compat.applications.checks import Checks, until
-from tests.compat.applications.members import Members
+from tests.compat.applications.checks import Checks
+from tests.compat.applications.members import StaticCluster
+from tests.support.waiting import poll
 
 SERVERS = ("master", "volume", "filer")
 
@@ -23,7 +24,7 @@ def remove_sockets(first: int) -> None:
             socket.unlink()
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Store, list, move and delete files, and read them after the member was killed."""
     checks = Checks()
     # Its sockets in /tmp are named after its ports, and another one may run beside it.
@@ -63,8 +64,8 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
 
         try:
             async with checks.check("files are stored and read"):
-                await until(lambda: stored("/docs/a.txt", "first"))
-                await until(lambda: stored("/docs/b.txt", "second"))
+                await poll(lambda: stored("/docs/a.txt", "first"))
+                await poll(lambda: stored("/docs/b.txt", "second"))
                 answer = await http.get("/docs/a.txt")
                 assert answer.text == "first", (answer.status_code, answer.text)
             async with checks.check("folders are listed"):
@@ -76,8 +77,8 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
             async with checks.check("all is there after the member was killed and restarted"):
                 await members.kill(0)
                 await members.restart(0)
-                await until(lambda: has("/docs/c.txt", "first"))
-                await until(lambda: stored("/docs/d.txt", "third"))
+                await poll(lambda: has("/docs/c.txt", "first"))
+                await poll(lambda: stored("/docs/d.txt", "third"))
         finally:
             process.kill()
             await process.wait()

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 from tests.compat.applications.application import Application, command
 from tests.compat.applications.checks import Checks
-from tests.compat.applications.members import Members
+from tests.compat.applications.members import StaticCluster
 
 
 def outcomes(report: Path) -> Checks:
@@ -25,7 +25,7 @@ def outcomes(report: Path) -> Checks:
     return checks
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Run the tests that its package has of everything that a driver does."""
     report = folder / "tooz.xml"
     status, printed = await command(

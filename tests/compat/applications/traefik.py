@@ -10,8 +10,9 @@ from pathlib import Path
 import httpx
 
 from tests.compat.applications.application import Application
-from tests.compat.applications.checks import Checks, until
-from tests.compat.applications.members import Members
+from tests.compat.applications.checks import Checks
+from tests.compat.applications.members import StaticCluster
+from tests.support.waiting import poll
 
 URL = "http://127.0.0.1:8000/"
 ROUTER = "traefik/http/routers/site"
@@ -33,7 +34,7 @@ async def page(text: str, port: int) -> AsyncIterator[str]:
         yield f"http://127.0.0.1:{port}"
 
 
-async def run(members: Members, installed: Path, folder: Path) -> Checks:
+async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     """Write routes, change and delete them, also after its member was killed."""
     checks = Checks()
     async with (
@@ -63,20 +64,20 @@ async def run(members: Members, installed: Path, folder: Path) -> Checks:
             )
         try:
             async with checks.check("what is there is routed"):
-                await until(lambda: shows(200, "one"))
+                await poll(lambda: shows(200, "one"))
             async with checks.check("another server is followed"):
                 await members.put(SERVERS, two)
-                await until(lambda: shows(200, "two"))
+                await poll(lambda: shows(200, "two"))
             async with checks.check("a route that is deleted ends"):
                 await members.delete(f"{ROUTER}/")
-                await until(lambda: shows(404, "404"))
+                await poll(lambda: shows(404, "404"))
             async with checks.check("changes are followed after its member was killed"):
                 await members.kill(0)
                 await members.restart(0)
                 await members.put(SERVERS, one)
                 await members.put(f"{ROUTER}/rule", "PathPrefix(`/`)")
                 await members.put(f"{ROUTER}/service", "site")
-                await until(lambda: shows(200, "one"))
+                await poll(lambda: shows(200, "one"))
         finally:
             process.kill()
             await process.wait()

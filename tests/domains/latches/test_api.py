@@ -10,8 +10,8 @@ from coordinator_sdk import Client, sync
 from coordinator_sdk.errors import AcquireTimeout, InvalidRequest, LimitDiffers
 from coordinator_sdk.protocol.latches import LatchArrive, LatchFollow, LatchState
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.cli.ctl import Ctl
 from tests.domains.small_node import Small
+from tests.support.ctl import Ctl
 
 
 async def test_latches_work_over_http(small: Small) -> None:

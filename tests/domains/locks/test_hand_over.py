@@ -24,7 +24,7 @@ from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.locks import LockCancel, LockHandOver
 from coordinator_sdk.protocol.tickets import HandOverResult
 from tests.domains.fake_txn import FakeMachine
-from tests.domains.locks.test_commands import NAME, NS, Queue, acquire, release, state
+from tests.domains.locks.queue_model import NAME, NS, Queue, acquire, release, state
 
 
 @pytest.fixture

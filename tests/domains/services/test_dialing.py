@@ -12,7 +12,7 @@ import pytest
 from coordinator.domains.services.dialing import Dialer
 from coordinator.domains.services.networks import Networks
 from coordinator_sdk.protocol.services import Instance, Probe
-from tests.api.member import running
+from tests.support.member import running
 
 ALLOWED = "127.0.0.0/25"
 OUTSIDE = "127.0.0.200"

@@ -15,7 +15,8 @@ from coordinator.domains.services.probing import Prober
 from coordinator_sdk import Client, InvalidRequest, UpgradeNeeded
 from coordinator_sdk.probes import Grpc, Http, Tcp
 from coordinator_sdk.protocol.services import PROBING, Instance
-from tests.api.member import Running, running, until
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

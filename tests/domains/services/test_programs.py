@@ -13,7 +13,7 @@ import pytest_asyncio
 from coordinator.domains.services.api import API
 from coordinator_sdk import Client, NotFound, Registration, SessionNotFound
 from coordinator_sdk.protocol.services import ServiceDeregister
-from tests.api.member import Running, running
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -144,25 +144,25 @@ async def test_an_operator_and_a_health_check_share_the_status(
         other.services.watch("orders", statuses=["*"]) as watch,
     ):
 
-        async def until(status: str, reason: str = "") -> None:
+        async def until_status(status: str, reason: str = "") -> None:
             async for shown in watch:
                 if [(one.status, one.status_reason) for one in shown] == [(status, reason)]:
                     return
 
-        await until("critical", "OSError: no route")
+        await until_status("critical", "OSError: no route")
         while registration._stream is None:
             await client.cluster.ping()
         await other.services.set_status("orders", "node-1", "passing")
-        await until("passing")
-        await until("critical", "OSError: no route")
+        await until_status("passing")
+        await until_status("critical", "OSError: no route")
         await other.services.set_status("orders", "node-1", "maintenance", "new disk")
-        await until("maintenance", "new disk")
+        await until_status("maintenance", "new disk")
         troubles.clear()
         while registration._check_failure:
             await client.cluster.ping()
         assert await found(other) == [(0, "maintenance")]
         await other.services.set_status("orders", "node-1", "passing")
-        await until("passing")
+        await until_status("passing")
 
 
 async def test_a_cancelled_registration_leaves_nothing(client: Client, other: Client) -> None:

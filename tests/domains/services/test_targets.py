@@ -10,8 +10,9 @@ import pytest
 import pytest_asyncio
 
 from coordinator.domains import apis
-from tests.api.member import Running, running, until
-from tests.api.together import together
+from tests.support.cluster import together
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -110,7 +111,7 @@ async def test_targets_are_served_without_a_leader(tmp_path: Path) -> None:
         targets = await found(member)
         assert len(targets) == 3
         cluster.cut_off(name)
-        await until(lambda: member.node.group.leader_watch.is_leaderless)
+        await until(lambda: member.node.cluster.leader_watch.is_leaderless)
         assert await found(member) == targets
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from coordinator.api import listing
-from coordinator.domains.topics import api, model, selection, serving
+from coordinator.domains.topics import api, model, selection, subscriptions
 from coordinator_sdk.errors import (
     FutureRevision,
     GuardFailed,
@@ -40,9 +40,9 @@ from coordinator_sdk.protocol.topics import (
     TopicSubscribe,
     TopicSubscribers,
 )
-from tests.api.member import until
 from tests.domains.fake_txn import whole
 from tests.domains.small_node import Small, TestedConnection, turns
+from tests.support.waiting import until
 
 NS = "default"
 
@@ -145,7 +145,7 @@ async def test_one_watch_feeds_all_subscriptions_of_a_namespace(small):
     assert len(small.node.hub) == 1
     other.end()
     assert len(small.node.hub) == 0
-    assert serving.feeds(small.node) == {}
+    assert subscriptions.feeds(small.node) == {}
 
 
 async def test_a_subscription_ends_with_its_session(small):
@@ -170,7 +170,7 @@ async def test_subscriptions_survive_lost_hub_history(small):
     await turns()
     publish(small)
     await turns()
-    feed = serving.feeds(small.node)[NS]
+    feed = subscriptions.feeds(small.node)[NS]
     watcher = feed._watcher
     assert watcher is not None
     small.node.hub.cancel(watcher.sink, watcher.stream)

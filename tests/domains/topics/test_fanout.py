@@ -23,7 +23,7 @@ from coordinator_sdk.protocol.topics import (
 )
 from tests.domains.fake_txn import whole
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
-from tests.steps import steps_of
+from tests.support.steps import steps_of
 
 
 def walked_lag(bench: Bench, subscription: LiveSubscription) -> int:
@@ -397,8 +397,8 @@ def test_lag_matches_a_full_scan_of_the_topics(bench):
             waiting.append(bench.subscribe(pattern, start="earliest", credit=1 + n % 3))
             waiting.append(bench.subscribe(pattern, credit=1))
         bench.settle()
-    lags = [bench.info(one).lag for one in waiting if one.group is None]
-    assert lags == [walked_lag(bench, one) for one in waiting if one.group is None]
+    lags = [bench.info(one).lag for one in waiting if one.audience is None]
+    assert lags == [walked_lag(bench, one) for one in waiting if one.audience is None]
     assert len(set(lags)) > 6
 
 
@@ -447,7 +447,7 @@ def test_listing_computes_no_more_than_it_shows(bench, monkeypatch: pytest.Monke
 def test_a_large_fanout_is_spread_over_loop_turns(bench, monkeypatch: pytest.MonkeyPatch):
     """Of many subscriptions to a topic some get a message in each turn, and readers of other topics
     do not wait for them; all get every message once."""
-    monkeypatch.setattr(fanout, "GROUP_MEMBERS_MAX", 3)
+    monkeypatch.setattr(fanout, "AUDIENCE_MEMBERS_MAX", 3)
     monkeypatch.setattr(fanout, "BATCH_MESSAGES_MAX", 4)
     crowd = [bench.subscribe("a", outlet=FakeOutlet()) for _ in range(10)]
     other = bench.subscribe("b", outlet=FakeOutlet())
@@ -475,7 +475,7 @@ def test_a_large_fanout_is_spread_over_loop_turns(bench, monkeypatch: pytest.Mon
 def test_a_large_fanout_starves_no_subscription(bench, monkeypatch):
     """A subscription queued behind a large fan-out is served even while that keeps getting
     messages."""
-    monkeypatch.setattr(fanout, "GROUP_MEMBERS_MAX", 3)
+    monkeypatch.setattr(fanout, "AUDIENCE_MEMBERS_MAX", 3)
     for _ in range(3):
         bench.subscribe("busy", outlet=FakeOutlet())
     crowd = [bench.subscribe("quiet", outlet=FakeOutlet()) for _ in range(10)]
@@ -491,7 +491,7 @@ class Subscriptions(RuleBasedStateMachine):
     """Random publishing, retention, credit, slow connections and reconnects.
 
     Beside the subscription under test a witness with the same pattern, which takes everything,
-    keeps the group alive. Every run ends with a check that nothing is missing.
+    keeps the audience alive. Every run ends with a check that nothing is missing.
     """
 
     topics = st.sampled_from(["a", "a", "b", "a.b"])
@@ -501,7 +501,7 @@ class Subscriptions(RuleBasedStateMachine):
         super().__init__()
         self.bench = Bench()
         self.patch = pytest.MonkeyPatch()
-        self.patch.setattr(fanout, "GROUP_MEMBERS_MAX", 2)
+        self.patch.setattr(fanout, "AUDIENCE_MEMBERS_MAX", 2)
         for _ in range(3):  # So that some messages come a turn later.
             self.bench.subscribe(">", outlet=FakeOutlet())
         self.published: list[tuple[str, int, int]] = []

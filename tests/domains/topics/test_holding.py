@@ -25,7 +25,7 @@ from coordinator_sdk.protocol.consumers import (
 )
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
 from tests.domains.fake_txn import FakeMachine, whole
-from tests.steps import steps_of
+from tests.support.steps import steps_of
 
 NS, GROUP = "default", "billing"
 

@@ -19,7 +19,7 @@ from coordinator_sdk.protocol.topics import (
     TopicSubscribe,
 )
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
-from tests.steps import steps_of
+from tests.support.steps import steps_of
 
 Sent = tuple[str, int]
 

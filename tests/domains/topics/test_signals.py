@@ -33,8 +33,8 @@ from coordinator_sdk.protocol.signals import (
     TopicServe,
     TopicSignal,
 )
-from tests.api.member import until
 from tests.domains.small_node import Small, TestedConnection, turns
+from tests.support.waiting import until
 
 NS = "default"
 

@@ -23,9 +23,9 @@ from coordinator_sdk.protocol.signals import (
     TopicRequest,
     TopicServe,
 )
-from tests.api.member import until
-from tests.api.together import NAMES, Together, together
 from tests.domains.small_node import TestedConnection
+from tests.support.cluster import NAMES, Together, together
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -150,7 +150,7 @@ async def test_signals_and_requests_survive_a_lost_member(
         here.ask(SignalSend(NS, "a", b"goes on"))
         await until(lambda: heard(there, listening) == [b"goes on"])
         alone = clients[lost].send_request(TopicListen(NS, "b"))
-        await until(lambda: cluster.members[lost].node.group.leader_watch.is_leaderless)
+        await until(lambda: cluster.members[lost].node.cluster.leader_watch.is_leaderless)
         clients[lost].ask(SignalSend(NS, "b", b"without a leader"))
         await until(lambda: heard(clients[lost], alone) == [b"without a leader"])
         await until(lambda: not exchange_of(cluster.members[lost].node)._present)

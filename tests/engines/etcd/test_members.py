@@ -26,22 +26,13 @@ from coordinator_sdk.protocol.auth import (
     USER_NOT_FOUND,
 )
 from coordinator_sdk.testing import free_port
-from tests.api.member import Running, running
+from tests.engines.etcd.logs import log_on
 from tests.engines.etcd.scripted import scripted
 from tests.engines.shared_core.batches import insist, read
 from tests.net.peers.member import Proxy
+from tests.support.member import Running, running
 
 Status = grpc.StatusCode
-
-
-@contextlib.asynccontextmanager
-async def log_on(*urls: str, timeout_s: float = 20.0, **settings: str) -> AsyncIterator[EtcdLog]:
-    """Give a log on an etcd of these members, not opened yet."""
-    log = EtcdLog(EtcdSettings(urls, "/log/", **settings), timeout_s)  # type: ignore[arg-type]
-    try:
-        yield log
-    finally:
-        await log.close()
 
 
 @pytest.fixture

@@ -9,11 +9,11 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.chaos.running import START_SECONDS, start
 from tests.compat.etcd import DEBIAN, PYPI, EtcdServer, etcd_program, running_etcd
-from tests.engines.etcd.test_members import log_on
-from tests.engines.etcd.test_rights import Administrator
+from tests.engines.etcd.administrator import Administrator
+from tests.engines.etcd.logs import log_on
 from tests.server.etcd.client import connected
+from tests.support.processes import START_SECONDS, start
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 

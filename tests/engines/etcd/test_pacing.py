@@ -13,9 +13,10 @@ from coordinator.engines.shared import snapshots
 from coordinator.engines.shared.core.ports import SnapshotManifest
 from coordinator.engines.shared.engine import SharedEngine
 from coordinator.node.node import Node
-from tests.engines.shared.replicas import group_of, put, until
+from tests.engines.shared.replicas import cluster_of, put
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import config
+from tests.support.waiting import until
 
 VALUE = bytes(500_000)
 
@@ -36,7 +37,7 @@ async def replica(path: Path, system: MemorySystem, engine: str = "etcd") -> Asy
     node = Node(config(path, engine=engine), DOMAINS, SharedEngine(MemoryLog(system)))
     try:
         await node.start()
-        await until(lambda: node.replica.is_leader)
+        await until(lambda: node.replica.is_leader, interval=0.001)
         yield node
     finally:
         await node.stop()
@@ -44,10 +45,10 @@ async def replica(path: Path, system: MemorySystem, engine: str = "etcd") -> Asy
 
 async def grow(node: Node, system: MemorySystem) -> SnapshotManifest | None:
     """Make a snapshot due, let the replica act on that, and return the current one."""
-    writer = group_of(node).snapshots
+    writer = cluster_of(node).snapshots
     await put(node, b"key", VALUE)
     writer.tick()
-    await until(lambda: writer._task is None)
+    await until(lambda: writer._task is None, interval=0.001)
     return system.snapshot
 
 

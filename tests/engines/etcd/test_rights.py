@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 from pathlib import Path
-from typing import Any
 
 import pytest
 import pytest_asyncio
@@ -19,42 +18,14 @@ from coordinator.engines.shared.core.ports import (
     SnapshotManifest,
 )
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_program, running_etcd
-from tests.server.etcd.client import Grpc, connected
+from tests.engines.etcd.administrator import PREFIX, Administrator
+from tests.server.etcd.client import connected
 
 pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.slow,
     pytest.mark.process,
 ]
-
-PREFIX = "/ours/"
-RIGHTS = {"key": PREFIX.encode(), "range_end": b"/ours0"}
-
-
-class Administrator:
-    """The root user of an etcd, with a connection."""
-
-    def __init__(self, grpc: Grpc) -> None:
-        self._grpc = grpc
-        self._token: tuple[tuple[str, str], ...] = ()
-
-    async def log_in(self) -> None:
-        """Prove that we are root, from now on."""
-        path = "/etcdserverpb.Auth/Authenticate"
-        self._token = (("token", (await self._grpc.call(path, name="root", password="r")).token),)
-
-    async def call(self, name: str, /, **fields: Any) -> Any:
-        """Make a call."""
-        return await self._grpc.call(f"/etcdserverpb.{name}", *self._token, **fields)
-
-    async def grant(self) -> None:
-        """Give the role its right."""
-        right = {"permType": "READWRITE", **RIGHTS}
-        await self.call("Auth/RoleGrantPermission", name="replica", perm=right)
-
-    async def revoke(self) -> None:
-        """Take it away."""
-        await self.call("Auth/RoleRevokePermission", role="replica", **RIGHTS)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=[DEBIAN, CONDA])

@@ -24,9 +24,9 @@ from coordinator.engines.shared.core.ports import (
     LogUnreachable,
 )
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_cluster, etcd_program, running_etcd
-from tests.engines.shared.replicas import until
 from tests.engines.shared_core.batches import fill, insist, read
 from tests.server.etcd.client import Refused, connected
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 
@@ -111,7 +111,10 @@ async def test_a_follower_warns_before_etcd_is_full(
         await log.save_piece("large", 0, bytes(10_000))
     async with aclosing(log.follow(0)) as following:
         waiting = asyncio.ensure_future(anext(following))
-        await until(lambda: "refuses all writes at its default quota of 8 MiB" in caplog.text)
+        await until(
+            lambda: "refuses all writes at its default quota of 8 MiB" in caplog.text,
+            interval=0.001,
+        )
         await log.append("a", 0, b"")
         await waiting
 

@@ -16,7 +16,7 @@ from coordinator.engines.shared.core.ports import LogFull, LogRefused, LogRewoun
 from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 from tests.engines.postgres.conftest import MakeLog
 from tests.engines.postgres.servers import administer, end_sessions, programs, reached
-from tests.engines.postgres.test_opening import settings
+from tests.engines.postgres.settings import settings
 from tests.engines.shared_core.batches import read
 from tools.postgres import LocalPostgres
 

@@ -7,15 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from coordinator.config import Config, ConfigError, resolve
+from coordinator.config import ConfigError
 from coordinator.engines.postgres import open_log
 from coordinator.engines.shared.core.ports import LogRefused
-
-
-def settings(url: str, **flags: str) -> Config:
-    """Resolve the settings of a replica."""
-    given = {"engine": "postgres", "postgres-url": url}
-    return resolve(given | {name.replace("_", "-"): text for name, text in flags.items()}, {})
+from tests.engines.postgres.settings import settings
 
 
 def test_a_missing_driver_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

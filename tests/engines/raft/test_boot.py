@@ -88,7 +88,7 @@ async def test_interrupted_first_start_resumes(
         elif step == "create_identity":
             patch.setattr(DiskDirectory, "open_state", crash)
         elif step == "open_state":
-            patch.setattr(boot, "_begin_group", crash)
+            patch.setattr(boot, "_begin_cluster", crash)
         elif step == "begin":
             patch.setattr(boot, "raft_storage", crash_now)
         else:

@@ -294,7 +294,7 @@ def test_a_duplicated_command_is_proposed_once():
     assert revisions(group) == {3}
 
 
-def test_an_answer_to_an_earlier_run_is_ignored():
+def test_an_answer_to_an_earlier_incarnation_is_ignored():
     """An answer to a call that this run did not make is ignored."""
     group = Exchange()
     group.loses = loses_answers

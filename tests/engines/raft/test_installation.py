@@ -16,8 +16,8 @@ from coordinator.wire.raft import ConfState, Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import Compact, Delete, Event, Put, Watch
 from tests.node.installing import LEADER, MemoryEnvironment, Target
 from tests.node.running import copied
-from tests.replica.member import Member, state_of
 from tests.replica.raw import order_of, raw_of
+from tests.support.stepped import SteppedMember, state_of
 
 KINDS = ["disk", "memory"]
 
@@ -40,9 +40,9 @@ async def target(request: pytest.FixtureRequest, tmp_path: Path):
     await target.stop()
 
 
-def leader_of(target: Target) -> Member:
+def leader_of(target: Target) -> SteppedMember:
     """Give a member of the target's group that is further than it."""
-    leader = Member()
+    leader = SteppedMember()
     leader.machine.conf_state = ConfState(
         voters=(LEADER,), learners=(target.booted.identity.member_id,)
     )
@@ -57,13 +57,13 @@ def leader_of(target: Target) -> Member:
     return leader
 
 
-async def snapshot_of(leader: Member) -> list[bytes]:
+async def snapshot_of(leader: SteppedMember) -> list[bytes]:
     """Give what the leader streams."""
     leader.save()
     return [chunk async for chunk in read_snapshot(leader.store, chunk_bytes=2000)]
 
 
-async def install(target: Target, leader: Member) -> None:
+async def install(target: Target, leader: SteppedMember) -> None:
     """Bring a target to where the leader is."""
     finishing = await target.receive(await snapshot_of(leader))
     await target.turn()

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from coordinator.engines.raft.membership_changes import Membership
-from coordinator.node.group import MemberRemoved, MembershipEnded
+from coordinator.node.cluster_view import MemberRemoved, MembershipEnded
 from coordinator.node.membership.bootstrap import publication
 from coordinator.replica.effects import Proposal
 from coordinator.state.machine.machine import Machine

@@ -18,7 +18,7 @@ from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.kv import Put
 from tests.node.installing import LEADER, MemoryEnvironment, Target
 from tests.node.running import copied
-from tests.replica.member import Member, state_of
+from tests.support.stepped import SteppedMember, state_of
 
 KINDS = ["disk", "memory"]
 
@@ -31,11 +31,11 @@ def crash(*_: object, **__: object) -> Any:
     raise Crash
 
 
-async def follower_of(path: Path, kind: str) -> tuple[Target, Member]:
+async def follower_of(path: Path, kind: str) -> tuple[Target, SteppedMember]:
     """Give a member that has the state of its leader, and the leader."""
     target = Target(path, SystemEnvironment() if kind == "disk" else MemoryEnvironment())
     await target.start()
-    leader = Member()
+    leader = SteppedMember()
     own = target.booted.identity.member_id
     leader.machine.conf_state = ConfState(voters=(LEADER, own))
     for number in range(30):
@@ -47,13 +47,13 @@ async def follower_of(path: Path, kind: str) -> tuple[Target, Member]:
     return target, leader
 
 
-async def state(leader: Member) -> list[bytes]:
+async def state(leader: SteppedMember) -> list[bytes]:
     """Give what a member streams of its state."""
     leader.save()
     return [chunk async for chunk in read_snapshot(leader.store, chunk_bytes=2000)]
 
 
-async def rebuild(target: Target, leader: Member) -> None:
+async def rebuild(target: Target, leader: SteppedMember) -> None:
     """Bring a state that was asked for to a member."""
     target.replica.freeze(Unavailable("rebuilt"))
     message = msgspec.structs.replace(decode_message(target.head()), context=REBUILD)

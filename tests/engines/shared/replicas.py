@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
 from coordinator.domains import DOMAINS
+from coordinator.engines.shared.cluster_view import SharedClusterView
 from coordinator.engines.shared.core.ports import LoggedBatch, LogRewound, LogUnreachable
 from coordinator.engines.shared.engine import SharedEngine
-from coordinator.engines.shared.group import SharedGroup
 from coordinator.node.node import Node
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import Put
@@ -80,10 +80,10 @@ async def replica(path: Path, log: MemoryLog, **changes: Any) -> AsyncIterator[N
         await node.stop()
 
 
-def group_of(node: Node) -> SharedGroup:
+def cluster_of(node: Node) -> SharedClusterView:
     """Give what a replica does together with the others."""
-    assert isinstance(node.group, SharedGroup)
-    return node.group
+    assert isinstance(node.cluster, SharedClusterView)
+    return node.cluster
 
 
 async def put(node: Node, key: bytes, new: bytes) -> None:
@@ -99,9 +99,3 @@ async def get(node: Node, key: bytes) -> bytes | None:
     if error is not None:
         raise error
     return value(node, key)
-
-
-async def until(condition: Callable[[], Any]) -> None:
-    """Wait until something is so."""
-    while not condition():  # noqa: ASYNC110 - any state may be waited for
-        await asyncio.sleep(0.001)

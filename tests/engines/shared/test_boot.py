@@ -6,13 +6,14 @@ import pytest
 
 from coordinator.engines.shared import boot, log_watch
 from coordinator.engines.shared.core.ports import LogError, LogFull, LogRefused, LogRewound
-from coordinator.node.group import LogUnusable
+from coordinator.node.cluster_view import LogUnusable
 from coordinator.state.keyspace.records import USER
 from coordinator.storage.errors import DirectoryForeign
 from coordinator_sdk.protocol.kv import Put
-from tests.engines.shared.replicas import CuttableLog, get, group_of, put, replica, until
+from tests.engines.shared.replicas import CuttableLog, cluster_of, get, put, replica
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import lose_state, running, value
+from tests.support.waiting import until
 
 
 async def fill(path: Path, system: MemorySystem, *, saves: bool) -> None:
@@ -21,7 +22,7 @@ async def fill(path: Path, system: MemorySystem, *, saves: bool) -> None:
         for number in range(20):
             await put(node, b"%d" % number, b"value")
             if saves and number == 9:
-                await group_of(node).snapshots.write()
+                await cluster_of(node).snapshots.write()
 
 
 @pytest.mark.parametrize("saves", [False, True], ids=["log", "snapshot"])
@@ -92,10 +93,10 @@ async def test_without_the_log_a_replica_serves_what_it_has(tmp_path: Path, monk
     log.is_cut = True
     async with replica(tmp_path / "a", log) as node:
         assert value(node, b"19") == b"value"
-        assert node.group.leader_watch.is_leaderless
+        assert node.cluster.leader_watch.is_leaderless
         log.is_cut = False
         monkeypatch.undo()
-        await until(lambda: not node.group.leader_watch.is_leaderless)
+        await until(lambda: not node.cluster.leader_watch.is_leaderless, interval=0.001)
         await put(node, b"key", b"new")
         assert await get(node, b"key") == b"new"
 

@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 
 from coordinator.engines.shared import log_watch
-from coordinator.node.group import LogUnusable
+from coordinator.node.cluster_view import LogUnusable
 from coordinator_sdk.errors import Conflict, InvalidRequest, NoLeader
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberPromote, MemberRemove, MemberUpdate
-from tests.engines.shared.replicas import CuttableLog, get, group_of, put, replica, until
+from tests.engines.shared.replicas import CuttableLog, cluster_of, get, put, replica
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import value
+from tests.support.waiting import until
 
 
 async def test_all_replicas_accept_writes_and_agree(tmp_path: Path):
@@ -28,24 +29,26 @@ async def test_all_replicas_accept_writes_and_agree(tmp_path: Path):
         for writer in nodes:
             await put(writer, b"key", writer.name.encode())
             assert [await get(reader, b"key") for reader in nodes] == [writer.name.encode()] * 3
-        await until(lambda: len(nodes[0].machine.conf_state.voters) == 3)
-        await until(lambda: all(node.group.comparison.index > 3 for node in nodes))
-        assert not any(node.group.comparison.differing for node in nodes)
+        await until(lambda: len(nodes[0].machine.conf_state.voters) == 3, interval=0.001)
+        await until(
+            lambda: all(node.cluster.comparison.index > 3 for node in nodes), interval=0.001
+        )
+        assert not any(node.cluster.comparison.differing for node in nodes)
         # Each knows the others, and how they stand.
-        assert sorted(nodes[0].group.reachable_members()) == sorted(
+        assert sorted(nodes[0].cluster.reachable_members()) == sorted(
             node.member_id for node in nodes[1:]
         )
-        await until(lambda: nodes[0].status().behind == 0)
+        await until(lambda: nodes[0].status().behind == 0, interval=0.001)
         status = nodes[0].status()
         assert (status.engine, status.role, status.behind) == ("memory", "replica", 0)
         assert sorted(member.name for member in nodes[1].members()) == ["a", "b", "c"]
         assert len({node.status().leader for node in nodes}) == 1
         others = [node.member_id for node in nodes[1:]]
-        group = group_of(nodes[0])
+        group = cluster_of(nodes[0])
         for node in nodes:
-            node.group.statuses.status = node.status
+            node.cluster.statuses.status = node.status
         group.statuses.ask(others)
-        await until(lambda: sorted(group.statuses.received) == sorted(others))
+        await until(lambda: sorted(group.statuses.received) == sorted(others), interval=0.001)
         assert {each.status.name for each in group.statuses.received.values()} == {"b", "c"}
 
 
@@ -80,11 +83,11 @@ async def test_signals_reach_the_other_replica(tmp_path: Path):
     ):
         heard = {node: Heard() for node in (a, b)}
         for node, receiver in heard.items():
-            node.group.relay.receivers["signals"] = receiver
-        await until(lambda: a.group.reachable_members() == [b.member_id])
+            node.cluster.relay.receivers["signals"] = receiver
+        await until(lambda: a.cluster.reachable_members() == [b.member_id], interval=0.001)
         for signal in signals:
-            assert a.group.relay.send(a.group.reachable_members(), "signals", signal) == 0
-        await until(lambda: len(heard[b].data) == len(signals))
+            assert a.cluster.relay.send(a.cluster.reachable_members(), "signals", signal) == 0
+        await until(lambda: len(heard[b].data) == len(signals), interval=0.001)
         assert heard[b].data == [(a.member_id, signal) for signal in signals]
         assert heard[a].data == []
 
@@ -94,10 +97,12 @@ async def test_another_replica_goes_on_duty_when_one_stops(tmp_path: Path):
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system), name="a") as staying:
         async with replica(tmp_path / "b", MemoryLog(system), name="b") as leaving:
-            await until(lambda: staying.replica.is_leader != leaving.replica.is_leader)
-            await until(lambda: len(staying.machine.conf_state.voters) == 2)
-        await until(lambda: staying.replica.is_leader)
-        await until(lambda: [member.name for member in staying.members()] == ["a"])
+            await until(
+                lambda: staying.replica.is_leader != leaving.replica.is_leader, interval=0.001
+            )
+            await until(lambda: len(staying.machine.conf_state.voters) == 2, interval=0.001)
+        await until(lambda: staying.replica.is_leader, interval=0.001)
+        await until(lambda: [member.name for member in staying.members()] == ["a"], interval=0.001)
 
 
 @pytest.mark.parametrize(
@@ -121,7 +126,7 @@ async def test_moving_the_leader_is_refused(tmp_path: Path):
     """Moving the leader is refused, and the message says why."""
     async with replica(tmp_path / "a", MemoryLog(MemorySystem())) as node:
         answers: list[object] = []
-        node.group.membership.transfer(0, answers.append)
+        node.cluster.membership.transfer(0, answers.append)
         assert isinstance(answers[0], Conflict)
         assert "every replica" in answers[0].message
 
@@ -137,7 +142,7 @@ async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
         await put(node, b"key", b"1")
         log.is_cut = True
         monkeypatch.setattr(log_watch, "SILENT_MS", 50)
-        await until(lambda: node.group.leader_watch.is_leaderless)
+        await until(lambda: node.cluster.leader_watch.is_leaderless, interval=0.001)
         with pytest.raises(NoLeader, match="has not answered"):
             await put(node, b"key", b"2")
         answers: list[object] = []
@@ -146,7 +151,7 @@ async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
         assert value(node, b"key") == b"1"
         log.is_cut = False
         monkeypatch.undo()
-        await until(lambda: not node.group.leader_watch.is_leaderless)
+        await until(lambda: not node.cluster.leader_watch.is_leaderless, interval=0.001)
         await put(node, b"key", b"3")
 
 
@@ -182,5 +187,7 @@ async def test_a_copied_data_directory_becomes_a_separate_replica(tmp_path: Path
         async with replica(tmp_path / "b", MemoryLog(system), name="b") as b:
             assert b.member_id != a.member_id
             assert await get(b, b"key") == b"1"
-            await until(lambda: sorted(member.name for member in b.members()) == ["a", "b"])
+            await until(
+                lambda: sorted(member.name for member in b.members()) == ["a", "b"], interval=0.001
+            )
             assert a.failure is None

@@ -9,14 +9,15 @@ import pytest
 from coordinator.domains import DOMAINS
 from coordinator.engines.shared import snapshots
 from coordinator.engines.shared.restore import restore_log
-from coordinator.node.group import LogUnusable
+from coordinator.node.cluster_view import LogUnusable
 from coordinator.node.node import Node
 from coordinator.node.snapshots.restore import restore_directory, restored_origin
 from coordinator.storage.errors import ArchiveDamaged
 from coordinator_sdk.protocol.kv import Put, PutResult
-from tests.engines.shared.replicas import CuttableLog, get, group_of, put, replica, until
+from tests.engines.shared.replicas import CuttableLog, cluster_of, get, put, replica
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
 from tests.node.running import running, value
+from tests.support.waiting import until
 
 KEYS = 30
 
@@ -44,12 +45,12 @@ async def test_the_replica_on_duty_writes_a_snapshot_when_due(
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
         for number in range(12):
             await put(node, b"%d" % number, b"value")
-        await until(lambda: system.snapshot is not None)
+        await until(lambda: system.snapshot is not None, interval=0.001)
         first = system.snapshot
         for number in range(12):
             await put(node, b"%d" % number, b"value")
         for _ in range(3):
-            group_of(node).tick()
+            cluster_of(node).tick()
             await asyncio.sleep(0)
         assert system.snapshot is first
 
@@ -64,17 +65,17 @@ async def test_a_log_in_which_nothing_changes_stays_short(
     async def renew_until(node: Node, condition: Callable[[], bool]) -> None:
         while not condition():
             answer = asyncio.get_running_loop().create_future()
-            node.group.ask_leases([1], answer.set_result, ttl_only=False)
+            node.cluster.ask_leases([1], answer.set_result, ttl_only=False)
             assert await answer == [0]
 
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
         await renew_until(node, lambda: system.end >= 14)
     assert system.snapshot is None
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
-        saving = group_of(node).snapshots
+        saving = cluster_of(node).snapshots
         await renew_until(node, lambda: bool(saving._task or system.snapshot))
         assert system.end < 34
-        await until(lambda: system.snapshot is not None)
+        await until(lambda: system.snapshot is not None, interval=0.001)
 
 
 async def test_the_log_is_trimmed_behind_the_former_snapshot(tmp_path: Path, small_window: None):
@@ -82,13 +83,13 @@ async def test_the_log_is_trimmed_behind_the_former_snapshot(tmp_path: Path, sma
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
         await write(node)
-        await group_of(node).snapshots.write()
+        await cluster_of(node).snapshots.write()
         first = system.snapshot
         assert first is not None
         assert first.pieces > 1
         assert system.trimmed == 0
         await write(node)
-        await group_of(node).snapshots.write()
+        await cluster_of(node).snapshots.write()
         assert system.snapshot is not None
         assert {name for name, _ in system.pieces} == {system.snapshot.name}
         assert 0 < system.trimmed < first.position
@@ -117,17 +118,17 @@ async def test_a_replica_behind_the_trim_catches_up_from_the_snapshot(
         log.is_paused = True
         for _ in range(2):
             await write(awake)
-            await group_of(awake).snapshots.write()
+            await cluster_of(awake).snapshots.write()
         await put(awake, b"key", b"new")
         log.is_cut = True  # What it was reading has broken.
         await asyncio.sleep(0.01)
         log.is_cut = log.is_paused = False
-        await until(lambda: value(sleepy, b"key") == b"new")
+        await until(lambda: value(sleepy, b"key") == b"new", interval=0.001)
         assert log.loaded > 0
         await put(sleepy, b"key", b"own")
         assert await get(awake, b"key") == b"own"
         index = awake.machine.index
-        await until(lambda: sleepy.machine.index >= index)
+        await until(lambda: sleepy.machine.index >= index, interval=0.001)
         assert awake.machine.chain_at(index) == sleepy.machine.chain_at(index)
 
 
@@ -136,7 +137,7 @@ async def test_a_damaged_snapshot_is_refused(tmp_path: Path):
     system = MemorySystem()
     async with replica(tmp_path / "a", MemoryLog(system)) as node:
         await write(node)
-        await group_of(node).snapshots.write()
+        await cluster_of(node).snapshots.write()
     place = next(iter(system.pieces))
     system.pieces[place] = system.pieces[place][:-1] + b"?"
     with pytest.raises(ArchiveDamaged):

@@ -16,8 +16,8 @@ from coordinator.replica.replica import Replica
 from coordinator.state.machine.machine import Machine
 from coordinator_sdk.errors import CoordinatorError, error_from_wire
 from tests.engines.shared_core.memory import MemorySystem
-from tests.replica.member import Answer, run
 from tests.storage.memory_state import MemoryDatabase, MemoryStateStore
+from tests.support.stepped import Answer, run
 
 WALL_MS = 1_700_000_000_000
 TICK_MS = 100

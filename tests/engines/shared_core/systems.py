@@ -12,10 +12,10 @@ from coordinator.engines.etcd.log import EtcdLog
 from coordinator.engines.etcd.settings import EtcdSettings
 from coordinator.engines.postgres.log import PostgresLog
 from coordinator.engines.shared.core.ports import SharedLog
-from tests.api.member import running
 from tests.compat.etcd import CONDA, DEBIAN, EtcdServer, etcd_program, running_etcd
 from tests.engines.postgres.servers import RELEASES, open_folder, programs_of
 from tests.engines.shared_core.memory import MemoryLog, MemorySystem
+from tests.support.member import running
 from tools.postgres import LocalPostgres
 
 MakeLog = Callable[[str], SharedLog]

@@ -8,7 +8,7 @@ import sys
 
 from coordinator.config import Address
 from coordinator.net.peers.network import StreamNetwork
-from tests.net.peers.member import QUICK, Member
+from tests.net.peers.member import QUICK, RecordingPeer
 
 
 async def main(own: int, peer: int, url: str) -> None:
@@ -16,7 +16,7 @@ async def main(own: int, peer: int, url: str) -> None:
     network = StreamNetwork([Address("http", "127.0.0.1", 0)], limits=QUICK)
     here = f"http://127.0.0.1:{network.bind()[0].port}"
     network.set_peers({peer: [url]})
-    await network.start(Member(own, network, here, QUICK))
+    await network.start(RecordingPeer(own, network, here, QUICK))
     sys.stdout.write(f"{here}\n")
     sys.stdout.flush()
     await asyncio.Event().wait()

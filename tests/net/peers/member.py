@@ -71,7 +71,7 @@ class Sink:
         self.changed()
 
 
-class Member:
+class RecordingPeer:
     """Notes what happens as tuples in `events`."""
 
     def __init__(
@@ -98,7 +98,7 @@ class Member:
     async def until_event(self, *event: Any) -> None:
         await self.until(lambda: event in self.events)
 
-    async def until_linked(self, other: Member) -> None:
+    async def until_linked(self, other: RecordingPeer) -> None:
         """Wait for the link in both directions."""
         await self.until(lambda: self.network.is_linked(other.member))
         await other.until(lambda: other.network.is_linked(self.member))
@@ -234,28 +234,28 @@ class Machine:
     """Starts members and proxies."""
 
     def __init__(self) -> None:
-        self._open: list[Member | Proxy | asyncio.StreamWriter] = []
+        self._open: list[RecordingPeer | Proxy | asyncio.StreamWriter] = []
 
     async def member(
         self, number: int, *, limits: TransportLimits = QUICK, port: int = 0, **settings: Any
-    ) -> Member:
+    ) -> RecordingPeer:
         """Start a member without peers."""
         scheme = "https" if settings.get("credentials") else "http"
         network = StreamNetwork([Address(scheme, "127.0.0.1", port)], limits=limits, **settings)
         url = f"{scheme}://127.0.0.1:{network.bind()[0].port}"
-        one = Member(number, network, url, limits)
+        one = RecordingPeer(number, network, url, limits)
         self._open.append(one)
         await network.start(one)
         return one
 
-    async def pair(self, limits: TransportLimits = QUICK) -> tuple[Member, Member]:
+    async def pair(self, limits: TransportLimits = QUICK) -> tuple[RecordingPeer, RecordingPeer]:
         """Start members 1 and 2, linked both ways."""
         one, two = await self.member(1, limits=limits), await self.member(2, limits=limits)
         connect(one, two)
         await one.until_linked(two)
         return one, two
 
-    async def restart(self, member: Member) -> Member:
+    async def restart(self, member: RecordingPeer) -> RecordingPeer:
         """Close a member and start another process of it at the same address."""
         await member.network.close()
         port = int(member.url.rpartition(":")[2])
@@ -278,7 +278,7 @@ class Machine:
     async def close(self) -> None:
         """Close everything that was started, the proxies behind the members that dial them."""
         for one in sorted(self._open, key=lambda one: isinstance(one, Proxy)):
-            if isinstance(one, Member):
+            if isinstance(one, RecordingPeer):
                 await one.network.close()
             elif isinstance(one, Proxy):
                 await one.close()
@@ -286,12 +286,12 @@ class Machine:
                 one.transport.abort()
 
 
-def connect(*members: Member) -> None:
+def connect(*members: RecordingPeer) -> None:
     """Tell members about each other."""
     for one in members:
         one.network.set_peers({m.member: (m.url,) for m in members if m is not one})
 
 
-def via(member: Member, *peers: tuple[Member, Sequence[str]]) -> None:
+def via(member: RecordingPeer, *peers: tuple[RecordingPeer, Sequence[str]]) -> None:
     """Tell a member at which URLs it finds others."""
     member.network.set_peers({peer.member: tuple(urls) for peer, urls in peers})

@@ -10,30 +10,17 @@ import msgspec
 import pytest
 
 from coordinator.net.peers.errors import PeerRefused, PeerUnreachable
-from coordinator.net.peers.frames import HEADER_BYTES, MAGIC, PREAMBLE, FrameReader, Kind, encode
+from coordinator.net.peers.frames import MAGIC, PREAMBLE, Kind, encode
 from coordinator.net.peers.hello import encode_hello
-from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello, Purpose
-from coordinator.net.peers.limits import TransportLimits
+from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello
 from coordinator.net.peers.network import StreamNetwork
-from tests.net.peers.member import CLUSTER, QUICK, Machine, Member, connect, via
+from tests.net.peers.handshake import HELLO, answer
+from tests.net.peers.member import CLUSTER, QUICK, Machine, RecordingPeer, connect, via
 
 pytestmark = pytest.mark.asyncio
 
-HELLO = PeerHello(PEER_FORMAT, CLUSTER, 2, 5, 6, Purpose.LINK, 1)
 
-
-async def answer(reader: asyncio.StreamReader) -> PeerHello:
-    """Read preamble and hello."""
-    assert await reader.readexactly(len(PREAMBLE)) == PREAMBLE
-    header = await reader.readexactly(HEADER_BYTES)
-    body = await reader.readexactly(int.from_bytes(header[:4], "big"))
-    frames = FrameReader(TransportLimits().hello_bytes_max)
-    ((kind, hello),) = frames.feed(PREAMBLE + header + body)
-    assert kind == Kind.HELLO
-    return msgspec.msgpack.decode(hello, type=PeerHello)
-
-
-async def greet(machine: Machine, member: Member, hello: PeerHello) -> PeerHello:
+async def greet(machine: Machine, member: RecordingPeer, hello: PeerHello) -> PeerHello:
     """Say hello without any network of ours; give the answer."""
     reader, writer = await machine.raw(member.url)
     writer.write(PREAMBLE + encode(Kind.HELLO, encode_hello(hello)))

@@ -22,8 +22,8 @@ from coordinator.net.peers.hello import encode_hello
 from coordinator.net.peers.limits import TransportLimits
 from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.peers.traffic import Traffic
-from tests.net.peers.member import HANGING_SECONDS, QUICK, Machine, Member, connect, via
-from tests.net.peers.test_handshake import HELLO, answer
+from tests.net.peers.handshake import HELLO, answer
+from tests.net.peers.member import HANGING_SECONDS, QUICK, Machine, RecordingPeer, connect, via
 from tests.sdk.addresses import resolved, silent
 
 pytestmark = pytest.mark.asyncio
@@ -200,7 +200,7 @@ async def test_a_new_process_shows_that_the_old_one_died(machine: Machine) -> No
     await one.until_event("process_died", 2)
 
 
-def at_least(member: Member, times: int, *event: Any) -> bool:
+def at_least(member: RecordingPeer, times: int, *event: Any) -> bool:
     """Whether something has happened so often."""
     return member.count(*event) >= times
 

@@ -11,14 +11,14 @@ from functools import partial
 
 import pytest
 
-from tests.net.peers.member import Machine, Member
+from tests.net.peers.member import Machine, RecordingPeer
 from tests.shape.source import ROOT
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.process]
 
 
 @asynccontextmanager
-async def process(peer: Member) -> AsyncIterator[asyncio.subprocess.Process]:
+async def process(peer: RecordingPeer) -> AsyncIterator[asyncio.subprocess.Process]:
     """Start member 2 in a process of its own, linked both ways with a peer."""
     command = [sys.executable, "-m", "tests.net.peers.lonely", "2", str(peer.member), peer.url]
     greeted = len(peer.greeted)  # It may dial before we have read where it listens.
@@ -38,7 +38,7 @@ async def process(peer: Member) -> AsyncIterator[asyncio.subprocess.Process]:
         await started.communicate()
 
 
-def has(member: Member, times: int, *event: object) -> bool:
+def has(member: RecordingPeer, times: int, *event: object) -> bool:
     """Whether something has happened so often."""
     return member.count(*event) >= times
 

@@ -11,7 +11,7 @@ from functools import partial
 import pytest
 
 from coordinator.net.peers.errors import PeerRefused, PeerUnreachable
-from tests.net.peers.member import QUICK, Machine, Member, Proxy, Sink, connect, via
+from tests.net.peers.member import QUICK, Machine, Proxy, RecordingPeer, Sink, connect, via
 
 pytestmark = pytest.mark.asyncio
 
@@ -55,13 +55,13 @@ def has_written(sink: Sink, chunks: int) -> bool:
     return len(sink.chunks) >= chunks
 
 
-async def send(one: Member, source: Source, head: bytes = b"head") -> None:
+async def send(one: RecordingPeer, source: Source, head: bytes = b"head") -> None:
     await one.network.send_snapshot(2, head, aiter(source))
 
 
 async def proxied(
     machine: Machine, limits_one: object = QUICK, limits_two: object = QUICK
-) -> tuple[Member, Member, Proxy]:
+) -> tuple[RecordingPeer, RecordingPeer, Proxy]:
     """Start two members; the first finds the second behind a proxy."""
     one = await machine.member(1, limits=limits_one)  # type: ignore[arg-type]
     two = await machine.member(2, limits=limits_two)  # type: ignore[arg-type]

@@ -13,9 +13,9 @@ from coordinator.net.peers.errors import PeerUnreachable
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.issuing import CLIENT
 from coordinator.net.tls.ports import TlsPort
-from tests.api.auth.test_tls import Authority
 from tests.net.peers.member import Machine, connect
 from tests.net.tls.authority import Authority as SigningAuthority
+from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.asyncio
 

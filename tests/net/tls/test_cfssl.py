@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -13,25 +12,7 @@ import pytest
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.ports import TlsPort
 from tests.net.tls.authority import agree
-
-USAGES = {"server": ["server auth"], "client": ["client auth"]} | {
-    "peer": ["server auth", "client auth"]
-}
-PROFILES = {
-    name: {"usages": ["signing", "key encipherment", *usages], "expiry": "8760h"}
-    for name, usages in USAGES.items()
-}
-CONFIG = {"signing": {"default": {"expiry": "8760h"}, "profiles": PROFILES}}
-
-
-def made(folder: Path, name: str, command: list[str], request: dict[str, Any]) -> None:
-    """Run cfssl with a request, and cfssljson behind it."""
-    content = json.dumps(request).encode()
-    answer = subprocess.run(
-        ["cfssl", "gencert", *command, "-"], cwd=folder, input=content, capture_output=True
-    )
-    assert answer.returncode == 0, answer.stderr.decode()
-    subprocess.run(["cfssljson", "-bare", name], cwd=folder, input=answer.stdout, check=True)
+from tests.net.tls.cfssl import CONFIG, USAGES, made
 
 
 @pytest.mark.parametrize("key", [{"algo": "ecdsa", "size": 256}, {"algo": "rsa", "size": 2048}])

@@ -12,7 +12,7 @@ import stat
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -22,6 +22,7 @@ import pytest
 from coordinator_sdk import TLS, Client
 from coordinator_sdk.testing import free_port
 from tests.docs.blocks import blocks, is_taken, started
+from tests.support.waiting import poll
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(400)]
 
@@ -87,7 +88,7 @@ class Cluster:
         """Change the certificates, and wait until every member has taken the new ones."""
         before = {url: await self.reloads(url) for url in self.urls}
         await asyncio.to_thread(self.coordctl, "certs", *verbs, "--dir", str(self.certs))
-        await until(lambda: self.has_reloaded(before))
+        await poll(lambda: self.has_reloaded(before), interval=0.05, deadline=READY_SECONDS)
 
 
 @pytest.fixture
@@ -137,13 +138,6 @@ async def load(cluster: Cluster, calls: list[int]) -> AsyncIterator[None]:
             stop.set()
 
 
-async def until(holds: Callable[[], Awaitable[bool]]) -> None:
-    """Wait for what other processes do."""
-    async with asyncio.timeout(READY_SECONDS):
-        while not await holds():  # noqa: ASYNC110 - nobody tells us
-            await asyncio.sleep(0.05)
-
-
 async def until_ready(cluster: Cluster) -> None:
     async with Client(
         *cluster.urls, tls=cluster.tls, connect_timeout=READY_SECONDS, timeout=READY_SECONDS
@@ -152,7 +146,7 @@ async def until_ready(cluster: Cluster) -> None:
         async def holds() -> bool:
             return {one.name for one in await client.cluster.members()} == {"a", "b", "c"}
 
-        await until(holds)
+        await poll(holds, interval=0.05, deadline=READY_SECONDS)
 
 
 def restart(cluster: Cluster, name: str) -> subprocess.Popen[bytes]:
@@ -182,7 +176,7 @@ async def test_certificates_rotate_under_load(cluster: Cluster) -> None:
             async def has_gone_on(then: list[int] = before) -> bool:
                 return calls[0] > then[0] + 20 and calls[1] > then[1] + 9
 
-            await until(has_gone_on)
+            await poll(has_gone_on, interval=0.05, deadline=READY_SECONDS)
     stale = TLS(ca=cluster.certs / "ca.pem", cert=old / "alice.pem", key=old / "alice-key.pem")
     context = stale.context()
     context.maximum_version = ssl.TLSVersion.TLSv1_2

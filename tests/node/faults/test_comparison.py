@@ -7,67 +7,25 @@ import asyncio
 
 import pytest
 
-from coordinator.engines.raft.group import RaftGroup
-from coordinator.node.node import Node
-from coordinator.state.keyspace.records import USER
+from coordinator.engines.raft.cluster_view import RaftClusterView
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.protocol.cluster import MemberRemove
 from coordinator_sdk.protocol.kv import Put, Watch
-from tests.node.running import value
-from tests.node.virtual import Members, play
-
-
-async def write(members: Members, count: int = 10) -> int:
-    """Write some keys; give the index of the first entry."""
-    leader = members.leader()
-    first = leader.machine.index + 1
-    for number in range(count):
-        await leader.execute(Put(b"key%d" % number, b"value"))
-    return first
-
-
-async def compared(members: Members) -> None:
-    """Wait until all members that run have compared all there is."""
-    nodes = [host.node for host in members.hosts if host.node is not None]
-
-    def have() -> bool:
-        last = members.leader().machine.index
-        return all(
-            node.machine.index == last and node.group.comparison.index == last for node in nodes
-        )
-
-    await members.until(have)
-
-
-def spoil(node: Node) -> None:
-    """Alter a value in the memory of a member, so that what reads it goes another way."""
-    store = node.keyspace.stores[USER]
-    store.live[b"key1"].value = b"VALUE"
-    store.digests.clear()
-
-
-async def healed(members: Members, node: Node) -> None:
-    """Wait until a member serves again, has the right state, and no alarm is left."""
-    await members.until(lambda: node.refusal is None)
-    await members.until(lambda: not members.leader().machine.alarms)
-    await compared(members)
-    assert value(node, b"key1") == b"value"
-    assert {host.node.machine.chain for host in members.hosts if host.node is not None} == {
-        members.leader().machine.chain
-    }
+from tests.node.faults.divergence import compared, healed, spoil, write
+from tests.support.virtual import VirtualCluster, play
 
 
 def test_equal_members_write_nothing_to_compare_states():
     """Members with equal states confirm that without growing an idle cluster's log."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         last = members.leader().replica.standing.last_index
         rounds = members.cluster.loop.now + 60
         await members.until(lambda: members.cluster.loop.now > rounds)
         assert members.leader().replica.standing.last_index == last
-        assert all(not node.group.comparison.differing for node in map(members.node, range(3)))
+        assert all(not node.cluster.comparison.differing for node in map(members.node, range(3)))
 
     play(scene)
 
@@ -78,7 +36,7 @@ def test_a_diverged_member_is_rebuilt(leads: bool):
     it: the others report that entry and continue, and the member serves no requests until it has
     their state."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         wrong = members.leader() if leads else members.followers()[0]
@@ -95,7 +53,7 @@ def test_a_diverged_member_is_rebuilt(leads: bool):
         await members.until(lambda: members.leader() is not wrong)
         await members.until(lambda: members.leader().machine.alarms)
         assert [*members.leader().machine.alarms] == [(wrong.member_id, "CORRUPT")]
-        assert members.leader().group.comparison.diverged_at(wrong.member_id) == first
+        assert members.leader().cluster.comparison.diverged_at(wrong.member_id) == first
         await write(members)
         await healed(members, wrong)
         seen: list[object] = []
@@ -110,7 +68,7 @@ def test_a_diverged_member_serves_nothing_after_a_restart():
     """A diverged member that stops or loses power before its rebuild still serves no requests after
     it restarts."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         wrong = members.followers()[0]
@@ -135,7 +93,7 @@ def test_damaged_rows_are_rebuilt():
     """A row altered on the disk of a stopped member is detected at startup, and the member is
     rebuilt before any client reads the row."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         host = next(host for host in members.hosts if not host.is_leading)
@@ -153,7 +111,7 @@ def test_damaged_rows_are_rebuilt():
 def test_two_equally_diverged_members_of_five_are_rebuilt():
     """Two members of five with the same wrong state are both rebuilt from the other three."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         both = members.followers()[:2]
@@ -171,7 +129,7 @@ def test_a_tie_stops_writes_until_the_operator_removes_a_member():
     """When two members, or the last two of three, diverge, neither can know which is right: writes
     fail with the reason until the operator removes one."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         leader = members.leader()
@@ -180,14 +138,14 @@ def test_a_tie_stops_writes_until_the_operator_removes_a_member():
         wrong = members.followers()[0]
         spoil(wrong)
         first = await write(members) + 1
-        ties = [node.group.comparison for node in (leader, wrong)]
+        ties = [node.cluster.comparison for node in (leader, wrong)]
         await members.until(lambda: all(each.tie and each.tie.is_exact for each in ties))
         assert [each.tie and each.tie.first for each in ties] == [first, first]
         assert leader.refusal is None
         with pytest.raises(Unavailable, match=f"since entry {first}, and none has a majority"):
             await leader.execute(Put(b"a", b"b"))
         third.boot()
-        await members.until(lambda: leader.group.comparison.tie is None)
+        await members.until(lambda: leader.cluster.comparison.tie is None)
         await healed(members, wrong)
 
     play(scene)
@@ -196,7 +154,7 @@ def test_a_tie_stops_writes_until_the_operator_removes_a_member():
 def test_a_tie_of_two_ends_with_the_removal_of_one():
     """Members can still be removed during a tie, and the remainder then has a majority."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         leader = members.leader()
@@ -207,9 +165,9 @@ def test_a_tie_of_two_ends_with_the_removal_of_one():
         wrong = next(node for node in members.followers() if node is not gone)
         spoil(wrong)
         await write(members)
-        await members.until(lambda: leader.group.comparison.tie)
+        await members.until(lambda: leader.cluster.comparison.tie)
         await leader.execute(MemberRemove(wrong.member_id))
-        await members.until(lambda: leader.group.comparison.tie is None)
+        await members.until(lambda: leader.cluster.comparison.tie is None)
         await leader.execute(Put(b"a", b"b"))
 
     play(scene)
@@ -219,7 +177,7 @@ def test_a_diverged_member_is_rebuilt_after_all_members_restart():
     """A member that diverged at an index which no other member remembers is rebuilt from the state
     that the others agree on now."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         wrong = members.followers()[0]
@@ -245,23 +203,23 @@ def test_a_member_known_to_be_diverged_causes_no_tie():
     """A diverged member still votes while it waits for its rebuild, so the last healthy member
     keeps writing when the third is down."""
 
-    async def scene(members: Members) -> None:
+    async def scene(members: VirtualCluster) -> None:
         await write(members)
         await compared(members)
         wrong = members.followers()[0]
         spoil(wrong)
         await write(members)
         await members.until(lambda: wrong.refusal is not None)
-        assert isinstance(wrong.group, RaftGroup)
-        wrong.group._rebuild._due_ms = 1 << 60  # It does not ask for another state.
-        await members.until(lambda: members.leader().group.comparison.wrong)
+        assert isinstance(wrong.cluster, RaftClusterView)
+        wrong.cluster._rebuild._due_ms = 1 << 60  # It does not ask for another state.
+        await members.until(lambda: members.leader().cluster.comparison.wrong)
         leader = members.leader()
         third = next(host for host in members.hosts if host.node not in (leader, wrong))
         third.crash()
         for _ in range(10):
             await write(members)
             await asyncio.sleep(1)
-        assert leader.group.comparison.tie is None
+        assert leader.cluster.comparison.tie is None
         assert members.leader() is leader
 
     play(scene)

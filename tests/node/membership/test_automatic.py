@@ -20,7 +20,7 @@ from coordinator.wire.peer_description import (
     encode_description,
 )
 from coordinator.wire.raft import Entry
-from tests.node.membership.test_bootstrap import URLS, booted, closed, config
+from tests.node.membership.booting import URLS, booted, closed, config
 from tests.node.running import lose_state
 from tests.replica.raw import raw_of
 

@@ -8,10 +8,7 @@ from typing import Any
 import pytest
 
 from coordinator.config import Config, ConfigError
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft import boot
-from coordinator.engines.raft.boot import Booted
-from coordinator.node.environment import SystemEnvironment
 from coordinator.node.membership import bootstrap
 from coordinator.node.membership.bootstrap import CannotJoin, Inquire, Origin, join
 from coordinator.node.membership.initial_cluster import InitialCluster
@@ -24,37 +21,12 @@ from coordinator.wire.peer_description import (
     encode_description,
 )
 from coordinator.wire.raft import ConfState
+from tests.node.membership.booting import CLUSTER, URLS, booted, closed, config
 from tests.node.running import config as lone_config
 from tests.node.running import copied, lose_state
 from tests.replica.raw import raw_of
 
-URLS = {"a": "http://127.0.0.1:11", "b": "http://127.0.0.1:12", "c": "http://127.0.0.1:13"}
-CLUSTER = ",".join(f"{name}={url}" for name, url in URLS.items())
 PARSED = InitialCluster.parse(CLUSTER, "t")
-
-
-def config(path: Path, name: str = "a", **changes: Any) -> Config:
-    """Give settings of one of the first members."""
-    made = lone_config(
-        path,
-        name=name,
-        initial_cluster=CLUSTER,
-        initial_advertise_peer_urls=(URLS.get(name, URLS["a"]),),
-        initial_cluster_token="t",
-    )
-    return replace(made, **changes)
-
-
-async def booted(config: Config, inquire: Inquire | None = None) -> Booted:
-    """Open a member without running it."""
-    return await boot.boot(config, DOMAINS, SystemEnvironment(), lambda *_: None, inquire)
-
-
-async def closed(member: Booted) -> Booted:
-    """Close a member again."""
-    await member.store.close()
-    member.close()
-    return member
 
 
 async def test_initial_members_start_with_the_same_configuration(tmp_path: Path):
@@ -132,7 +104,7 @@ async def test_another_members_directory_is_refused(
         raise RuntimeError("the process ends here")
 
     with monkeypatch.context() as patch:
-        patch.setattr(boot, "_begin_group", fails)
+        patch.setattr(boot, "_begin_cluster", fails)
         with pytest.raises(RuntimeError):
             await booted(lone_config(tmp_path))
     with pytest.raises(DirectoryForeign, match="not among"):

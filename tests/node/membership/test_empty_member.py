@@ -25,7 +25,7 @@ from coordinator.wire.peer_description import (
     encode_description,
 )
 from coordinator_sdk.testing import free_port
-from tests.node.membership.test_bootstrap import URLS, config
+from tests.node.membership.booting import URLS, config
 
 CLUSTER, SURVIVOR = 5, 77
 EMPTY = PeerDescription(FORMAT, 0, 0, [])

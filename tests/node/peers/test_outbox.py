@@ -10,7 +10,7 @@ from coordinator.replica.effects import Proposal
 from coordinator.wire.peer import Placed, decode_frame
 from coordinator.wire.raft import Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import Put
-from tests.engines.raft.test_peers import One
+from tests.engines.raft.fake_peers import One
 from tests.node.replicas import Replicas
 
 

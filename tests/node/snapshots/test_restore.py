@@ -53,7 +53,7 @@ from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.node.running import config, copied, names, running, value
-from tests.replica.member import state_of
+from tests.support.stepped import state_of
 
 ALONE = Origin(1001, 2002)
 

@@ -25,7 +25,7 @@ from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
 from tests.node.running import running
-from tests.replica.member import Member
+from tests.support.stepped import SteppedMember
 
 ALONE = Origin(1001, 2002)
 TOKEN = "0" * 32
@@ -105,7 +105,7 @@ async def test_a_backup_can_be_restored_to_an_earlier_revision(tmp_path: Path):
 def test_restored_records_get_their_timers_back():
     """Every timer that a domain keeps without a session is set again when a restore brings its
     record back."""
-    member = Member()
+    member = SteppedMember()
     for command in [*BEFORE, LimitTake("default", "calls", 11, "me", 1, 3_600_000, 9, 5), *ENDS]:
         member.execute(command)
     timers = set(member.machine.timers.records)

@@ -13,7 +13,6 @@ from coordinator.node import persistence as persistence_module
 from coordinator.node.environment import SystemEnvironment
 from coordinator.node.snapshots import transfer
 from coordinator.node.snapshots.transfer import SnapshotSender
-from coordinator.replica.effects import Proposal
 from coordinator.storage.stream import read_header
 from coordinator.wire.raft import (
     ConfState,
@@ -23,10 +22,9 @@ from coordinator.wire.raft import (
     SnapshotMetadata,
     decode_message,
 )
-from coordinator_sdk.protocol.kv import Put
-from tests.node.installing import LEADER, MemoryEnvironment, Target
-from tests.replica.member import state_of
+from tests.node.installing import LEADER, MemoryEnvironment, Target, put
 from tests.replica.raw import order_of
+from tests.support.stepped import state_of
 
 Stream = Callable[[int, bytes, AsyncIterator[bytes]], Any]
 
@@ -78,12 +76,6 @@ async def source(request: pytest.FixtureRequest, tmp_path: Path):
     await put(source, 50)
     yield source
     await source.stop()
-
-
-async def put(source: Target, count: int) -> None:
-    for number in range(count):
-        source.replica.propose(Proposal(Put(b"key/%d" % number, b"x" * 500), None))
-    await source.turn()
 
 
 def request(source: Target, member: int) -> Message:

@@ -30,9 +30,9 @@ from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Range
 from coordinator_sdk.protocol.requests import answer_of
 from coordinator_sdk.protocol.sessions import SessionOpen
-from tests.api.member import Socket
 from tests.property.requests.generator import RequestGenerator, family_of
 from tests.property.requests.values import DAY_MS, DURATIONS_MS
+from tests.support.raw_clients import Socket
 
 ANSWER_SECONDS = 30
 """After this long without an answer, the member counts as hung."""

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from coordinator_sdk import sync
-from tests.sdk.blocking.test_sync import Background
+from tests.sdk.blocking.background import Background
 from tests.sdk.interrupting import Interrupter, Interruption, interrupt_everywhere
 from tests.sdk.server import FakeServer
 

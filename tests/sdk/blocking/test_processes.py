@@ -7,15 +7,15 @@ import os
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Iterator
 
 import httpx
 import pytest
 
 from coordinator_sdk import sync
 from coordinator_sdk.errors import ClientClosed, NotHeld
-from tests.sdk.blocking.test_sync import Background
+from tests.sdk.blocking.background import Background
+from tests.sdk.blocking.children import in_child
 from tests.sdk.server import FakeServer
 
 
@@ -31,21 +31,6 @@ def client(server: FakeServer) -> Iterator[sync.Client]:
     """A connected client."""
     with sync.Client(server.url) as connected:
         yield connected
-
-
-def in_child(work: Callable[[], Any]) -> int:
-    """Do something in a forked child; gives its exit status."""
-    child = os.fork()
-    if child == 0:
-        status = 99
-        try:
-            work()
-            status = 0
-        except SystemExit as end:
-            status = int(end.code or 0)
-        finally:
-            os._exit(status)
-    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
 
 
 def test_a_document_is_followed_in_a_forked_child(client: sync.Client) -> None:

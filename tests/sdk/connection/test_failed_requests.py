@@ -17,7 +17,7 @@ from coordinator_sdk.errors import (
 )
 from coordinator_sdk.protocol import kv
 from coordinator_sdk.protocol.cluster import Hello
-from tests.sdk.connection.test_conversation import Wire
+from tests.sdk.connection.wire import Wire
 from tests.sdk.server import FakeServer
 
 

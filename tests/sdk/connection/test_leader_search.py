@@ -15,8 +15,8 @@ from coordinator.replica.effects import Proposal
 from coordinator_sdk import Client, NoLeader, RetryPolicy
 from coordinator_sdk.sync import Client as SyncClient
 from coordinator_sdk.testing import ClusterProcess
-from tests.api.member import until
-from tests.api.together import NAMES, Together, together
+from tests.support.cluster import NAMES, Together, together
+from tests.support.waiting import until
 
 QUICK = RetryPolicy(deadline=20.0, base=0.001, cap=0.05, patience=0.3)
 
@@ -27,7 +27,7 @@ async def lose_the_others(cluster: Together, name: str) -> None:
         cluster.cut_off(other)
     await until(
         lambda: all(
-            one.node.group.leader_watch.leaderless_ms > 0 for one in cluster.members.values()
+            one.node.cluster.leader_watch.leaderless_ms > 0 for one in cluster.members.values()
         )
     )
 
@@ -86,7 +86,7 @@ async def test_a_client_prefers_a_member_with_a_leader(tmp_path: Path) -> None:
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         cluster.cut_off(name)
-        await until(lambda: cluster.members[name].node.group.leader_watch.leaderless_ms > 0)
+        await until(lambda: cluster.members[name].node.cluster.leader_watch.leaderless_ms > 0)
         async with Client(cluster.url(name), retry=QUICK) as client:
             await put(client, "a", "1")
             assert client.endpoint != cluster.url(name)
@@ -98,7 +98,7 @@ async def test_a_member_cut_off_from_its_leader_greets_at_once(tmp_path: Path) -
     change is made as soon as there is a leader."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
-        group = cluster.members[name].node.group
+        group = cluster.members[name].node.cluster
         async with Client(cluster.url(name), retry=QUICK) as client:
             await put(client, "a", "1")
         with pytest.MonkeyPatch.context() as patch:

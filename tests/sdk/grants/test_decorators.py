@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from coordinator_sdk import AcquireTimeout, Client, InvalidRequest, WouldDeadlock, sync
-from tests.sdk.blocking.test_processes import in_child
-from tests.sdk.blocking.test_sync import Background
+from tests.sdk.blocking.background import Background
+from tests.sdk.blocking.children import in_child
 from tests.sdk.server import FakeServer
 
 

@@ -45,7 +45,9 @@ async def replicas(
         yield clients
 
 
-async def until(client: Client, condition: Callable[[JobInfo], bool], name: str = "job") -> JobInfo:
+async def until_job(
+    client: Client, condition: Callable[[JobInfo], bool], name: str = "job"
+) -> JobInfo:
     """Wait until a job reaches a state."""
     while True:
         for job in await client.jobs.list(name):
@@ -89,7 +91,7 @@ async def test_a_failure_reaches_all_callers_and_the_job_runs_again(replicas: li
         return "done"
 
     working = asyncio.ensure_future(first.jobs.once("job", migrate))
-    await until(second, lambda job: job.state == "running")
+    await until_job(second, lambda job: job.state == "running")
     waiting = [asyncio.ensure_future(each.jobs.once("job", migrate)) for each in (second, third)]
     await until_following(second, third)
     is_waited_for.set()
@@ -122,7 +124,7 @@ async def test_a_waiter_takes_over_an_abandoned_job(replicas: list[Client], end:
         return asyncio.create_task(client.jobs.once("job", functools.partial(work, name)))
 
     working = once(first, "first")
-    job = await until(second, lambda job: job.state == "running")
+    job = await until_job(second, lambda job: job.state == "running")
     waiting = [once(second, "second"), once(third, "third")]
     await until_following(second, third)
     assert job.runner is not None
@@ -156,7 +158,7 @@ async def test_a_waiter_times_out_and_the_job_continues(replicas: list[Client]) 
         await is_over.wait()
 
     working = asyncio.create_task(first.jobs.once("job", work))
-    await until(second, lambda job: job.state == "running")
+    await until_job(second, lambda job: job.state == "running")
     for timeout in (0, 0.05):
         with pytest.raises(AcquireTimeout, match="it runs on"):
             await second.jobs.once("job", work, timeout=timeout)

@@ -14,7 +14,7 @@ from coordinator_sdk._streaming.streams import MessageStream
 from coordinator_sdk.protocol import topics
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Stream
-from tests.sdk.model import Member
+from tests.sdk.model import ModelConnection
 from tests.sdk.server import FakeServer
 
 
@@ -79,7 +79,7 @@ async def test_a_status_set_while_registering_is_kept(server: FakeServer, client
     assert registration.session is not None
     server.cluster.expire(registration.session.id)
 
-    def hold_its_answer(member: Member, data: bytes) -> None:
+    def hold_its_answer(member: ModelConnection, data: bytes) -> None:
         if b"services.register" in data:
             server.hold.clear()
 

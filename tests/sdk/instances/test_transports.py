@@ -13,7 +13,7 @@ import pytest
 
 from coordinator_sdk import Client, Exhausted, NoInstance, cache, sync, transports
 from coordinator_sdk._connection.clock import now
-from tests.sdk.instances.test_picker import World, instance
+from tests.sdk.instances.world import World, instance
 
 BROKEN = httpx.ReadError("connection reset")
 

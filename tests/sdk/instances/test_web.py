@@ -37,7 +37,7 @@ from coordinator_sdk.sessions import Sessions
 from coordinator_sdk.sync import Client as SyncClient
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
 from coordinator_sdk.web import ServedPort, coordinated
-from tests.cli.ctl import until
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
@@ -630,17 +630,17 @@ def test_a_server_is_drained_before_its_port_closes(
 
         before, workers = sessions(), 1 if name in ("uvicorn", "hypercorn") else 2
         process = start(name, port, 60)
-        until("all its workers", lambda: len(sessions() - before) == workers)
-        until("its registration", lambda: statuses() == ["passing"])
+        block_until("all its workers", lambda: len(sessions() - before) == workers)
+        block_until("its registration", lambda: statuses() == ["passing"])
         process.terminate()
-        until("its draining", lambda: statuses() == ["draining"])
+        block_until("its draining", lambda: statuses() == ["draining"])
         for _ in range(5):
             with urllib.request.urlopen(f"http://127.0.0.1:{port}/") as answer:
                 assert answer.read() == b"served"
         assert process.poll() is None
         os.killpg(process.pid, signal.SIGINT)  # Who can't wait ends it so.
         process.wait(60)
-        until("its end", lambda: not statuses())
+        block_until("its end", lambda: not statuses())
 
 
 @pytest.mark.slow
@@ -649,7 +649,7 @@ def test_a_drained_server_gets_its_signal(start: Any, server: CoordinatorProcess
     port = free_port()
     process = start("uvicorn", port, 0.01)
     with SyncClient(server.url) as client:
-        until("its registration", lambda: client.services.discover("served"))
+        block_until("its registration", lambda: client.services.discover("served"))
         process.terminate()
         assert process.wait(60) == -signal.SIGTERM
         assert client.services.discover("served", statuses=["*"]) == []

@@ -63,7 +63,7 @@ async def test_a_handler_does_not_recreate_a_removed_group(
 
         await client.topics.publish("removed", "")
         await is_begun.wait()
-        (serving,) = client.topics._serving
+        (serving,) = client.topics._worker_tasks
         await client.consumers.remove("removed")
         await serving
         with pytest.raises(NotFound):

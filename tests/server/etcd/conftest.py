@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
-from tests.api.member import Running, running
 from tests.server.etcd.client import Grpc, connected
+from tests.support.member import Running, running
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

@@ -40,7 +40,7 @@ class MemoryNode:
         self.config = SimpleNamespace(
             election_timeout_ms=1000, data_dir="/nonexistent", dns_zones=()
         )
-        self.group = SimpleNamespace(
+        self.cluster = SimpleNamespace(
             leader_watch=SimpleNamespace(on_lost=[], on_found=[], leaderless_ms=0)
         )
         self.hub = SimpleNamespace(is_lagging=False, revision=100, remove=lambda sink: None)

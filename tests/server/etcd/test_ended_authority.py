@@ -14,9 +14,8 @@ import pytest_asyncio
 
 from coordinator.net.grpc.classes import METHODS
 from coordinator.server.etcd import authorization
-from tests.api.auth.test_tokens import later
-from tests.api.users import KEYS, Guarded, guarded
 from tests.server.etcd.client import Grpc, Refused, Talk, connected
+from tests.support.users import KEYS, Guarded, guarded, later
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

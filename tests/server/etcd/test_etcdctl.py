@@ -12,8 +12,9 @@ from typing import Any
 
 import pytest
 
-from tests.api.member import Running, running, until
 from tests.compat.recorded import corpora, differences, replayed
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 ETCDCTL = shutil.which("etcdctl")
 CASES = Path(__file__).parent / "cases"

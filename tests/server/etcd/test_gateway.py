@@ -15,8 +15,10 @@ from coordinator.net.grpc.codes import Code
 from coordinator.server.etcd.errors import StatusError
 from coordinator.server.etcd.gateway import ROUTES
 from coordinator.server.etcd.gateway_call import _stream_error_json
-from tests.api.member import Raw, Running, until
 from tests.server.etcd.client import Grpc, Refused
+from tests.support.member import Running
+from tests.support.raw_clients import Raw
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -19,8 +19,9 @@ from coordinator.server.etcd.gateway import Gateway
 from coordinator.server.etcd.gateway_call import GatewayCall
 from coordinator.server.etcd.server import services
 from coordinator_sdk.errors import Exhausted
-from tests.api.member import Running, few, running, until
 from tests.server.etcd.client import Grpc, connected
+from tests.support.member import Running, few, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

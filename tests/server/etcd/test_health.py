@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from tests.api.member import Running
 from tests.server.etcd.client import Grpc, Refused
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -15,8 +15,8 @@ from coordinator.server.etcd.calls import ITEMS_PER_TURN
 from coordinator.server.etcd.messages import translate
 from coordinator.server.etcd.messages.translate import delete_response
 from coordinator_sdk.protocol.kv import DeleteResult, Put, Txn
-from tests.api.member import Running
 from tests.server.etcd.client import Grpc, Refused
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -12,8 +12,8 @@ from coordinator.server.etcd.calls import ITEMS_PER_TURN
 from coordinator.server.etcd.services import leases
 from coordinator_sdk.protocol.kv import LeaseGrant
 from coordinator_sdk.protocol.sessions import SessionOpen
-from tests.api.member import Running
 from tests.server.etcd.client import Grpc, Refused
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from websockets.asyncio.client import connect
 
-from tests.api.member import until
-from tests.api.together import together
 from tests.server.etcd.client import Refused, connected
+from tests.support.cluster import together
+from tests.support.waiting import until
 
 NEEDS = ("hasleader", "true")
 PUT = "/etcdserverpb.KV/Put"
@@ -31,7 +31,7 @@ async def test_hasleader_calls_fail_at_once_without_a_leader(tmp_path: Path) -> 
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
-        leader_watch = member.node.group.leader_watch
+        leader_watch = member.node.cluster.leader_watch
         await until(lambda: not leader_watch.is_leaderless)
         cluster.cut_off(name)
         await until(lambda: leader_watch.is_leaderless)
@@ -70,7 +70,7 @@ async def test_changes_wait_for_a_leader(tmp_path: Path) -> None:
     async with together(tmp_path) as cluster, asyncio.timeout(30):
         name = cluster.follower()
         member = cluster.members[name]
-        leader_watch = member.node.group.leader_watch
+        leader_watch = member.node.cluster.leader_watch
         cluster.cut_off(name)
         await until(lambda: leader_watch.is_leaderless)
         async with (

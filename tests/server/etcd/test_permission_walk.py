@@ -14,8 +14,8 @@ from google.protobuf.json_format import MessageToDict
 
 from coordinator.net.grpc.classes import METHODS
 from coordinator.server.etcd.gateway import ROUTES
-from tests.api.member import Running, running
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -10,8 +10,8 @@ import pytest
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.server.etcd.services import range_streams
-from tests.api.member import Running
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

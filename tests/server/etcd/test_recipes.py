@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from coordinator_sdk.protocol.kv import prefix_end
-from tests.api.member import Running, until
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.support.member import Running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

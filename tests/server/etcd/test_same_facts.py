@@ -12,8 +12,8 @@ from coordinator.api.login.caller import Caller
 from coordinator.wire.command import AlarmSet
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth, cluster, kv, maintenance
-from tests.api.member import Running
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

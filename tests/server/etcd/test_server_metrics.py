@@ -11,9 +11,10 @@ import pytest
 from coordinator.metrics import Metrics
 from coordinator.net.peers.traffic import LinkState, Traffic
 from coordinator.server.etcd.server_metrics import register
-from tests.api.member import Running, until
-from tests.api.together import together
 from tests.server.etcd.client import connected
+from tests.support.cluster import together
+from tests.support.member import Running
+from tests.support.waiting import until
 
 MIXIN = """
 etcd_disk_backend_commit_duration_seconds_bucket etcd_disk_wal_fsync_duration_seconds_bucket
@@ -51,7 +52,7 @@ async def test_etcds_alerts_and_dashboards_have_data(tmp_path: Path) -> None:
         assert [name for name in MIXIN if name not in before.keys() | links] == []
         assert before["etcd_server_health_success"] >= 1
         cluster.cut_off(name)
-        await until(lambda: member.node.group.leader_watch.is_leaderless)
+        await until(lambda: member.node.cluster.leader_watch.is_leaderless)
         assert (await member.ask("PUT", "/v1/kv/a", b"1")).status == 503
         assert (await member.ask("GET", "/health")).status == 503
         after = await read(member)
@@ -60,7 +61,7 @@ async def test_etcds_alerts_and_dashboards_have_data(tmp_path: Path) -> None:
         assert after[failed] > before[failed]
         cluster.switchboard.mend_all()
         changes = "etcd_server_leader_changes_seen_total"
-        leader_watch = member.node.group.leader_watch
+        leader_watch = member.node.cluster.leader_watch
         await until(lambda: leader_watch.leaders_seen > before[changes])
         assert (await read(member))[changes] > before[changes]
 
@@ -70,7 +71,7 @@ async def test_round_trips_are_sampled(member: Running, monkeypatch: pytest.Monk
     """Each scrape adds one sample of the round trip to each member."""
     links = [LinkState(9, True, Traffic(), 0.0003), LinkState(10, False, Traffic(), None)]
     metrics = Metrics()
-    monkeypatch.setattr(member.node.group, "links", lambda: links)
+    monkeypatch.setattr(member.node.cluster, "links", lambda: links)
     register(metrics, member.serving)
     text = [metrics.render() for _ in range(2)][-1]
     name = "etcd_network_peer_round_trip_time_seconds"
@@ -91,7 +92,7 @@ async def test_traffic_of_grpc_is_counted(member: Running) -> None:
         name = f"etcd_network_client_grpc_{direction}_bytes_total"
         assert after[name] >= before[name] + 10_000
     commits = "etcd_disk_backend_commit_duration_seconds_count"
-    await until(lambda: any(member.node.group.commit_times.counts))
+    await until(lambda: any(member.node.cluster.commit_times.counts))
     assert (await read(member))[commits] > 0
 
 

@@ -13,9 +13,10 @@ import pytest
 import pytest_asyncio
 
 from coordinator.domains import apis
-from tests.api.member import Running, running, until
-from tests.api.together import together
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.support.cluster import together
+from tests.support.member import Running, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -248,6 +249,6 @@ async def test_dns_records_are_served_without_a_leader(tmp_path: Path) -> None:
         revision = await register(member, session, "orders", "a")
         await until(lambda: member.node.revision >= revision)
         cluster.cut_off(name)
-        await until(lambda: member.node.group.leader_watch.is_leaderless)
+        await until(lambda: member.node.cluster.leader_watch.is_leaderless)
         async with connected(member.port) as grpc:
             assert names(await grpc.call(RANGE, **ALL)) == records("orders/a")

@@ -11,8 +11,8 @@ import pytest
 from coordinator.net.grpc.classes import METHODS
 from coordinator.storage.backup import verify_backup
 from coordinator.wire.command import AlarmSet
-from tests.api.member import Running
 from tests.server.etcd.client import Grpc, Refused
+from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

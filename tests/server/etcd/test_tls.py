@@ -9,9 +9,10 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.typing import Origin
 
-from tests.api.auth.test_tls import Authority
-from tests.api.member import Raw, running
 from tests.server.etcd.client import connected
+from tests.support.certificates import Authority
+from tests.support.member import running
+from tests.support.raw_clients import Raw
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,9 @@ import pytest
 import pytest_asyncio
 
 from coordinator_sdk.protocol.audit import Blame
-from tests.api.member import Running, running
 from tests.api.people import ask
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

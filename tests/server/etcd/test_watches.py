@@ -9,8 +9,9 @@ import pytest
 
 from coordinator.server.etcd.services.watches import FRAGMENT_BYTES, fragments
 from coordinator.state.keyspace import drain
-from tests.api.member import Running, few, running, until
 from tests.server.etcd.client import Grpc, Refused, Talk, connected
+from tests.support.member import Running, few, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -305,7 +306,7 @@ async def test_a_missing_leader_ends_streams_that_need_one(grpc: Grpc, member: R
     for talk in (needing, other):
         talk.say(create_request={"key": b"led"})
         assert (await talk.hear()).created
-    for tell in member.node.group.leader_watch.on_lost:
+    for tell in member.node.cluster.leader_watch.on_lost:
         tell()
     with pytest.raises(Refused, match="14: etcdserver: no leader"):
         await needing.hear()

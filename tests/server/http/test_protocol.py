@@ -11,7 +11,9 @@ import pytest
 
 from coordinator.server.http.protocol import HttpProtocol
 from coordinator_sdk.errors import Stopping
-from tests.api.member import Raw, Running, few, running, until
+from tests.support.member import Running, few, running
+from tests.support.raw_clients import Raw
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import msgspec
 
-from tests.api.member import Running, running, until
-from tests.api.users import PASSWORD, guarded
+from tests.support.member import Running, running
+from tests.support.users import PASSWORD, guarded
+from tests.support.waiting import until
 
 _RESET = struct.pack("ii", 1, 0)
 _UPGRADE = (

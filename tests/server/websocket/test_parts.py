@@ -13,7 +13,7 @@ from coordinator_sdk.errors import Internal
 from coordinator_sdk.protocol.cluster import ALONE
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Delete, Put, Range, RangeResult, Watch
-from tests.api.member import running
+from tests.support.member import running
 
 SIZE, COUNT = 900_000, 12
 

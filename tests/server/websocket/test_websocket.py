@@ -64,7 +64,9 @@ from coordinator_sdk.protocol.sessions import (
     SessionOpen,
     SessionOpenResult,
 )
-from tests.api.member import Raw, Running, until
+from tests.support.member import Running
+from tests.support.raw_clients import Raw
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 both = pytest.mark.parametrize("codec", [MSGPACK, JSON], ids=["msgpack", "json"])

@@ -20,7 +20,7 @@ the ticket."""
 
 
 @dataclass
-class _Members:
+class _GroupState:
     """One group as the history tells it.
 
     Attributes:
@@ -38,7 +38,7 @@ class _Members:
 def check_groups(record: Record) -> list[str]:
     """Follow every group through the history, and compare what clients were told."""
     found: list[str] = []
-    groups: dict[str, _Members] = {}
+    groups: dict[str, _GroupState] = {}
     passed: dict[tuple[str, int], int] = {}
     for revision in record.revisions:
         changed: dict[str, None] = {}
@@ -46,7 +46,7 @@ def check_groups(record: Record) -> list[str]:
             parts = systemkey.unpack(event.kv.key) if space == SYSTEM else ()
             if parts[1:2] == ("groups",):
                 changed[str(parts[3])] = None
-                _follow(groups.setdefault(str(parts[3]), _Members()), parts, event)
+                _follow(groups.setdefault(str(parts[3]), _GroupState()), parts, event)
         for name in changed:
             found += _judge(groups[name], revision, name, passed)
         found += _written(groups, revision)
@@ -61,7 +61,7 @@ def check_groups(record: Record) -> list[str]:
     return found
 
 
-def _follow(group: _Members, parts: tuple[str | int, ...], event: Event) -> None:
+def _follow(group: _GroupState, parts: tuple[str | int, ...], event: Event) -> None:
     """Take in an event."""
     kind, last, value = parts[2], parts[-1], event.kv.value
     is_there = bool(event.kv.version)
@@ -78,7 +78,7 @@ def _follow(group: _Members, parts: tuple[str | int, ...], event: Event) -> None
 
 
 def _judge(
-    members: _Members, revision: Revision, name: str, passed: dict[tuple[str, int], int]
+    members: _GroupState, revision: Revision, name: str, passed: dict[tuple[str, int], int]
 ) -> list[str]:
     """Look at a group after a revision that has changed it."""
     found, group, ranks = [], members.group, members.ranks
@@ -104,7 +104,7 @@ def _judge(
     return found
 
 
-def _written(groups: dict[str, _Members], revision: Revision) -> list[str]:
+def _written(groups: dict[str, _GroupState], revision: Revision) -> list[str]:
     """Look at what was written as the member with some rank."""
     found = []
     for space, event in revision.events:

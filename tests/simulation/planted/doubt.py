@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.node.group import Group
+from coordinator.node.cluster_view import Group
 from coordinator.replica.effects import Proposal
 
 FOR_EVER_MS = 1 << 60

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from coordinator.domains.topics.publish_runs import TopicEnd
+from coordinator.domains.topics.plain_publishes import TopicEnd
 
 
 def write_over_the_last_message(begin: Any) -> Any:

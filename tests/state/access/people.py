@@ -6,25 +6,27 @@ from typing import Any
 
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
-from tests.replica.member import Member
+from tests.support.stepped import SteppedMember
 
 ROOT = "root"
 
 
-def who(member: Member, user: str, scope: str = "") -> dict[str, Any]:
+def who(member: SteppedMember, user: str, scope: str = "") -> dict[str, Any]:
     """Return the identity fields of a proposal by a user who has just logged in."""
     revision = member.machine.auth.revision
     return {"actor": user, "origin": "10.0.0.9:1", "auth_revision": revision, "scope": scope}
 
 
-def guarded(member: Member | None = None) -> Member:
+def guarded(member: SteppedMember | None = None) -> SteppedMember:
     """Turn authentication on."""
-    member = member or Member()
+    member = member or SteppedMember()
     member.execute(auth.AuthInit(password_hash="hash"))
     return member
 
 
-def allow(member: Member, user: str, *rights: KeyPermission | DomainPermission | str) -> None:
+def allow(
+    member: SteppedMember, user: str, *rights: KeyPermission | DomainPermission | str
+) -> None:
     """Let a user do something, by a role of the same name; a word is an action on everything."""
     root = who(member, ROOT)
     if user not in member.machine.auth.users:

@@ -55,13 +55,13 @@ from coordinator_sdk.protocol.services import (
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicCreate, TopicPublish
 from tests.replica.commands import a_struct
-from tests.replica.member import Member, state_of
 from tests.state.access.people import ROOT, allow, both, guarded, read, who, write
+from tests.support.stepped import SteppedMember, state_of
 
 BODIES = sorted(Machine(DOMAINS).applies, key=lambda kind: kind.__name__)
 
 
-def may(member: Member, user: str, body: Any, scope: str = "") -> bool:
+def may(member: SteppedMember, user: str, body: Any, scope: str = "") -> bool:
     """Tell whether a user may; whatever else is wrong with the command does not count."""
     answer = member.propose(body, **who(member, user, scope))
     member.settle()
@@ -87,7 +87,7 @@ def test_a_user_without_a_role_changes_nothing(kind: type[Struct]):
         changes_nothing(member, a_struct(kind, Random(seed)))
 
 
-def changes_nothing(member: Member, body: Any) -> None:
+def changes_nothing(member: SteppedMember, body: Any) -> None:
     """Send a command as nobody, and as a user without a role."""
     kind = type(body)
     before = state_of(member.machine)
@@ -276,7 +276,7 @@ def test_a_session_belongs_to_the_user_who_opened_it():
     assert may(member, ROOT, SessionClose(12))
 
 
-def with_locks() -> Member:
+def with_locks() -> SteppedMember:
     """Give a member with a session 1 of user a, who holds `x`, and a session 2 of user b."""
     member = guarded()
     jobs = DomainPermission("lock:acquire", "default", "x*")
@@ -502,7 +502,7 @@ def test_no_plaintext_secret_is_applied():
 
 def test_errors_have_the_texts_of_etcd():
     """The errors that reach the proposer have etcd's texts."""
-    member = Member()
+    member = SteppedMember()
     refusals: list[tuple[Any, str]] = [
         (auth.AuthEnable(), auth.ROOT_USER_MISSING),
         (auth.UserAdd("", password_hash="h"), auth.USER_EMPTY),

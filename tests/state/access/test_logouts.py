@@ -18,9 +18,9 @@ from coordinator.wire.command import LogoutsExpire, TokenRevoke
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.kv import Put
-from tests.replica.member import Member, state_of
-from tests.replica.test_clock import upgraded
 from tests.state.access.people import allow, guarded, who
+from tests.support.formats import upgraded
+from tests.support.stepped import SteppedMember, state_of
 
 LIFE_MS = 3_600_000
 
@@ -30,7 +30,7 @@ def external(user: str, issued_ms: int) -> Proof:
     return Proof(user, 0, "", issued_ms + LIFE_MS, token=b"%016d" % issued_ms, issued_ms=issued_ms)
 
 
-def log_out(member: Member, proof: Proof) -> None:
+def log_out(member: SteppedMember, proof: Proof) -> None:
     member.execute(TokenRevoke(proof.user, proof.token, proof.issued_ms, proof.expires_ms, True))
 
 
@@ -39,7 +39,7 @@ def refuses(machine: Machine, proof: Proof) -> bool:
 
 
 @pytest.fixture
-def member() -> Member:
+def member() -> SteppedMember:
     """A member with the users ana and bob."""
     member = guarded(upgraded())
     for user in ("ana", "bob"):
@@ -47,7 +47,7 @@ def member() -> Member:
     return member
 
 
-def test_a_write_in_flight_is_refused_after_the_logout(member: Member) -> None:
+def test_a_write_in_flight_is_refused_after_the_logout(member: SteppedMember) -> None:
     """A change is checked against the logouts when it is applied, whichever member accepted it."""
     revoked, other = (
         who(member, "ana") | {"scope": TOKEN_SCOPE + external("ana", at).token.hex()}
@@ -59,7 +59,7 @@ def test_a_write_in_flight_is_refused_after_the_logout(member: Member) -> None:
     member.execute(Put(b"k", b"3"), **other)
 
 
-def test_the_limit_revives_no_token_and_affects_no_other_user(member: Member) -> None:
+def test_the_limit_revives_no_token_and_affects_no_other_user(member: SteppedMember) -> None:
     """Beyond the limit a user's record stops growing, its revoked tokens stay revoked and its newer
     ones valid, and other users notice nothing."""
     log_out(member, external("bob", 2))
@@ -80,7 +80,7 @@ def test_the_documented_limit_matches_the_code(repository: Path) -> None:
     assert f"more than {LOGOUTS_MAX} logouts" in page
 
 
-def test_a_wrong_clock_revives_no_token(member: Member) -> None:
+def test_a_wrong_clock_revives_no_token(member: SteppedMember) -> None:
     """An expired logout is removed; its token stays refused in case the clock was ahead."""
     for at in (10, 20):
         log_out(member, external("ana", at))
@@ -93,7 +93,7 @@ def test_a_wrong_clock_revives_no_token(member: Member) -> None:
     assert not refuses(member.machine, longer_lived)
 
 
-def test_logouts_survive_a_replay_a_restore_and_their_user(member: Member) -> None:
+def test_logouts_survive_a_replay_a_restore_and_their_user(member: SteppedMember) -> None:
     """An external token, which nothing else invalidates, stays revoked after a restart, for a new
     user of the same name, and in a restored cluster."""
     log_out(member, external("ana", 1))

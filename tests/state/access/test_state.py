@@ -19,8 +19,8 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
 from coordinator_sdk.protocol.kv import Compact, LeaseGrant, Put
 from tests.replica.commands import MEETING
-from tests.replica.member import Member, state_of
 from tests.state.access.people import ROOT, allow, both, guarded, who
+from tests.support.stepped import SteppedMember, state_of
 
 NAMES = st.sampled_from(["a", "b", "root"])
 CHANGES = st.one_of(
@@ -54,7 +54,7 @@ def test_replay_and_reload_restore_the_same_users(
     steps: list[tuple[Any, str]], saved_at: int, registers: bool
 ):
     """After any changes, a restart from any saved state has the same users, rights and chain."""
-    member = Member()
+    member = SteppedMember()
     if registers:
         member.register(21)
     for number, (body, user) in enumerate(steps, 1):
@@ -73,7 +73,7 @@ def test_replay_and_reload_restore_the_same_users(
 
 def test_no_change_of_users_takes_a_revision():
     """Users and roles are added and removed, and the keyspace stays at its revision."""
-    member = Member()
+    member = SteppedMember()
     member.execute(Put(b"k", b"1"))
     revision = member.machine.keyspace.revision
     guarded(member)
@@ -93,7 +93,7 @@ def test_the_chain_covers_users_and_roles():
         [TokenKeyAdd("1", b"s"), TokenKeyAdd("2", b"s")],
         [TokenKeyAdd("1", b"s"), TokenKeyAdd("2", b"t")],
     ):
-        member = Member()
+        member = SteppedMember()
         for body in changes:
             member.execute(body)
         chains.append(member.machine.chain)
@@ -143,7 +143,7 @@ def test_a_restore_invalidates_earlier_logins():
 # ---------------------------------------------------------------- the audit trail
 
 
-def told(member: Member) -> list[tuple[int, str, str, str, str]]:
+def told(member: SteppedMember) -> list[tuple[int, str, str, str, str]]:
     """Give what is stored of the trail: begin, actor, origin, cause, operation."""
     member.save()
     rows = sorted(member.database.rows.tables["audit"].items())
@@ -180,7 +180,7 @@ def test_the_audit_trail_attributes_each_revision():
 
 def test_similar_changes_within_a_second_share_an_audit_record():
     """A thousand changes alike within a second are one record; a second later another begins."""
-    member = Member()
+    member = SteppedMember()
     for number in range(1000):
         member.propose(Put(b"k%d" % number), origin="x:1")
     member.settle()
@@ -193,7 +193,7 @@ def test_similar_changes_within_a_second_share_an_audit_record():
 def test_the_audit_trail_is_compacted_with_the_history():
     """Compaction drops the records that cover only compacted revisions, and keeps the one in
     use."""
-    member = Member()
+    member = SteppedMember()
     for number in range(20):
         member.execute(Put(b"k", b"%d" % number), origin=f"x:{number}")
     begins = [line[0] for line in told(member)]
@@ -228,7 +228,7 @@ def test_the_audit_log_names_who_changed_users():
 def test_the_audit_trail_of_users_is_bounded(monkeypatch: pytest.MonkeyPatch):
     """Only the newest revisions of users and roles are remembered."""
     monkeypatch.setattr(audit_log, "AUTH_KEPT", 5)
-    member = Member()
+    member = SteppedMember()
     for number in range(12):
         member.execute(auth.RoleAdd(f"r{number}"))
         if number % 3 == 0:
@@ -241,7 +241,7 @@ def test_the_audit_trail_of_users_is_bounded(monkeypatch: pytest.MonkeyPatch):
 
 def test_an_entry_without_a_sender_leaves_no_record():
     """An empty entry, as a new leader writes it, is attributed to no user."""
-    member = Member()
+    member = SteppedMember()
     before = member.machine.audit_log.begins()
     member.machine.apply(Entry(member.machine.term, member.machine.index + 1))
     assert member.machine.audit_log.begins() == before

@@ -5,7 +5,7 @@ import pytest
 from coordinator.state.keyspace import USER, RevisionLog
 from coordinator.state.keyspace.pinned import PinnedSpace
 from coordinator_sdk.protocol.kv import Watch, WatchCancelled
-from tests.state.keyspace.test_watch import World
+from tests.state.keyspace.watching import World
 
 FAR = 1 << 50
 

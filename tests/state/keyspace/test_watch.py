@@ -7,7 +7,6 @@ import pytest
 from coordinator.state.keyspace import (
     SYSTEM,
     USER,
-    EncodedBatch,
     RevisionLog,
     WatcherState,
     WatchHub,
@@ -29,85 +28,9 @@ from coordinator_sdk.protocol.kv import (
     prefix_end,
 )
 from tests.state.keyspace.support import Stored
+from tests.state.keyspace.watching import Connection, World
 
 EVERYTHING = (b"", b"\0")
-
-
-class Connection:
-    """A sink that remembers what it got; ``room`` deliveries fit in."""
-
-    def __init__(self, room: int = 1 << 30) -> None:
-        self.room = room
-        self.got: list[tuple[list[int], int, EncodedBatch]] = []
-
-    @property
-    def is_full(self) -> bool:
-        return self.room <= 0
-
-    def deliver(self, ids, revision, batch) -> None:
-        self.room -= 1
-        self.got.append((ids, revision, batch))
-
-    def take(self) -> list[tuple[list[int], int, object]]:
-        """What arrived since the last call: ids, revision, and the values or the item."""
-        got: list[tuple[list[int], int, object]] = [
-            (
-                ids,
-                revision,
-                [event.kv.value for event in batch.item.events]
-                if isinstance(batch.item, WatchEvents)
-                else batch.item,
-            )
-            for ids, revision, batch in self.got
-        ]
-        self.got = []
-        return got
-
-
-class World:
-    """A keyspace, its hub, and one connection."""
-
-    def __init__(self, tail_bytes_max: int = 1 << 20) -> None:
-        self.stored = Stored(tail_bytes_max)
-        self.hub = WatchHub(self.stored.keyspace.log)
-        self.sink = Connection()
-
-    def watchers(self, state: WatcherState) -> int:
-        """Count the watchers in a state."""
-        return sum(watcher.state is state for watcher in self.hub._all())
-
-    def commit(self, txn) -> None:
-        commit = self.stored.commit(txn)
-        if commit.events:
-            self.hub.publish(commit.revision, commit.events)
-
-    def write(self, key: bytes, value: bytes | None = b"v", space: int = USER) -> int:
-        txn = self.stored.keyspace.begin()
-        if value is None:
-            txn.delete(space, key)
-        else:
-            txn.put(space, key, value)
-        self.commit(txn)
-        return self.hub.revision
-
-    def forget(self) -> None:
-        """Let everything leave the tail (if it is of no size)."""
-        self.stored.keyspace.log.persisted(self.stored.keyspace.revision)
-
-    def answer(self, fetch) -> None:
-        rows = [
-            row
-            for place, row in sorted(self.stored.rows.items())
-            if fetch.first <= place[0] <= fetch.last
-        ]
-        past = self.stored.keyspace.events_of_rows(rows, fetch.prev_kv)
-        past.fill(self.stored.values(past.missing))
-        self.hub.feed(fetch, past.revisions)
-
-    def catch_up(self) -> None:
-        while self.hub.is_lagging:
-            for fetch in self.hub.catch_up(1000):
-                self.answer(fetch)
 
 
 @pytest.fixture
@@ -677,7 +600,7 @@ def test_many_watchers_are_notified_over_several_turns(world, monkeypatch) -> No
     """Of many watchers of a key, some are notified in each turn; each sees every change once, in
     order, and the server's own watches see it at once."""
     monkeypatch.setattr(watch_module, "DELIVERIES_MAX", 3)
-    monkeypatch.setattr(watch_module, "FEW_GROUPS_MAX", 1)
+    monkeypatch.setattr(watch_module, "FEW_AUDIENCES_MAX", 1)
     monkeypatch.setattr(catchup, "PASS_WATCHERS_MAX", 3)
     crowd = [Connection() for _ in range(10)]
     for connection in crowd:

@@ -12,8 +12,8 @@ from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, LeaseRevoke, Put, Txn
 from coordinator_sdk.protocol.locks import LockAcquire
-from tests.replica.member import Member, state_of
 from tests.replica.raw import order_of
+from tests.support.stepped import SteppedMember, state_of
 
 BODIES = [
     Put(b"a", b"1"),
@@ -31,9 +31,9 @@ RELEASED = (11, "69d6dc148578c9486995aab8cbcb377d")
 """Index and chain to which these commands lead in the release that knows format 1 only."""
 
 
-def written() -> tuple[Member, list[Entry]]:
+def written() -> tuple[SteppedMember, list[Entry]]:
     """Give a member that has applied a few commands, and its log."""
-    member = Member()
+    member = SteppedMember()
     member.open_session(6, 60_000)
     for body in BODIES:
         member.propose(body)
@@ -42,7 +42,7 @@ def written() -> tuple[Member, list[Entry]]:
     return member, log.entries(log.first_index(), log.last_index() + 1, 1 << 60)
 
 
-def replayed(member: Member, entries: list[Entry]) -> Machine:
+def replayed(member: SteppedMember, entries: list[Entry]) -> Machine:
     """Apply a log to a new machine."""
     machine = Machine(member.domains)
     machine.begin(1, 1, member.machine.conf_state)
@@ -61,7 +61,7 @@ def test_replay_gives_the_same_chain():
 def test_chain_continues_after_a_restart():
     """A restart from any state of the database leads to the same chain."""
     for saved_after in range(len(BODIES) + 1):
-        member = Member()
+        member = SteppedMember()
         member.open_session(6, 60_000)
         for number, body in enumerate(BODIES):
             if number == saved_after:
@@ -103,7 +103,7 @@ def test_changes_outside_the_keyspace_change_the_chain(body: Struct):
     members of which one has lost such a change have different chains after the next entry."""
     chains = []
     for is_lost in (False, True):
-        member = Member()
+        member = SteppedMember()
         member.machine.format = 2
         member.open_session(6, 60_000)
         member.open_session(8, 60_000)
@@ -152,7 +152,7 @@ def test_wrong_value_changes_the_chain(monkeypatch: pytest.MonkeyPatch):
 
 def test_every_entry_changes_the_chain():
     """Every entry yields a new chain value, even one that changes nothing."""
-    member = Member()
+    member = SteppedMember()
     chains = [member.machine.chain]
     for body in (Put(b"a", b"1"), Put(b"a", b"1", lease=404), Delete(b"zz"), LeaseGrant(1000, 5)):
         member.propose(body)

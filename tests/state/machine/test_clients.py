@@ -6,16 +6,16 @@ from coordinator.state.machine import requests
 from coordinator.wire.command import FORMAT, ClientsSeen, MemberPublish
 from coordinator_sdk.errors import Internal, OutcomeUnknown
 from coordinator_sdk.protocol.kv import Delete, Put
-from tests.replica.member import MEMBER, Member, state_of
+from tests.support.stepped import MEMBER, SteppedMember, state_of
 
 DAEMON, LOST = 11, 12
 
 
 @pytest.fixture
-def member(monkeypatch: pytest.MonkeyPatch) -> Member:
+def member(monkeypatch: pytest.MonkeyPatch) -> SteppedMember:
     """Make a member whose cluster remembers few clients, and knows two of them."""
     monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
-    member = Member()
+    member = SteppedMember()
     member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:1"]))
     for client in (DAEMON, LOST):
         member.register(client)
@@ -23,13 +23,13 @@ def member(monkeypatch: pytest.MonkeyPatch) -> Member:
     return member
 
 
-def knows(member: Member, client: int) -> bool:
+def knows(member: SteppedMember, client: int) -> bool:
     """Whether a client is known, here and after a start."""
     assert state_of(member.reloaded()) == state_of(member.machine)
     return member.machine.requests.knows(client)
 
 
-def test_a_live_client_is_not_evicted(member: Member) -> None:
+def test_a_live_client_is_not_evicted(member: SteppedMember) -> None:
     """A client that is reported as alive stays, whether or not it writes; a lost one is evicted
     once enough others have registered since."""
     for number in range(1, 10):
@@ -42,7 +42,7 @@ def test_a_live_client_is_not_evicted(member: Member) -> None:
     assert isinstance(member.refusal(Put(b"a", b"2"), client=LOST, sequence=1), OutcomeUnknown)
 
 
-def test_registering_again_counts_as_activity(member: Member) -> None:
+def test_registering_again_counts_as_activity(member: SteppedMember) -> None:
     """A client that returns counts as recent as a new one."""
     for client in (101, 102, 103):
         member.register(client)
@@ -52,7 +52,7 @@ def test_registering_again_counts_as_activity(member: Member) -> None:
     assert (knows(member, LOST), knows(member, DAEMON)) == (True, False)
 
 
-def test_a_goodbye_removes_the_client(member: Member) -> None:
+def test_a_goodbye_removes_the_client(member: SteppedMember) -> None:
     """A client that said goodbye is forgotten, unless it has been used since."""
     said = member.machine.index
     member.execute(Put(b"a", b"2"), client=DAEMON, sequence=2, floor=2)
@@ -60,7 +60,7 @@ def test_a_goodbye_removes_the_client(member: Member) -> None:
     assert (knows(member, DAEMON), knows(member, LOST)) == (True, False)
 
 
-def test_a_large_result_is_kept(member: Member) -> None:
+def test_a_large_result_is_kept(member: SteppedMember) -> None:
     """A client that pops a large job from a queue gets it on retry if the first response was
     lost."""
     job = bytes(1 << 20)
@@ -73,7 +73,7 @@ def test_a_large_result_is_kept(member: Member) -> None:
     assert again.prev_kvs[0].value == job
 
 
-def test_results_are_bounded(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_results_are_bounded(member: SteppedMember, monkeypatch: pytest.MonkeyPatch) -> None:
     """Results take a bounded number of bytes, per client and in all: the oldest are evicted, and
     then reported as applied."""
     monkeypatch.setattr(requests, "CLIENT_BYTES_MAX", 5000)

@@ -27,19 +27,19 @@ from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.replica import probe
-from tests.replica.member import Member, state_of
 from tests.replica.probe import PROBE, Do
+from tests.support.stepped import SteppedMember, state_of
 
 KEPT = ("meta", "live", "subs", "history", "queues", "leases", "timers", "requests", "hooks")
 
 
-def kept(member: Member) -> dict:
+def kept(member: SteppedMember) -> dict:
     """Give what a refused command must leave alone: all but index, clock and chain."""
     state = state_of(member.machine)
     return {name: state[name] for name in KEPT}
 
 
-def full(member: Member) -> None:
+def full(member: SteppedMember) -> None:
     """Use the quota up."""
     member.execute(QuotaSet(2_000))
     while not member.machine.is_full:
@@ -48,7 +48,7 @@ def full(member: Member) -> None:
 
 def test_one_entry_is_one_revision():
     """A command that changes a key makes one revision, and its outcome names it."""
-    member = Member()
+    member = SteppedMember()
     first = member.machine.keyspace.revision
     assert member.execute(Put(b"a", b"1")).revision == first + 1
     txn = Txn(success=[Put(b"b", b"2"), Put(b"c", b"3"), Delete(b"a")])
@@ -59,7 +59,7 @@ def test_one_entry_is_one_revision():
 
 def test_commands_of_one_turn_are_separate_entries():
     """Commands proposed in one turn are entries of their own, answered in their order."""
-    member = Member()
+    member = SteppedMember()
     answers = [member.propose(Put(b"k", b"%d" % number)) for number in range(5)]
     member.settle()
     revisions = [answer.result().revision for answer in answers]
@@ -93,7 +93,7 @@ def test_commands_of_one_turn_are_separate_entries():
 )
 def test_a_rejected_command_changes_nothing(body: object):
     """A rejected command leaves keys, history, leases, timers and sessions as they were."""
-    member = Member((*Member().domains, PROBE))
+    member = SteppedMember((*SteppedMember().domains, PROBE))
     member.execute(Put(b"a", b"1"))
     member.grant(5)
     member.open_session(6)
@@ -111,7 +111,7 @@ def test_a_rejected_command_changes_nothing(body: object):
 
 def test_a_rejected_command_does_not_restart_a_timer():
     """A timer that a rejected command restarted still fires at its original time."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     member.advance(600)
     assert isinstance(member.refusal(Do(timers=["t"], duration_ms=9000, fails=True)), Conflict)
@@ -123,7 +123,7 @@ def test_a_rejected_command_does_not_restart_a_timer():
 
 def test_a_rejected_timer_hook_changes_nothing_and_ends():
     """A timer whose hook is rejected is gone, changes nothing, and is not retried forever."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["refuse"], duration_ms=1000))
     before = member.machine.keyspace.meta
     member.advance(20_000)
@@ -135,7 +135,7 @@ def test_a_rejected_timer_hook_changes_nothing_and_ends():
 
 def test_guard_passes_only_with_the_live_token():
     """A guarded write passes with the live holder's token and with no other."""
-    member = Member()
+    member = SteppedMember()
     member.open_session(6)
     member.open_session(8)
     ticket = member.execute(LockAcquire("default", "l", 6, "me", "t1"))
@@ -165,7 +165,7 @@ def test_guard_passes_only_with_the_live_token():
 
 def test_session_that_ended_cannot_acquire():
     """A session that has ended gets no lock."""
-    member = Member()
+    member = SteppedMember()
     member.open_session(6)
     member.execute(SessionClose(6))
     assert isinstance(member.refusal(LockAcquire("default", "l", 6, "me")), SessionNotFound)
@@ -173,7 +173,7 @@ def test_session_that_ended_cannot_acquire():
 
 def test_a_full_keyspace_rejects_growth():
     """At the quota writes are rejected with NOSPACE, in every form and whatever their size."""
-    member = Member()
+    member = SteppedMember()
     for number in range(1200):
         member.execute(Put(b"many/%04d" % number, b""))
     full(member)
@@ -190,7 +190,7 @@ def test_a_full_keyspace_rejects_growth():
 
 def test_a_full_keyspace_allows_releases_and_deletes():
     """At the quota release, revoke, expiry, delete, compaction and lock leases still work."""
-    member = Member()
+    member = SteppedMember()
     member.open_session(6)
     member.grant(5)
     ticket = member.execute(LockAcquire("default", "l", 6, "me", "t1"))
@@ -210,7 +210,7 @@ def test_a_full_keyspace_allows_releases_and_deletes():
 def test_consumer_groups_work_in_a_full_keyspace():
     """Retention may be waiting for them to handle messages, even for a group that is created only
     now."""
-    member = Member()
+    member = SteppedMember()
     member.open_session(6)
     member.execute(TopicPublish("default", "t", b"1"))
     full(member)
@@ -222,7 +222,7 @@ def test_consumer_groups_work_in_a_full_keyspace():
 
 def test_no_space_clears_by_itself():
     """Once compaction has dropped enough, writes pass again without intervention."""
-    member = Member()
+    member = SteppedMember()
     full(member)
     member.execute(Delete(b"ballast"))
     assert isinstance(member.refusal(Put(b"a", b"1")), NoSpace)
@@ -235,7 +235,7 @@ def test_no_space_clears_by_itself():
 @pytest.mark.parametrize(("format", "is_refused"), [(4, False), (5, True)])
 def test_a_manual_nospace_alarm_rejects_growth(format: int, is_refused: bool):
     """From format 5 on, raising NOSPACE rejects writes that need space until it is disarmed."""
-    member = Member()
+    member = SteppedMember()
     member.machine.format = format
     member.execute(Put(b"a", b"1"))
     member.execute(AlarmSet(7, "CORRUPT", True))
@@ -253,7 +253,7 @@ def test_a_manual_nospace_alarm_rejects_growth(format: int, is_refused: bool):
 
 def test_transaction_takes_one_branch():
     """A transaction applies the branch that its compares choose, and nothing of the other."""
-    member = Member()
+    member = SteppedMember()
     absent = Compare(CompareTarget.VERSION, CompareResult.EQUAL, b"a", 0)
     create = Txn([absent], success=[Put(b"a", b"1")], failure=[Put(b"b", b"1")])
     assert member.execute(create).succeeded

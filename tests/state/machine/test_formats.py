@@ -14,7 +14,8 @@ from coordinator_sdk.errors import UpgradeNeeded
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.cluster import MemberAdd, MemberRemove
 from coordinator_sdk.protocol.kv import Put, Txn
-from tests.replica.member import MEMBER, Member
+from tests.support.formats import publish
+from tests.support.stepped import MEMBER, SteppedMember
 
 OLD = FORMAT - 1
 
@@ -36,29 +37,23 @@ def ring(txn: Any, command: Ring) -> None:
 BELLS = Domain("bells", {Ring: DomainCommand(ring, OPEN, since=FORMAT)})
 
 
-def bell(member: Member) -> int:
+def bell(member: SteppedMember) -> int:
     """Give the format with which the bell was rung last."""
     record = member.machine.keyspace.get(SYSTEM, b"bell")
     assert record is not None
     return int(record.value)
 
 
-def publish(member: Member, id: int, format: int) -> int:
-    """Have a member make itself known; gives the cluster's format behind it."""
-    member.execute(MemberPublish(id, f"m{id}", [], id, format, [f"http://127.0.0.1:{id}"]))
-    return member.machine.format
-
-
 def test_the_format_is_that_of_the_oldest_member():
     """A cluster uses what all its members understand: it switches when the last one, voter or
     learner, has been upgraded or removed, including one that was added and has not started yet."""
-    member = Member()
+    member = SteppedMember()
     assert member.machine.format == 1
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     assert publish(member, MEMBER, FORMAT) == 1
     assert publish(member, 8, OLD) == OLD
     assert publish(member, 8, FORMAT) == FORMAT
-    other = Member()
+    other = SteppedMember()
     other.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(other, MEMBER, FORMAT)
     other.execute(MemberRemove(8))
@@ -67,7 +62,7 @@ def test_the_format_is_that_of_the_oldest_member():
 
 def test_the_format_never_decreases():
     """Once in use, a format stays: no later member and no restart takes it back."""
-    member = Member()
+    member = SteppedMember()
     assert publish(member, MEMBER, FORMAT) == FORMAT
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     assert publish(member, 8, OLD) == FORMAT
@@ -80,7 +75,7 @@ def test_an_old_alarm_ends_with_the_last_upgrade():
     """NOSPACE rejected nothing before format 5: left over from then, it does not stop all writes
     once the last member is upgraded, however that happens. CORRUPT stays."""
     for last in (MemberPublish(8, "m8", [], 8, FORMAT), MemberRemove(8)):
-        member = Member()
+        member = SteppedMember()
         member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
         publish(member, 8, 4)
         publish(member, MEMBER, FORMAT)
@@ -96,7 +91,7 @@ def test_an_old_alarm_ends_with_the_last_upgrade():
 
 def test_commands_see_the_format_of_their_place_in_the_log():
     """A command behaves by the format that held when it was applied, also when it is replayed."""
-    member = Member([BELLS])
+    member = SteppedMember([BELLS])
     member.execute(Ring("a"))
     assert bell(member) == 1
     publish(member, MEMBER, FORMAT)
@@ -108,7 +103,7 @@ def test_commands_see_the_format_of_their_place_in_the_log():
 def test_newer_commands_wait_for_the_last_upgrade():
     """A newer command, or a newer field that is used, is rejected while a member would not know it,
     with the names of the members to upgrade; older commands are not."""
-    member = Member([BELLS])
+    member = SteppedMember([BELLS])
     machine = member.machine
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(member, MEMBER, FORMAT)
@@ -138,7 +133,7 @@ def test_later_fields_come_last():
 
 def test_operations_inside_a_transaction_count(monkeypatch: pytest.MonkeyPatch):
     """A newer operation or field is found wherever it is nested in a command."""
-    machine = Member().machine
+    machine = SteppedMember().machine
     machine.since[(Put, "guard")] = FORMAT
     inner = Txn([], [Put(b"a", b"b")], [])
     assert formats.refusal(machine, Txn([], [inner], [])) is None
@@ -148,7 +143,7 @@ def test_operations_inside_a_transaction_count(monkeypatch: pytest.MonkeyPatch):
 
 def test_members_do_not_propose_what_others_cannot_read():
     """What a leader proposes on its own waits for the last upgrade, too."""
-    member = Member([BELLS])
+    member = SteppedMember([BELLS])
     before = member.replica.standing.last_index
     member.replica.propose_internal(Ring("a"), "test")
     member.settle()

@@ -29,17 +29,17 @@ from coordinator_sdk.protocol.kv import (
 )
 from coordinator_sdk.protocol.sessions import SessionClose
 from tests.replica import probe
-from tests.replica.member import Member, state_of
 from tests.replica.probe import PROBE, Do
-from tests.steps import steps_of
+from tests.support.stepped import SteppedMember, state_of
+from tests.support.steps import steps_of
 
 COUNT = 3 * LARGE
 ALL = Range(b"k/", b"k0")
 
 
-def filled(lease: int = 0) -> Member:
+def filled(lease: int = 0) -> SteppedMember:
     """Make a member with many keys."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     if lease:
         member.open_session(lease, 600_000)
     for start in range(0, COUNT, 100):
@@ -52,14 +52,14 @@ def puts(prefix: bytes, start: int, lease: int) -> Txn:
     return Txn(success=[Put(prefix + b"/%06d" % n, b"v", lease) for n in range(start, start + 100)])
 
 
-def count(member: Member) -> int:
+def count(member: SteppedMember) -> int:
     """Count the published keys."""
     found = member.machine.keyspace.range(ALL)
     assert isinstance(found, RangeResult)
     return found.count
 
 
-def begin(member: Member, body: object):
+def begin(member: SteppedMember, body: object):
     """Propose a large command and apply its first slice."""
     answer = member.propose(body)
     member.turn()
@@ -92,7 +92,7 @@ def test_reads_between_slices_see_the_published_state():
 
 def test_small_entries_are_applied_in_bounded_batches():
     """One call applies a bounded number of single entries; then the caller can check the time."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     answers = [member.propose(LeaseGrant(10_000, lease)) for lease in range(1, 60)]
     member.turn()
     member.turn()
@@ -136,7 +136,7 @@ def test_no_request_fails_while_a_large_entry_is_applied():
     assert later.result().revision == answer.outcome.revision + 1
 
 
-def telling(member: Member) -> list[int]:
+def telling(member: SteppedMember) -> list[int]:
     """Have the member tell of events in slices of a hundred; gives what has been told, in sizes."""
     slices: list[int] = []
 
@@ -231,7 +231,7 @@ def test_a_rejected_large_command_changes_nothing(body: object, error: type[Exce
 @pytest.mark.parametrize("kind", ["revoke", "close", "expire"])
 def test_large_lease_ends_in_slices(kind: str):
     """A lease with many keys ends in slices, with all its keys and hooks in one revision."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     if kind == "revoke":
         member.grant(6, 5000)
     else:

@@ -7,7 +7,7 @@ import pytest
 
 from coordinator.raft import RawNode
 from coordinator.state.machine import membership
-from coordinator.state.machine.members import Member as Row
+from coordinator.state.machine.members import SteppedMember as Row
 from coordinator.wire import etcd_texts as texts
 from coordinator.wire.command import MemberPublish
 from coordinator.wire.raft import ConfState
@@ -20,16 +20,16 @@ from coordinator_sdk.protocol.cluster import (
     MemberUpdate,
 )
 from coordinator_sdk.protocol.kv import Put
-from tests.replica.member import MEMBER, Member, state_of
 from tests.replica.raw import raw_of
+from tests.support.stepped import MEMBER, SteppedMember, state_of
 
 CLIENT = 11
 URL = "http://127.0.0.1:2390"
 
 
 @pytest.fixture
-def member() -> Member:
-    member = Member()
+def member() -> SteppedMember:
+    member = SteppedMember()
     member.register(CLIENT)
     member.execute(
         MemberPublish(
@@ -39,7 +39,7 @@ def member() -> Member:
     return member
 
 
-def test_a_learner_is_added(member: Member):
+def test_a_learner_is_added(member: SteppedMember):
     """An added learner is in the configuration and in the table, and has not started yet."""
     result = member.execute(MemberAdd([URL], member=8, promote_when_ready=True))
     assert isinstance(result, MemberChangeResult)
@@ -52,7 +52,7 @@ def test_a_learner_is_added(member: Member):
     assert membership.peer_urls(member.machine, MEMBER) == {8: (URL,)}
 
 
-def test_a_learner_is_promoted(member: Member):
+def test_a_learner_is_promoted(member: SteppedMember):
     """A promoted learner is a voter, and no longer waits to be one."""
     member.execute(MemberAdd([URL], member=8, promote_when_ready=True))
     result = member.execute(MemberPromote(8))
@@ -61,7 +61,7 @@ def test_a_learner_is_promoted(member: Member):
     assert member.machine.conf_state.voters == (MEMBER, 8)
 
 
-def test_a_removed_member_id_is_never_reused(member: Member):
+def test_a_removed_member_id_is_never_reused(member: SteppedMember):
     """The id of a removed member is rejected forever: added, publishing or removed again."""
     member.execute(MemberAdd([URL], member=8))
     result = member.execute(MemberRemove(8))
@@ -78,7 +78,7 @@ def test_a_removed_member_id_is_never_reused(member: Member):
         assert isinstance(member.refusal(MemberPublish(8, "back", [], 5)), NotFound)
 
 
-def test_peer_urls_can_be_updated(member: Member):
+def test_peer_urls_can_be_updated(member: SteppedMember):
     """A member's peer URLs are replaced, and stay when it announces itself again."""
     other = "http://127.0.0.1:2399"
     result = member.execute(MemberUpdate(MEMBER, [other]))
@@ -103,7 +103,7 @@ REFUSED = [
 
 @pytest.mark.parametrize(("body", "kind", "text"), REFUSED, ids=lambda one: type(one).__name__)
 def test_an_invalid_membership_change_changes_nothing(
-    member: Member, body: Any, kind: Any, text: str
+    member: SteppedMember, body: Any, kind: Any, text: str
 ):
     """An invalid change is rejected by its committed entry, with etcd's error text."""
     member.execute(MemberAdd([URL], member=8))
@@ -123,7 +123,7 @@ def test_an_invalid_membership_change_changes_nothing(
     [MemberAdd([URL], member=9), MemberRemove(8), MemberPromote(MEMBER), MemberRemove(404)],
     ids=lambda body: type(body).__name__,
 )
-def test_a_retry_gets_the_first_outcome(member: Member, body: Any, how: str):
+def test_a_retry_gets_the_first_outcome(member: SteppedMember, body: Any, how: str):
     """A retried change is applied once, and its retry gets what the first try got."""
     member.execute(MemberAdd(["http://127.0.0.1:2391"], member=8))
     first = member.propose(body, client=CLIENT, sequence=1)
@@ -141,7 +141,7 @@ def test_a_retry_gets_the_first_outcome(member: Member, body: Any, how: str):
         assert after[name] == before[name]
 
 
-def test_membership_changes_are_applied_one_at_a_time(member: Member):
+def test_membership_changes_are_applied_one_at_a_time(member: SteppedMember):
     """Changes proposed in one turn are all applied, one after the other, among other commands."""
     second = MemberAdd(["http://127.0.0.1:2391"], member=9)
     bodies = [MemberAdd([URL], member=8), Put(b"a", b"1"), second, MemberRemove(8)]
@@ -152,7 +152,7 @@ def test_membership_changes_are_applied_one_at_a_time(member: Member):
     assert member.value(b"a") == b"1"
 
 
-def test_a_replay_leads_to_the_same_members(member: Member):
+def test_a_replay_leads_to_the_same_members(member: SteppedMember):
     """Core and machine have the same configuration after a replay, and after a reload."""
     member.execute(MemberAdd([URL], member=8))
     member.execute(MemberAdd(["http://127.0.0.1:2391"], member=9))
@@ -174,7 +174,7 @@ def test_rows_of_older_releases_are_read():
     )
 
 
-def test_a_data_directory_is_bound_once(member: Member):
+def test_a_data_directory_is_bound_once(member: SteppedMember):
     """A member is bound to the data directory that it first started with."""
     member.execute(MemberAdd([URL], member=8))
     member.execute(MemberPublish(8, "second", ["http://127.0.0.1:2389"], 88))

@@ -14,8 +14,8 @@ from coordinator.state.permissions.rules import OPEN
 from coordinator.wire.command import Envelope
 from coordinator_sdk.errors import Internal
 from tests.replica.commands import a_struct
-from tests.replica.member import Member, state_of
 from tests.replica.probe import PROBE, Do, apply_do
+from tests.support.stepped import SteppedMember, state_of
 
 BODIES = sorted(Machine(DOMAINS).applies, key=lambda kind: kind.__name__)
 
@@ -30,7 +30,7 @@ def test_no_command_stops_a_member(kind: type[Struct], examples: int):
 
 def go_on_behind(body: Any, is_registered: bool) -> None:
     """Apply a command; the next one, a start from the database and a replay have to work."""
-    member = Member()
+    member = SteppedMember()
     codec = member.machine.codec
     client, floor = (3, 1) if is_registered else (0, 0)
     envelope = Envelope(1, client, 1, floor, "", "", "", "", 0, body)
@@ -50,7 +50,7 @@ def go_on_behind(body: Any, is_registered: bool) -> None:
     member.restart()
 
 
-def rows_fit(member: Member) -> bool:
+def rows_fit(member: SteppedMember) -> bool:
     """Tell whether the state database can store the numbers in its columns."""
     rows = member.database.rows
     numbers = [field for row in rows.versions.values() for field in row if isinstance(field, int)]
@@ -65,7 +65,7 @@ def test_a_crashing_command_is_rolled_back_and_answered():
         apply_do(txn, command)
         raise ZeroDivisionError
 
-    member = Member((replace(PROBE, commands={Do: DomainCommand(stumble, OPEN)}),))
+    member = SteppedMember((replace(PROBE, commands={Do: DomainCommand(stumble, OPEN)}),))
     before = state_of(member.machine)
     answer = member.propose(Do(puts=["a"], timers=["t"]))
     member.settle()

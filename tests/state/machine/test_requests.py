@@ -27,19 +27,19 @@ from coordinator_sdk.protocol.kv import (
 )
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.replica.member import Member, state_of
+from tests.support.stepped import SteppedMember, state_of
 
 CLIENT = 11
 
 
 @pytest.fixture
-def member() -> Member:
-    member = Member()
+def member() -> SteppedMember:
+    member = SteppedMember()
     member.register(CLIENT)
     return member
 
 
-def rewind(member: Member, how: str) -> None:
+def rewind(member: SteppedMember, how: str) -> None:
     """Let something happen between a call and its retry."""
     if how == "replay":
         member.restart()
@@ -62,7 +62,7 @@ def rewind(member: Member, how: str) -> None:
     ],
     ids=lambda body: type(body).__name__,
 )
-def test_retry_gets_the_first_outcome(member: Member, body: object, how: str):
+def test_retry_gets_the_first_outcome(member: SteppedMember, body: object, how: str):
     """A retry with the same id applies nothing and gets the outcome of the first try."""
     member.open_session(6)
     member.execute(Put(b"a", b"1"))
@@ -80,7 +80,7 @@ def test_retry_gets_the_first_outcome(member: Member, body: object, how: str):
     assert after == before
 
 
-def test_a_sequence_reused_for_another_command_is_rejected(member: Member):
+def test_a_sequence_reused_for_another_command_is_rejected(member: SteppedMember):
     """A sequence number that was used for one command is rejected for any other."""
     member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1)
     for body in (Put(b"a", b"2"), Put(b"b", b"1"), Delete(b"a")):
@@ -89,7 +89,7 @@ def test_a_sequence_reused_for_another_command_is_rejected(member: Member):
     assert member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1).revision == 2
 
 
-def test_a_sequence_below_the_floor_is_rejected(member: Member):
+def test_a_sequence_below_the_floor_is_rejected(member: SteppedMember):
     """A number below the client's floor applies nothing, even if it was never used."""
     member.execute(Put(b"a", b"1"), client=CLIENT, sequence=5, floor=5)
     assert isinstance(member.refusal(Put(b"b", b"1"), client=CLIENT, sequence=4), RequestReused)
@@ -98,14 +98,14 @@ def test_a_sequence_below_the_floor_is_rejected(member: Member):
     assert isinstance(member.refusal(Put(b"a", b"1"), client=CLIENT, sequence=5), RequestReused)
 
 
-def test_unknown_client_applies_nothing(member: Member):
+def test_unknown_client_applies_nothing(member: SteppedMember):
     """A request of a client that the cluster does not know applies nothing and says so."""
     error = member.refusal(Put(b"a", b"1"), client=404, sequence=1)
     assert isinstance(error, OutcomeUnknown)
     assert member.value(b"a") is None
 
 
-def test_window_is_bounded(member: Member):
+def test_window_is_bounded(member: SteppedMember):
     """Beyond 256 outcomes at or above its floor, a client is rejected until it raises the floor."""
     for number in range(1, RECORDS_PER_CLIENT + 1):
         member.execute(Put(b"%d" % number, b"1"), client=CLIENT, sequence=number, floor=1)
@@ -119,7 +119,7 @@ def test_window_is_bounded(member: Member):
     assert len(member.machine.requests._clients[CLIENT].records) == RECORDS_PER_CLIENT
 
 
-def test_outcomes_below_the_floor_are_forgotten(member: Member):
+def test_outcomes_below_the_floor_are_forgotten(member: SteppedMember):
     """Outcomes below the floor are dropped, also of numbers that came out of order."""
     for number in (1, 9, 3, 2, 8):
         member.execute(Put(b"a", b"%d" % number), client=CLIENT, sequence=number, floor=1)
@@ -130,7 +130,7 @@ def test_outcomes_below_the_floor_are_forgotten(member: Member):
     assert len(member.machine.requests._clients[CLIENT].records) <= RECORDS_PER_CLIENT
 
 
-def test_large_result_is_not_kept(member: Member):
+def test_large_result_is_not_kept(member: SteppedMember):
     """A result too large to keep is reported as applied, with its revision, and not applied
     again."""
     member.execute(Put(b"a", b"x" * (RESULT_BYTES_MAX + 1)))
@@ -144,7 +144,7 @@ def test_large_result_is_not_kept(member: Member):
     assert error.details["revision"] == revision == member.machine.keyspace.revision
 
 
-def test_oldest_client_is_evicted(member: Member, monkeypatch: pytest.MonkeyPatch):
+def test_oldest_client_is_evicted(member: SteppedMember, monkeypatch: pytest.MonkeyPatch):
     """Above the limit the client whose last write is oldest is evicted, in the same order after a
     reload."""
     monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
@@ -162,14 +162,14 @@ def test_oldest_client_is_evicted(member: Member, monkeypatch: pytest.MonkeyPatc
     assert state_of(member.reloaded()) == state_of(member.machine)
 
 
-def test_registering_twice_keeps_the_outcomes(member: Member):
+def test_registering_twice_keeps_the_outcomes(member: SteppedMember):
     """A client that registers again stays known with its outcomes."""
     member.execute(Put(b"a", b"1"), client=CLIENT, sequence=1)
     assert member.execute(ClientRegister(CLIENT)).agent == "known"
     assert isinstance(member.refusal(Put(b"b", b"1"), client=CLIENT, sequence=1), RequestReused)
 
 
-def test_retry_in_the_same_turn_applies_once(member: Member):
+def test_retry_in_the_same_turn_applies_once(member: SteppedMember):
     """Two tries of one request in one turn apply once and get the same outcome."""
     absent = Compare(CompareTarget.VERSION, CompareResult.EQUAL, b"a", 0)
     body = Txn([absent], success=[Put(b"a", b"1")])

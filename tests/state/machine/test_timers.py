@@ -4,11 +4,11 @@ from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.timers import STALE_SKIPS_MAX, DeadlineClock
 from coordinator.wire.command import TimerFire
 from tests.replica import probe
-from tests.replica.member import TICK_MS, Member, state_of
 from tests.replica.probe import PROBE, Do
+from tests.support.stepped import TICK_MS, SteppedMember, state_of
 
 
-def fired(member: Member, name: str) -> int:
+def fired(member: SteppedMember, name: str) -> int:
     """Give how often a timer has run."""
     record = member.machine.keyspace.get(SYSTEM, probe.key(name, "fired"))
     return 0 if record is None else int(record.value)
@@ -16,7 +16,7 @@ def fired(member: Member, name: str) -> int:
 
 def test_timer_runs_once():
     """A timer runs once, not before its duration has passed."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     member.advance(1000 - TICK_MS)
     assert fired(member, "t") == 0
@@ -29,7 +29,7 @@ def test_timer_runs_once():
 
 def test_cancelled_timer_does_not_run():
     """A cancelled timer does not run, even if its firing is in flight."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     cancel = member.propose(Do(cancels=["t"]))
     member.advance(5000, settles=False)
@@ -41,7 +41,7 @@ def test_cancelled_timer_does_not_run():
 
 def test_generation_stops_a_late_firing():
     """A firing of an earlier generation does nothing to a timer that was restarted."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     generation = member.machine.timers.records[probe.key("t")].generation
     member.execute(Do(timers=["t"], duration_ms=9000))
@@ -55,7 +55,7 @@ def test_generation_stops_a_late_firing():
 
 def test_timer_that_is_shortened_runs_early():
     """A timer that is restarted with a shorter duration runs after that one."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=60_000))
     member.execute(Do(timers=["t"], duration_ms=500))
     member.advance(600)
@@ -64,7 +64,7 @@ def test_timer_that_is_shortened_runs_early():
 
 def test_hook_may_set_its_timer_again():
     """A timer that its own hook sets again keeps running."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["again"], duration_ms=1000))
     member.advance(10_500)
     assert fired(member, "again") in (8, 9, 10)
@@ -72,7 +72,7 @@ def test_hook_may_set_its_timer_again():
 
 def test_firing_twice_counts_once():
     """A firing that is proposed twice runs the timer once."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=1000))
     generation = member.machine.timers.records[probe.key("t")].generation
     for _ in range(2):
@@ -82,7 +82,7 @@ def test_firing_twice_counts_once():
 
 def test_new_leader_starts_the_full_duration():
     """After taking office every timer runs its full duration again."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["t"], duration_ms=2000))
     member.advance(1900)
     for saves in (False, True):
@@ -96,7 +96,7 @@ def test_new_leader_starts_the_full_duration():
 
 def test_cancelled_deadlines_do_not_accumulate():
     """Timers and leases that end long before their deadline leave no state at the leader."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     clock = member.replica.clock
     for lease in range(1, 3001):
         member.execute(Do(timers=["t"], duration_ms=3_600_000))
@@ -111,7 +111,7 @@ def test_cancelled_deadlines_do_not_accumulate():
 def test_a_rejected_entry_leaves_timer_deadlines_alone():
     """A rejected entry does not change the deadlines of timers that it restarted, cancelled or
     started."""
-    member = Member((PROBE,))
+    member = SteppedMember((PROBE,))
     member.execute(Do(timers=["again", "kept"], duration_ms=1000))
     member.refusal(Do(timers=["again", "new"], cancels=["kept"], duration_ms=9000, fails=True))
     assert len(member.replica.clock._timers) == 2

@@ -58,8 +58,8 @@ class Exchange:
     def __init__(self, node: Node) -> None:
         loop = asyncio.get_running_loop()
         self._own = node.member_id
-        self._group = node.group
-        self._relay = node.group.relay
+        self._cluster = node.cluster
+        self._relay = node.cluster.relay
         self._loop = loop
         self._listeners: dict[str, Listeners] = {}
         self._servers: dict[str, Servers] = {}
@@ -82,7 +82,7 @@ class Exchange:
             draw=partial(secrets.randbits, 63),
         )
         self._relay.receivers[model.DOMAIN] = self
-        for member in self._group.reachable_members():
+        for member in self._cluster.reachable_members():
             self.linked(member)
 
     # ------------------------------------------------------------- local clients
@@ -177,7 +177,7 @@ class Exchange:
     def _flush(self) -> None:
         self._is_flushing = False
         signals, self._signals = self._signals, {}
-        members = self._group.reachable_members() if signals else ()
+        members = self._cluster.reachable_members() if signals else ()
         if members:
             batches = [
                 PassedSignals(namespace, batch)
@@ -301,5 +301,5 @@ def _parts(items: list[Any]) -> Iterator[tuple[list[Any], bytes]]:
 
 def exchange_of(node: Node) -> Exchange:
     """Return the exchange of a member; the first call creates it and announces it."""
-    exchange = node.group.relay.receivers.get(model.DOMAIN)
+    exchange = node.cluster.relay.receivers.get(model.DOMAIN)
     return exchange if isinstance(exchange, Exchange) else Exchange(node)

@@ -29,7 +29,7 @@ ROUTES_MAX = 10_000
 
 
 @dataclass(slots=True, eq=False)
-class _ListenerGroup:
+class _ListenerAudience:
     """The listeners of one pattern, and the signals that they are still to be sent."""
 
     members: dict[SignalListener, None] = field(default_factory=dict)
@@ -111,22 +111,22 @@ class Listeners:
         self.lost = 0
         self._call_soon = call_soon
         self._on_idle = on_idle
-        self._groups: dict[str, _ListenerGroup] = {}
-        self._patterns: Patterns[_ListenerGroup] = Patterns()
-        self._routes: dict[str, list[_ListenerGroup]] = {}
-        self._pending: list[_ListenerGroup] = []
+        self._audiences: dict[str, _ListenerAudience] = {}
+        self._patterns: Patterns[_ListenerAudience] = Patterns()
+        self._routes: dict[str, list[_ListenerAudience]] = {}
+        self._pending: list[_ListenerAudience] = []
 
     def add(self, outlet: Outlet, id: int, pattern: str, credit: int = 0) -> SignalListener:
         """Add a stream of a connection as a listener."""
-        group = self._groups.get(pattern)
-        if group is None:
-            group = self._groups[pattern] = _ListenerGroup()
-            self._patterns.add(pattern, group)
+        audience = self._audiences.get(pattern)
+        if audience is None:
+            audience = self._audiences[pattern] = _ListenerAudience()
+            self._patterns.add(pattern, audience)
             self._routes.clear()
         else:
-            self._flush_group(group)  # Earlier signals are not for the new listener.
+            self._flush_audience(audience)  # Earlier signals are not for the new listener.
         listener = SignalListener(self, outlet, id, pattern, credit)
-        self.members[listener] = group.members[listener] = None
+        self.members[listener] = audience.members[listener] = None
         return listener
 
     def remove(self, listener: SignalListener) -> None:
@@ -134,44 +134,44 @@ class Listeners:
         if listener not in self.members:
             return
         del self.members[listener]
-        group = self._groups[listener.pattern]
-        del group.members[listener]
-        if not group.members:
-            group.pending.clear()
-            del self._groups[listener.pattern]
-            self._patterns.remove(listener.pattern, group)
+        audience = self._audiences[listener.pattern]
+        del audience.members[listener]
+        if not audience.members:
+            audience.pending.clear()
+            del self._audiences[listener.pattern]
+            self._patterns.remove(listener.pattern, audience)
             self._routes.clear()
         if not self.members:
             self._on_idle()
 
     def deliver(self, signal: TopicSignal) -> None:
         """Queue a signal for its listeners, to be sent at the end of this turn."""
-        groups = self._routes.get(signal.topic)
-        if groups is None:
+        audiences = self._routes.get(signal.topic)
+        if audiences is None:
             if len(self._routes) >= ROUTES_MAX:
                 self._routes.clear()
-            groups = self._routes[signal.topic] = self._patterns.match(signal.topic)
-        for group in groups:
-            if not group.pending:
+            audiences = self._routes[signal.topic] = self._patterns.match(signal.topic)
+        for audience in audiences:
+            if not audience.pending:
                 if not self._pending:
                     self._call_soon(self.flush)
-                self._pending.append(group)
-            group.pending.append(signal)
+                self._pending.append(audience)
+            audience.pending.append(signal)
 
     def flush(self) -> None:
         """Send the queued signals."""
-        groups, self._pending = self._pending, []
-        for group in groups:
-            self._flush_group(group)
+        audiences, self._pending = self._pending, []
+        for audience in audiences:
+            self._flush_audience(audience)
 
-    def _flush_group(self, group: _ListenerGroup) -> None:
-        pending, group.pending = group.pending, []
+    def _flush_audience(self, audience: _ListenerAudience) -> None:
+        pending, audience.pending = audience.pending, []
         for batch in batches_of(pending):
-            self._send(group, batch)
+            self._send(audience, batch)
 
-    def _send(self, group: _ListenerGroup, batch: list[TopicSignal]) -> None:
+    def _send(self, audience: _ListenerAudience, batch: list[TopicSignal]) -> None:
         ids: dict[tuple[Outlet, int], list[int]] = {}
-        for listener in list(group.members):
+        for listener in list(audience.members):
             room = listener.take(len(batch))
             self.lost += len(batch) - room
             if room:

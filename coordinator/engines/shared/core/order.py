@@ -95,7 +95,7 @@ class SharedOrder:
             `coordinator.engines.shared.core.batch.place_of`
             the state database's metadata, or ``LogPlace()`` for a new machine after `begin`.
         member: Id of this replica.
-        writer: A 62-bit number that is unique to this process among all runs of all replicas.
+        writer: A 62-bit number that is unique to this process among all starts of all replicas.
         lag_ms: Jitter: a random delay before this replica expires leases while off duty, or takes
             over the duties, so that the replicas don't all write the same at once.
 

@@ -15,8 +15,9 @@ from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.frames import H2Error
 from coordinator.server.etcd.http2.connection import CONTINUATIONS_MAX, FRAME_BUDGET, RESET_BUDGET
 from coordinator.server.http.protocol import HTTP2_PREFACE
-from tests.api.member import Running, few, running, until
 from tests.server.etcd.client import Grpc, Refused, connected
+from tests.support.member import Running, few, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

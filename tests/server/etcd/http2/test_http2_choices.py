@@ -11,8 +11,8 @@ import pytest
 
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
-from tests.api.member import Running, running
 from tests.server.etcd.client import BIG, Grpc, Refused, connected
+from tests.support.member import Running, running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 

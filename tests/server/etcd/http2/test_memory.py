@@ -10,8 +10,8 @@ from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.net.grpc.frames import H2Error
 from coordinator.server.http.protocol import HTTP2_PREFACE
-from tests.api.member import few
 from tests.server.etcd.memory import Memory, in_a_loop
+from tests.support.member import few
 
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 

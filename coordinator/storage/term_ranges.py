@@ -15,8 +15,8 @@ class BatchSpan(NamedTuple):
     first_index: int
     """Index of the first entry; 0 if there are no entries."""
     last_index: int
-    runs: tuple[tuple[int, int], ...]
-    """(first index, term) of each run of entries of one term."""
+    ranges: tuple[tuple[int, int], ...]
+    """(first index, term) of each range of entries of one term."""
     hard_state: HardState | None
 
 
@@ -34,18 +34,18 @@ def span_of(batch: LogBatch) -> BatchSpan:
     first, last = entries[0], entries[-1]
     if last.index - first.index + 1 != len(entries):
         raise ValueError(f"entries {first.index} to {last.index} have gaps")
-    runs: tuple[tuple[int, int], ...] = ((first.index, first.term),)
+    ranges: tuple[tuple[int, int], ...] = ((first.index, first.term),)
     if last.term != first.term:
-        changes = [runs[0]]
+        changes = [ranges[0]]
         for entry in entries:
             if entry.term != changes[-1][1]:
                 changes.append((entry.index, entry.term))
-        runs = tuple(changes)
-    return BatchSpan(*reset, first.index, last.index, runs, batch.hard_state)
+        ranges = tuple(changes)
+    return BatchSpan(*reset, first.index, last.index, ranges, batch.hard_state)
 
 
-class TermRuns:
-    """The terms of a log, kept as one pair per run of equal terms."""
+class TermRanges:
+    """The terms of a log, kept as one pair per range of equal terms."""
 
     def __init__(self, boundary_index: int, boundary_term: int) -> None:
         self.boundary_index = boundary_index
@@ -53,7 +53,7 @@ class TermRuns:
         self.last_index = boundary_index
         self.last_term = boundary_term
         """Term of the entry at `last_index`."""
-        self._runs: list[tuple[int, int]] = []
+        self._ranges: list[tuple[int, int]] = []
 
     def check(self, spans: list[BatchSpan]) -> None:
         """Check that batches continue the log, before anything is written.
@@ -65,7 +65,7 @@ class TermRuns:
         for span in spans:
             if span.reset_index >= 0:
                 boundary = last = span.reset_index
-            if span.runs:
+            if span.ranges:
                 if not boundary < span.first_index <= last + 1:
                     raise ValueError(
                         f"entry {span.first_index} does not continue a log of "
@@ -75,20 +75,20 @@ class TermRuns:
 
     def add(self, span: BatchSpan) -> None:
         """Record a batch that has passed `check`."""
-        runs = self._runs
+        ranges = self._ranges
         if span.reset_index >= 0:
-            runs.clear()
+            ranges.clear()
             self.boundary_index = self.last_index = span.reset_index
             self.boundary_term = self.last_term = span.reset_term
-        if not span.runs:
+        if not span.ranges:
             return
-        while runs and runs[-1][0] >= span.first_index:
-            runs.pop()
-        for run in span.runs:
-            if not runs or runs[-1][1] != run[1]:
-                runs.append(run)
+        while ranges and ranges[-1][0] >= span.first_index:
+            ranges.pop()
+        for start in span.ranges:
+            if not ranges or ranges[-1][1] != start[1]:
+                ranges.append(start)
         self.last_index = span.last_index
-        self.last_term = span.runs[-1][1]
+        self.last_term = span.ranges[-1][1]
 
     def is_continued_by(self, entries: list[Entry]) -> bool:
         """Whether entries directly follow the last one, in its term; only `last_index` changes."""
@@ -103,7 +103,7 @@ class TermRuns:
         """Return the term of the entry at `index`, which must be in the log or its boundary."""
         if not self.boundary_index <= index <= self.last_index:
             raise ValueError(f"index {index} is not in the log")
-        for first, term in reversed(self._runs):
+        for first, term in reversed(self._ranges):
             if first <= index:
                 return term
         return self.boundary_term
@@ -111,7 +111,7 @@ class TermRuns:
     def cut(self, index: int) -> None:
         """Drop everything up to `index`."""
         term = self.term(index)
-        runs = self._runs
-        while len(runs) > 1 and runs[1][0] <= index + 1:
-            del runs[0]
+        ranges = self._ranges
+        while len(ranges) > 1 and ranges[1][0] <= index + 1:
+            del ranges[0]
         self.boundary_index, self.boundary_term = index, term

@@ -15,18 +15,18 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.codec import Request
 
 
-def propose_run(
+def propose_batch(
     connection: WebSocketConnection,
     requests: list[Request[Any]],
     start: int,
     is_plain: Callable[[Any], bool],
 ) -> int | None:
-    """Propose a run of consecutive plain requests of the same type.
+    """Propose a batch of consecutive plain requests of the same type.
 
     Args:
         connection: The connection that received them.
         requests: All requests of the frame.
-        start: The index of the first request of the run.
+        start: The index of the first request of the batch.
         is_plain: The `Change.is_plain` of that request's type.
 
     Returns:
@@ -40,7 +40,7 @@ def propose_run(
         return None
     now_ms, sent_ms = node.replica.now_ms, connection.sent_ms
     until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
-    floor, origin, answer_run = connection.floor, caller.origin, connection.answer_run
+    floor, origin, answer_batch = connection.floor, caller.origin, connection.answer_batch
     auth_revision, scope = (caller.auth_revision, caller.scope) if actor else (0, "")
     kind = type(requests[start].body)
     proposals: list[Proposal] = []
@@ -61,7 +61,7 @@ def propose_run(
                 auth_revision=auth_revision,
                 scope=scope,
                 until_ms=until_ms,
-                answer_all=answer_run,
+                answer_all=answer_batch,
             )
         )
     if proposals and not node.propose_all(proposals):

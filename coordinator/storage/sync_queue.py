@@ -1,4 +1,4 @@
-"""Group commit: decide which waiting batches are written and synced together.
+"""Decide which waiting batches are written and synced together.
 
 There is no thread and no clock here: `wal.py` calls `turn` from its thread, and the simulator calls
 it step by step.
@@ -17,9 +17,9 @@ from typing import Final, NamedTuple
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError, StorageFailed
 from coordinator.storage.record import LogBatch, encode_batch
 from coordinator.storage.segments import SegmentedLog
-from coordinator.storage.term_runs import BatchSpan, span_of
+from coordinator.storage.term_ranges import BatchSpan, span_of
 
-GROUP_BYTES: Final = 8 << 20
+SYNC_BYTES: Final = 8 << 20
 """The size limit of the encoded batches in one record; a single batch may exceed it."""
 
 _FAILURES: Final = (StorageError, ValueError, AssertionError, OSError)
@@ -52,7 +52,7 @@ class WaitingBatch(NamedTuple):
 
 
 def encode_waiting(batch: LogBatch, callback: BatchCallback, *, reserve: bool) -> WaitingBatch:
-    """Encode a batch for `GroupCommit.add`.
+    """Encode a batch for `SyncQueue.add`.
 
     Raises:
         ValueError: The indexes of its entries have gaps.
@@ -67,7 +67,7 @@ class BatchOutcome(NamedTuple):
     error: StorageError | None
 
 
-class GroupCommit:
+class SyncQueue:
     """The queue of batches that wait to be written to one log."""
 
     def __init__(self, log: SegmentedLog) -> None:
@@ -124,19 +124,21 @@ class GroupCommit:
     def turn(self) -> BatchOutcome | None:
         """Write as many waiting batches as one sync can cover; None if no callback is due."""
         if self.error is None:
-            group = self._take()
-            if not group and self._cut_index < 0:
+            batches = self._take()
+            if not batches and self._cut_index < 0:
                 return None
             try:
-                self._append(group)
+                self._append(batches)
             except _FAILURES as error:
                 self._handle_failure(error)
                 if self.error is None:
                     return None
             else:
-                for _ in group:
+                for _ in batches:
                     self._waiting.popleft()
-                return BatchOutcome([batch.callback for batch in group], None) if group else None
+                return (
+                    BatchOutcome([batch.callback for batch in batches], None) if batches else None
+                )
         return self._abandon(self.error)
 
     def _handle_failure(self, error: Exception) -> None:
@@ -155,9 +157,9 @@ class GroupCommit:
             self.state = LogState.CLOSED
         return outcome
 
-    def _append(self, group: list[WaitingBatch]) -> None:
-        pieces = [batch.piece for batch in group]
-        spans = [batch.span for batch in group]
+    def _append(self, batches: list[WaitingBatch]) -> None:
+        pieces = [batch.piece for batch in batches]
+        spans = [batch.span for batch in batches]
         cut_index, self._cut_index = self._cut_index, -1
         if cut_index >= 0 and any(span.reset_index >= 0 for span in spans):
             cut_index, self._cut_index = -1, cut_index  # A cut can't share a record with a reset.
@@ -177,13 +179,13 @@ class GroupCommit:
         if self.state is LogState.NO_SPACE:
             return self._take_reserve()
         size = 0
-        group: list[WaitingBatch] = []
+        batches: list[WaitingBatch] = []
         for batch in self._waiting:
             size += len(batch.piece)
-            if group and size > GROUP_BYTES:
+            if batches and size > SYNC_BYTES:
                 break
-            group.append(batch)
-        return group
+            batches.append(batch)
+        return batches
 
     def _take_reserve(self) -> list[WaitingBatch]:
         """Return the batches up to the last one with `reserve`, as far as they still fit."""
@@ -192,10 +194,10 @@ class GroupCommit:
             if batch.reserve:
                 count = position
         size = 0
-        group: list[WaitingBatch] = []
+        batches: list[WaitingBatch] = []
         for batch in self._waiting:
             size += len(batch.piece)
-            if len(group) == count or not self.log.fits(size):
+            if len(batches) == count or not self.log.fits(size):
                 break
-            group.append(batch)
-        return group
+            batches.append(batch)
+        return batches

@@ -1,4 +1,4 @@
-"""The group of a replica whose log another system keeps: etcd or PostgreSQL."""
+"""The cluster view of a replica whose log another system keeps: etcd or PostgreSQL."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from coordinator.engines.shared.links import LogLinks
 from coordinator.engines.shared.log_watch import LogWatch
 from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
 from coordinator.engines.shared.snapshots import SnapshotWriter
-from coordinator.node.group import Group, LogUnusable
+from coordinator.node.cluster_view import ClusterView, LogUnusable
 from coordinator.node.membership.bootstrap import publication
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
 from coordinator.state.machine import formats
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from coordinator.engines.shared.boot import BootedReplica
-    from coordinator.node.group import GroupHost, OnLeaseTimes
+    from coordinator.node.cluster_view import ClusterHost, OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
     from coordinator.replica.replica import Replica
     from coordinator.state.machine.machine import Machine
@@ -66,7 +66,7 @@ class NoTransfer:
         )
 
 
-class SharedGroup(Group):
+class SharedClusterView(ClusterView):
     """A replica's part in a cluster whose log another system keeps.
 
     Attributes:
@@ -75,7 +75,7 @@ class SharedGroup(Group):
 
     leader_watch: LogWatch
 
-    def __init__(self, booted: BootedReplica, host: GroupHost) -> None:
+    def __init__(self, booted: BootedReplica, host: ClusterHost) -> None:
         self._booted = booted
         self._order = order = booted.order
         self._links = LogLinks(

@@ -1,4 +1,4 @@
-"""Applying a run of plain commands at once has the same result as applying each entry."""
+"""Applying a batch of plain commands at once has the same result as applying each entry."""
 
 import random
 from collections import Counter
@@ -41,7 +41,7 @@ from coordinator_sdk.protocol.topics import (
     TopicPublish,
     TopicPublishResult,
 )
-from tests.replica.member import state_of
+from tests.support.stepped import state_of
 
 CLIENTS = (5, 6)
 LEASE = 9
@@ -68,7 +68,7 @@ def machine_of(format: int) -> Machine:
 
 
 class Log:
-    """Draws a log in which runs of plain commands meet everything that ends them."""
+    """Draws a log in which batches of plain commands meet everything that ends them."""
 
     def __init__(self, seed: int, *, has_users: bool) -> None:
         self.draw = random.Random(seed)
@@ -188,26 +188,26 @@ def whole_state(machine: Machine) -> dict[str, Any]:
 
 @pytest.mark.parametrize("format", [1, FORMAT])
 @pytest.mark.parametrize("has_users", [False, True])
-def test_runs_give_the_same_result_as_the_general_path(format: int, has_users: bool):
-    """State, hash chains, events and rows are the same, whatever a run contains."""
-    applied_in_runs = Counter[type[Any]]()
+def test_batches_give_the_same_result_as_the_general_path(format: int, has_users: bool):
+    """State, hash chains, events and rows are the same, whatever a batch contains."""
+    applied_in_batches = Counter[type[Any]]()
     pushed_out = 0
     for seed in range(10):
         log = Log(seed, has_users=has_users)
         judge, machine = machine_of(format), machine_of(format)
         entries, position = log.entries, 0
         while position < len(entries):
-            run = apply_batch(machine, entries, position, len(entries))
-            if run is not None:
-                for result, events in zip(run.results, run.changes, strict=True):
+            batch = apply_batch(machine, entries, position, len(entries))
+            if batch is not None:
+                for result, events in zip(batch.results, batch.changes, strict=True):
                     applied = judge.apply(entries[position])
                     assert isinstance(applied, Applied)
                     assert applied.events == events
                     assert applied.outcome is not None
                     assert applied.outcome.result == result
                     position += 1
-                applied_in_runs[type(run.results[0])] += len(run.results)
-                pushed_out += sum([len(events) - 1 for events in run.changes])
+                applied_in_batches[type(batch.results[0])] += len(batch.results)
+                pushed_out += sum([len(events) - 1 for events in batch.changes])
             else:
                 assert machine.apply(entries[position]) == judge.apply(entries[position])
                 position += 1
@@ -216,12 +216,12 @@ def test_runs_give_the_same_result_as_the_general_path(format: int, has_users: b
         changes = machine.changes
         sizes = [len(row[3]) + len(row[7]) + OVERHEAD_BYTES for row in changes.versions]
         assert sum(sizes) == machine.keyspace.written_bytes - changes.written_bytes
-    assert min(applied_in_runs[PutResult], applied_in_runs[TopicPublishResult]) > 150
+    assert min(applied_in_batches[PutResult], applied_in_batches[TopicPublishResult]) > 150
     assert pushed_out > 20
 
 
-def test_runs_contain_nothing_for_the_event_log():
-    """Nothing that happens in a run belongs in the event log, which does not see runs."""
+def test_batches_contain_nothing_for_the_event_log():
+    """Nothing that happens in a batch belongs in the event log, which does not see batches."""
     operations = {str(kind.__struct_config__.tag) for kind in machine_of(FORMAT).plain}
     told = frozenset[str]().union(*(api.events.operations for api in apis()))
     assert told

@@ -1,4 +1,4 @@
-"""The Raft engine's group: peer links, forwarding, snapshots and membership changes."""
+"""The Raft engine's cluster view: peer links, forwarding, snapshots and membership changes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from coordinator.engines.raft.membership_changes import Membership
 from coordinator.engines.raft.rebuild import Rebuild
 from coordinator.net.peers.errors import CannotListenForPeers
 from coordinator.net.peers.network import StreamNetwork
-from coordinator.node.group import Group, MemberRemoved, MembershipEnded, ReleaseTooOld
+from coordinator.node.cluster_view import ClusterView, MemberRemoved, MembershipEnded, ReleaseTooOld
 from coordinator.node.membership.bootstrap import may_run_without_peers, own_peer_urls
 from coordinator.node.snapshots.transfer import SnapshotReceiver, SnapshotSender
 from coordinator.state.machine import formats
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from coordinator.engines.raft.boot import Booted
     from coordinator.net.peers.interfaces import PeerNetwork
     from coordinator.net.peers.traffic import LinkState
-    from coordinator.node.group import GroupHost, OnLeaseTimes
+    from coordinator.node.cluster_view import ClusterHost, OnLeaseTimes
     from coordinator.replica.effects import Append, Proposal
     from coordinator.wire.raft import Message
 
@@ -40,14 +40,14 @@ LEADER_WAIT_MS = 2000
 """How long requests wait for a leader, in addition to two election timeouts."""
 
 
-class RaftGroup(Group):
+class RaftClusterView(ClusterView):
     """A member's part in a cluster that replicates its log with Raft."""
 
     engine = "raft"
     membership: Membership
     leader_watch: LeaderWatch
 
-    def __init__(self, booted: Booted, network: PeerNetwork, host: GroupHost) -> None:
+    def __init__(self, booted: Booted, network: PeerNetwork, host: ClusterHost) -> None:
         super().__init__(booted, network, host)
         self._booted = booted
         self._raw = booted.order.raw
@@ -87,7 +87,7 @@ class RaftGroup(Group):
         call_later = asyncio.get_running_loop().call_later
         self._failover = Failover(self._raw, draw, call_later=call_later, schedule=self._schedule)
 
-    def _build_snapshots(self, host: GroupHost) -> None:
+    def _build_snapshots(self, host: ClusterHost) -> None:
         replica, raw = self._replica, self._raw
         self._sender = SnapshotSender(
             self._network,
@@ -119,7 +119,7 @@ class RaftGroup(Group):
         )
         self.comparison.on_diverged = self._rebuild.tick
 
-    def _build_peers(self, host: GroupHost) -> None:
+    def _build_peers(self, host: ClusterHost) -> None:
         self._peers = Peers(
             identity=self._booted.identity,
             incarnation=host.environment.random.getrandbits(62) + 1,

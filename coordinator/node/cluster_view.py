@@ -1,6 +1,6 @@
 """A member's view of its cluster: the interface for the node and the API, whatever the engine.
 
-Each `coordinator.node.engine.Engine` builds its own subclass of `Group`.
+Each `coordinator.node.engine.Engine` builds its own subclass of `ClusterView`.
 """
 
 from __future__ import annotations
@@ -62,8 +62,8 @@ class LeaderTransfer(Protocol):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GroupHost:
-    """The parts and callbacks that a node provides to its `Group`.
+class ClusterHost:
+    """The parts and callbacks that a node provides to its `ClusterView`.
 
     Attributes:
         persistence: The state database, which snapshots read and replace.
@@ -86,7 +86,7 @@ class GroupHost:
     on_failure: Callable[[BaseException], None]
 
 
-class Group(ABC):
+class ClusterView(ABC):
     """Everything a member does together with the other members.
 
     Attributes:
@@ -104,7 +104,7 @@ class Group(ABC):
     membership: LeaderTransfer
     leader_watch: LeaderState
 
-    def __init__(self, booted: OpenedMember, links: Links, host: GroupHost) -> None:
+    def __init__(self, booted: OpenedMember, links: Links, host: ClusterHost) -> None:
         self._host = host
         self._schedule = schedule = host.schedule
         self._replica = replica = booted.replica

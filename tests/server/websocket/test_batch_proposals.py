@@ -23,8 +23,9 @@ from coordinator_sdk.protocol.topics import (
     TopicPublishResult,
     TopicSubscribe,
 )
-from tests.api.member import Running, Socket, running
-from tests.api.users import KEYS, guarded
+from tests.support.member import Running, running
+from tests.support.raw_clients import Socket
+from tests.support.users import KEYS, guarded
 
 _HALF = {"key": {"access": "readwrite", "key": "app/a", "range_end": "app/b"}}
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -57,10 +58,10 @@ async def _ask(socket: Socket, *bodies: Struct) -> list[Any]:
 async def test_each_put_has_its_revision(member: Running, codec: Codec) -> None:
     """Every put of a frame has a revision of its own, in the order of the frame, and a watcher gets
     each event once."""
-    puts = [Put(b"run/%d" % (number % 7), b"%d" % number) for number in range(40)]
+    puts = [Put(b"batch/%d" % (number % 7), b"%d" % number) for number in range(40)]
     before = member.serving.dispatcher.served["kv.put"]
     async with member.web_socket(codec) as socket, member.web_socket() as other:
-        await other.send(Watch(b"run/", b"run0"))
+        await other.send(Watch(b"batch/", b"run0"))
         assert isinstance(await other.item(), Result)
         revisions = await _ask(socket, *puts)
         assert revisions == list(range(revisions[0], revisions[0] + 40))
