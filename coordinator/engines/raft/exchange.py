@@ -250,13 +250,13 @@ class Peers:
         incarnation = hello.incarnation
         history = self._incarnations.setdefault(hello.member, _Incarnations([], set()))
         if incarnation in history.seen:
-            if run != history.latest:
+            if incarnation != history.latest:
                 history.returned.add(incarnation)
         else:
             history.seen.append(incarnation)
             del history.seen[:-INCARNATIONS_KEPT]
             history.returned.intersection_update(history.seen)
-        history.latest = run
+        history.latest = incarnation
         later = history.seen[history.seen.index(incarnation) + 1 :]
         return not history.returned.isdisjoint(later)
 
