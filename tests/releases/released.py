@@ -96,7 +96,7 @@ def today(member: CoordinatorProcess) -> None:
 
 
 def unpack(format: int, into: Path) -> Release:
-    """Unpack the release of a format; skips the test where git has no history."""
+    """Unpack the release of a format; fails the test if the clone lacks its commit."""
     commit = FORMATS[format]
     packed = subprocess.run(
         ["git", "archive", "--format=tar", commit, "coordinator", "sdk", "alembic", "alembic.ini"],
@@ -105,9 +105,10 @@ def unpack(format: int, into: Path) -> Release:
         check=False,
     )
     if packed.returncode:
-        pytest.skip(
-            f"RELEASES ARE NOT TESTED: this clone lacks commit {commit[:12]} "
-            f"({packed.stderr.decode().strip()}); `git fetch --unshallow` brings it"
+        pytest.fail(
+            f"the compatibility tests need a full clone, and this one lacks commit {commit[:12]} "
+            f"({packed.stderr.decode().strip()}); run `git fetch --unshallow`",
+            pytrace=False,
         )
     into.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", str(into)], input=packed.stdout, check=True)
