@@ -48,8 +48,10 @@ def test_every_page_is_in_the_navigation_once(tmp_path: Path) -> None:
     pages = write_pages(tmp_path)
     assert "# Locks" in (tmp_path / "docs/reference/locks.md").read_text(encoding="utf-8")
     entries = navigation(pages, {})
-    assert [title for entry in entries for title in entry] == list(dict.fromkeys(SECTIONS.values()))
+    assert [title for entry in entries for title in entry] == list(SECTIONS)
     assert sorted(places(entries)) == sorted(map(str, pages))
+    paths = {str(path).removeprefix("docs/") for page in pages for path in (page, page.parent)}
+    assert {entry for listed in SECTIONS.values() for entry in listed} <= paths
 
 
 def test_every_public_name_is_on_a_page(tmp_path: Path) -> None:

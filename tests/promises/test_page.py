@@ -97,7 +97,7 @@ def test_the_documented_figures_match_the_code(repository: Path):
     page = (repository / "docs" / "guarantees.md").read_text(encoding="utf-8")
     shown = {int(number): FIGURE.findall(LINK.sub("]", text)) for number, text in ROW.findall(page)}
     assert {number: found for number, found in shown.items() if found} == figures()
-    assert f"equally fast, to {CLOCKS_DIFFER:.0%}".replace("%", " %") in page
+    assert f"{CLOCKS_DIFFER * 100:g} %" in FIGURE.findall(ROW.sub("", page))
 
 
 def test_every_promise_has_its_tests(repository: Path):

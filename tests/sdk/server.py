@@ -81,11 +81,6 @@ class FakeServer:
         for socket in list(self.connections):
             socket.transport.abort()
 
-    async def until(self, condition: Callable[[], bool]) -> None:
-        """Wait until a condition on the server's state holds."""
-        while not condition():  # noqa: ASYNC110 - any state may be waited for
-            await asyncio.sleep(0)
-
 
 @asynccontextmanager
 async def fake_server(

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.cli.domain_commands import DOMAIN_COMMANDS
+from tests.shape.domain_parts import parts
 from tests.shape.source import ROOT, Source, sources
 
 CONTRACT = (
@@ -19,24 +20,6 @@ CONTRACT = (
     "coordinator_sdk.trust",
 )
 """What the server may import of the SDK; its CLI, being a client, may import all of it."""
-
-NOT_LISTED = {"discovery"}
-"""Domains that nobody can list: whoever knows a token may use it."""
-
-
-def parts(name: str) -> list[str]:
-    """Return the files and folders that a domain of this name consists of."""
-    return [
-        f"coordinator/domains/{name}/__init__.py",
-        f"coordinator/domains/{name}/model.py",
-        f"coordinator/domains/{name}/commands.py",
-        f"coordinator/domains/{name}/api.py",
-        f"sdk/coordinator_sdk/{name}.py",
-        f"sdk/coordinator_sdk/protocol/{name}.py",
-        f"tests/domains/{name}/",
-        f"docs/reference/{name}.md",
-        *([] if name in NOT_LISTED else [f"dashboards/web/src/panels/{name}/panel.ts"]),
-    ]
 
 
 def missing(root: Path, name: str) -> list[str]:

@@ -10,8 +10,8 @@ import pytest
 
 from coordinator.wire.command import FORMAT
 from coordinator_sdk import __version__
+from tests.shape.domain_parts import parts
 from tests.shape.source import ROOT, files
-from tests.shape.test_domain_parts import parts
 from tools.new_domain import make, release_of_format, singular, skeleton
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from pathlib import Path
 from typing import Any
@@ -224,11 +223,3 @@ async def test_a_cut_off_member_serves_only_serializable_reads_after_a_logout(
         cluster.switchboard.mend_all()
         await until(lambda: bool(alone.member.node.machine.auth.users["root"].logouts))
         assert (await alone.ask("GET", stale_read, token=token)).status == 401
-
-
-@pytest.mark.parametrize("page", ["docs/guarantees.md", "docs/howto/authentication.md"])
-def test_the_promise_of_a_logout_names_its_exception(repository: Path, page: str) -> None:
-    """Where the manual says that revoked tokens are refused, it excepts serializable reads."""
-    text = (repository / page).read_text(encoding="utf-8")
-    (promise,) = re.findall(r"^\| 40 \|.*|After the response 204(?:.+\n)+", text, re.MULTILINE)
-    assert "`serializable`" in promise

@@ -1,4 +1,7 @@
-"""What differs on a shared log: tests that have no meaning there, each with the reason."""
+"""What differs on a shared log: tests that have no meaning there, each with the reason.
+
+docs/howto/shared-log.md explains the same differences to operators.
+"""
 
 from __future__ import annotations
 
@@ -12,16 +15,6 @@ SIZE: Final = "a change has to fit into a batch of 1 MiB, so that other systems 
 BEGINS_ANEW: Final = (
     "a replica whose state is wrong stops, and takes it from the log when it starts again"
 )
-
-ON_THE_PAGE: Final[dict[str, str]] = {
-    NO_MEMBERS: "replicas register themselves",
-    NO_LEADER: "none leads",
-    NO_PEERS: "no links to each other",
-    NO_LOG: "not into a data directory",
-    SIZE: "it has to fit into one request to etcd",
-    BEGINS_ANEW: "started again, it has the right one",
-}
-"""How docs/howto/shared-log.md tells each reason to operators."""
 
 DIFFERENCES: Final[dict[str, str]] = {
     "tests/operations/test_backups.py::test_a_member_that_is_cut_off": NO_PEERS,

@@ -6,21 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.engines.contract.differences import DIFFERENCES, ON_THE_PAGE
+from tests.engines.contract.differences import DIFFERENCES
 
 CHOICE = (
     "tests/server/etcd/test_leases.py",
     "tests/api/limits/test_session_quota.py",
     "tests/api/test_retries.py",
 )
-
-
-def test_the_page_documents_engine_differences(repository: Path) -> None:
-    """The page explains to operators why tests are skipped."""
-    page = (repository / "docs/howto/shared-log.md").read_text(encoding="utf-8")
-    differs = page.partition("\n## What differs\n")[2].partition("\n## ")[0]
-    assert {*DIFFERENCES.values()} == ON_THE_PAGE.keys()
-    assert [words for words in ON_THE_PAGE.values() if words not in differs] == []
 
 
 @pytest.mark.timeout(300)

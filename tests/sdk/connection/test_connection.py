@@ -40,6 +40,7 @@ from coordinator_sdk.protocol.frames import Header
 from tests.sdk.model import Cluster
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
+from tests.support.waiting import until
 
 
 async def test_a_greeting_in_doubt_is_retried() -> None:
@@ -140,7 +141,7 @@ async def test_calls_survive_a_broken_connection(server: FakeServer, client: Cli
     """Writes in flight when the connection breaks are applied once and answered."""
     server.hold.clear()
     calls = [asyncio.ensure_future(client.kv.put(f"k{number}")) for number in range(50)]
-    await server.until(lambda: len(server.cluster.keys) == 50)
+    await until(lambda: len(server.cluster.keys) == 50)
     server.drop()
     server.hold.set()
     results = await asyncio.gather(*calls)
@@ -465,7 +466,7 @@ async def test_closing_works_in_every_state(server: FakeServer, state: str) -> N
     if state == "connecting":
         server.mute = True
         calls.append(asyncio.ensure_future(client.connect()))
-        await server.until(lambda: server.frames > 0)
+        await until(lambda: server.frames > 0)
     elif state != "new":
         await client.connect()
     if state in ("busy", "muted", "cut", "down"):
@@ -507,7 +508,7 @@ async def test_a_cancelled_connect_leaves_nothing(server: FakeServer) -> None:
     """Cancelling connect() leaves neither task nor thread."""
     server.mute = True
     connecting = asyncio.ensure_future(Client(server.url).connect())
-    await server.until(lambda: server.frames > 0)
+    await until(lambda: server.frames > 0)
     connecting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await connecting

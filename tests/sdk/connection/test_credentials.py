@@ -32,6 +32,7 @@ from coordinator_sdk.protocol.codec import MSGPACK
 from tests.sdk.gate import Gate
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
+from tests.support.waiting import until
 
 SECRET = "hunter2"
 ADA = Password("ada", SECRET)
@@ -120,7 +121,7 @@ async def test_token_renewal_disturbs_no_lock_or_watch(guarded: FakeServer) -> N
             token = lock.token
             for number in range(5):
                 logins = gate.proofs["Login"]
-                await guarded.until(lambda logins=logins: gate.proofs["Login"] > logins)  # type: ignore[misc]
+                await until(lambda logins=logins: gate.proofs["Login"] > logins)  # type: ignore[misc]
                 await client.kv.put(f"k{number}", guard=lock)
                 assert (await anext(watch)).kv.key == f"k{number}".encode()
             assert (lock.token, watch.resumes) == (token, 0)
@@ -152,7 +153,7 @@ async def test_a_failed_token_renewal_is_retried(guarded: FakeServer) -> None:
         gate.refuse = lambda body: (
             Exhausted("too many logins") if gate.proofs["Login"] < 5 else None
         )
-        await guarded.until(lambda: gate.proofs["Login"] > 5)
+        await until(lambda: gate.proofs["Login"] > 5)
         await client.kv.put("a")
     assert len(guarded.members) == 1
 
@@ -195,7 +196,7 @@ async def test_tokens_come_from_a_function(guarded: FakeServer) -> None:
     for function in (fresh, later):
         asked.clear()
         async with Client(guarded.url, auth=Token(function), retry=FAST) as client:
-            await guarded.until(lambda: len(asked) > 3)
+            await until(lambda: len(asked) > 3)
             await client.kv.put("a")
     assert "Login" not in gate.proofs
 
@@ -262,12 +263,12 @@ async def test_a_credential_rejected_later_is_not_retried_forever(
         with pytest.raises(Unauthenticated, match="check the user and the password"):
             await client.kv.put("a")
         guarded.drop()
-        await guarded.until(lambda: not client.connected)  # What is sent before is in doubt.
+        await until(lambda: not client.connected)  # What is sent before is in doubt.
         with pytest.raises(Unauthenticated, match="check the user and the password"):
             await client.kv.put("a")
         tried = gate.proofs["Login"]
         assert tried <= 4
-        await guarded.until(lambda: client._link._demand is not None)  # until it is asked again
+        await until(lambda: client._link._demand is not None)  # until it is asked again
         assert gate.proofs["Login"] == tried
         gate.passwords["ada"] = SECRET
         await client.kv.put("a")

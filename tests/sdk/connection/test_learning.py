@@ -7,6 +7,7 @@ from coordinator_sdk.errors import Stopping
 from coordinator_sdk.protocol.cluster import ClusterMembers, MemberInfo
 from coordinator_sdk.protocol.codec import MSGPACK
 from tests.sdk.server import FakeServer, fake_server
+from tests.support.waiting import until
 
 
 def asked(server: FakeServer) -> int:
@@ -32,7 +33,7 @@ async def test_a_membership_change_refreshes_the_endpoints(
         server.cluster.members_version = 5
         await client.kv.put("a", "2")
         await client.kv.put("a", "3")
-        await server.until(lambda: knows(client, other))
+        await until(lambda: knows(client, other))
         assert asked(server) == 1
         server.before = lambda member, data: server.drop()
         await client.kv.put("a", "4")
@@ -58,7 +59,7 @@ async def test_a_closing_member_names_the_others(server: FakeServer, client: Cli
         [socket] = server.connections
         notice = MSGPACK.encode_closing(Stopping("the member is shutting down"), [other.url])
         await socket.send(server.connections[socket].frame([notice]))
-        await server.until(lambda: knows(client, other))
+        await until(lambda: knows(client, other))
         server.before = lambda member, data: server.drop()
         await client.kv.put("a", "2")
         assert client.endpoint == other.url

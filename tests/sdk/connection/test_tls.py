@@ -16,6 +16,7 @@ from coordinator_sdk._connection.tls import Trust, explain_tls_error
 from tests.sdk.certificates import Authority
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
+from tests.support.waiting import until
 
 SECURE = parse_endpoint("https://localhost:1")
 
@@ -73,7 +74,7 @@ async def test_an_untrusted_endpoint_is_reported_once(
         async with Client(*urls, tls=TLS(ca=authority.ca), retry=FAST) as client:
             for _ in range(3):
                 server.drop()
-                await server.until(lambda: not client.connected)
+                await until(lambda: not client.connected)
                 await client.kv.put("a")
     warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
     assert warnings == [f"{urls[0]} shows a certificate that has expired"]

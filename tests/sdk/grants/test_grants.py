@@ -33,6 +33,7 @@ from coordinator_sdk._grants import grants
 from coordinator_sdk._parts import release_retry
 from coordinator_sdk.protocol import locks, tickets
 from tests.sdk.server import FakeServer
+from tests.support.waiting import until
 
 
 def queue(server: FakeServer, name: str = "l", kind: str = "locks") -> list[str]:
@@ -147,7 +148,7 @@ async def test_cancelling_a_wait_withdraws_it(
         if not answered:
             server.mute = True
         task = asyncio.ensure_future(client.locks.lock("l").acquire())
-        await server.until(lambda: len(queue(server)) == 2)
+        await until(lambda: len(queue(server)) == 2)
         if answered:
             await client.cluster.ping()
         task.cancel()
@@ -163,7 +164,7 @@ async def test_a_wait_survives_broken_connections(server: FakeServer, client: Cl
     first = client.locks.lock("l")
     await first.acquire()
     tasks = [asyncio.ensure_future(client.locks.lock("l").acquire()) for _ in range(3)]
-    await server.until(lambda: len(queue(server)) == 4)
+    await until(lambda: len(queue(server)) == 4)
     places = queue(server)
     for _ in range(3):
         server.drop()
@@ -180,7 +181,7 @@ async def test_a_forced_release_cancels_the_body(server: FakeServer, client: Cli
     """A holder whose lock is taken away is notified at once, with the reason."""
     with pytest.raises(LockLost, match="because") as caught:
         async with client.locks.lock("l") as lock:
-            await server.until(lambda: bool(server.members[0].streams))
+            await until(lambda: bool(server.members[0].streams))
             asyncio.get_running_loop().call_soon(asyncio.ensure_future, force(server))
             await asyncio.Event().wait()
     assert caught.value.details == {"name": "l", "reason": "because"}
@@ -201,7 +202,7 @@ async def test_one_request_follows_a_ticket_to_its_end(
     if is_queued:
         await first.acquire()
     waiting = asyncio.ensure_future(client.locks.lock("l", owner="second").acquire())
-    await server.until(lambda: "second" in queue(server))
+    await until(lambda: "second" in queue(server))
     if is_queued:
         await first.release()
     lock = await waiting
@@ -219,7 +220,7 @@ async def test_an_older_member_needs_a_second_stream_for_the_grant(
     server.cluster.features = []
     async with Client(server.url, retry=fast) as other:
         lock = await other.locks.lock("l").acquire()
-        await server.until(lambda: bool(server.members[-1].streams))
+        await until(lambda: bool(server.members[-1].streams))
         await force(server)
         await lock.lost.wait()
     assert lock.reason_lost == "because"
@@ -232,7 +233,7 @@ async def test_a_grant_that_ends_at_once_is_lost_in_its_body(
     lock = client.locks.lock("l")
     async with client.locks.lock("l"):
         task = asyncio.ensure_future(lock.acquire())
-        await server.until(lambda: len(queue(server)) == 2)
+        await until(lambda: len(queue(server)) == 2)
         for state in ("granted", "released"):
             lock._ticket_changed(tickets.TicketState(lock._ticket, state, 7, 0, "because"))
         assert await task is lock
@@ -244,7 +245,7 @@ async def test_a_release_while_disconnected_is_noticed(server: FakeServer, clien
     """A lock taken away while the connection is broken is noticed after it."""
     with pytest.raises(LockLost, match="because"):
         async with client.locks.lock("l"):
-            await server.until(lambda: bool(server.members[0].streams))
+            await until(lambda: bool(server.members[0].streams))
             server.cluster.apply(locks.LockForceRelease("default", "l", "because"))
             server.drop()
             await asyncio.Event().wait()
@@ -381,7 +382,7 @@ async def test_a_wait_ends_with_its_session(server: FakeServer, client: Client) 
     async with client.locks.lock("l"):
         async with client.sessions.open(ttl=5) as session:
             task = asyncio.ensure_future(client.locks.lock("l", session=session).acquire())
-            await server.until(lambda: len(queue(server)) == 2)
+            await until(lambda: len(queue(server)) == 2)
         with pytest.raises(SessionLost):
             await task
 
@@ -429,7 +430,7 @@ async def test_the_next_candidate_leads(server: FakeServer, client: Client) -> N
         async with client.elections.lead("boss", value="a"):
             second = client.elections.lead("boss", value="b")
             task = asyncio.ensure_future(second.campaign())
-            await server.until(lambda: len(queue(server, "boss", "elections")) == 2)
+            await until(lambda: len(queue(server, "boss", "elections")) == 2)
             server.drop()
         await task
         await second.resign()
@@ -521,7 +522,7 @@ async def test_a_body_exits_while_the_cluster_is_unreachable(
         )
     assert queue(server) == ["me"]
     server.cluster.refuse = lambda body: None
-    await server.until(lambda: queue(server) == [])
+    await until(lambda: queue(server) == [])
 
 
 BODIES: dict[str, Callable[[Client], AbstractAsyncContextManager[Any]]] = {
@@ -554,7 +555,7 @@ async def test_an_unconfirmed_release_is_reported_and_retried(
     with pytest.raises(OutcomeUnknown, match="as soon as the cluster can be reached"):
         await lock.release()
     server.before = lambda member, data: None
-    await server.until(lambda: queue(server) == [])
+    await until(lambda: queue(server) == [])
 
 
 async def test_another_object_is_another_owner(client: Client) -> None:

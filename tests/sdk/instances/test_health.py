@@ -15,6 +15,7 @@ from coordinator_sdk import AcquireTimeout, Client, InvalidRequest, LeadershipLo
 from coordinator_sdk._base.health import HealthCheck
 from coordinator_sdk.web import ServedPort
 from tests.sdk.server import FakeServer
+from tests.support.waiting import until
 
 SOON = 0.001
 LATE = 60.0
@@ -156,16 +157,16 @@ async def test_an_instance_is_critical_while_its_check_fails(
     caplog.set_level("INFO", "coordinator_sdk")
     check: dict[str, Any] = {"check": database.answers, "every": SOON, "failures": 2}
     async with client.services.register("web", instance="one", **check) as registration:
-        await server.until(lambda: database.asked > 5)
+        await until(lambda: database.asked > 5)
         assert statuses(server) == [("passing", "")]
         database.trouble = OSError("no route")
-        await server.until(lambda: registration.status == "critical")
+        await until(lambda: registration.status == "critical")
         asked = database.asked
-        await server.until(lambda: database.asked > asked + 5)
+        await until(lambda: database.asked > asked + 5)
         database.trouble = None
-        await server.until(lambda: registration.status == "passing")
+        await until(lambda: registration.status == "passing")
         asked = database.asked
-        await server.until(lambda: database.asked > asked + 5)
+        await until(lambda: database.asked > asked + 5)
     assert statuses(server) == [("passing", ""), ("critical", "OSError: no route"), ("passing", "")]
     events = [record.__dict__.get("event") for record in caplog.records]
     assert events[-2:] == ["check_failed", "check_passed"]
@@ -183,7 +184,7 @@ async def test_an_unhealthy_instance_is_critical_from_the_start(
     async with client.services.register("web", **check) as registration:
         assert statuses(server)[0][0] == "critical"
         database.trouble = None
-        await server.until(lambda: registration.status == "passing")
+        await until(lambda: registration.status == "passing")
 
 
 async def test_a_check_leaves_other_statuses_alone(
@@ -193,14 +194,14 @@ async def test_a_check_leaves_other_statuses_alone(
     check: dict[str, Any] = {"check": database.answers, "every": SOON, "failures": 1}
     async with client.services.register("web", **check) as registration:
         database.trouble = OSError("no route")
-        await server.until(lambda: registration.status == "critical")
+        await until(lambda: registration.status == "critical")
         await registration.drain()
         for database.trouble in (None, OSError("no route")):
             asked = database.asked
-            await server.until(lambda asked=asked: database.asked > asked + 2)  # type: ignore[misc]
+            await until(lambda asked=asked: database.asked > asked + 2)  # type: ignore[misc]
         assert statuses(server)[-1][0] == "draining"
         await registration.passing()
-        await server.until(lambda: registration.status == "critical")
+        await until(lambda: registration.status == "critical")
 
 
 async def test_an_unhealthy_leader_steps_down(
@@ -212,7 +213,7 @@ async def test_an_unhealthy_leader_steps_down(
     with pytest.raises(LeadershipLost, match="its health check fails: OSError: no route"):
         async with client.elections.lead("l", **check):
             campaign = asyncio.create_task(successor.campaign())
-            await server.until(lambda: len(server.cluster.queue("elections", "l").places) == 2)
+            await until(lambda: len(server.cluster.queue("elections", "l").places) == 2)
             database.trouble = OSError("no route")
             await asyncio.Event().wait()
     await campaign
@@ -232,7 +233,7 @@ async def test_an_unhealthy_process_neither_queues_nor_campaigns(
     assert not await lock.try_acquire()
     campaign = asyncio.create_task(client.elections.lead("l", **check).campaign())
     asked = database.asked
-    await server.until(lambda: database.asked > asked + 2)
+    await until(lambda: database.asked > asked + 2)
     assert not server.cluster.queue("elections", "l").places
     database.trouble = None
     term = await campaign

@@ -16,6 +16,7 @@ from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Stream
 from tests.sdk.model import ModelConnection
 from tests.sdk.server import FakeServer
+from tests.support.waiting import until
 
 
 async def test_an_instance_is_registered_in_its_body(client: Client) -> None:
@@ -61,7 +62,7 @@ async def test_an_instance_registers_again(server: FakeServer, client: Client) -
     assert server.cluster.instances == {}
     session._renewal.lose("test")
     assert registration.state == "lost"
-    await server.until(lambda: registration.state == "registered")
+    await until(lambda: registration.state == "registered")
     await client.cluster.ping()
     [found] = server.cluster.instances.values()
     assert (found.instance, found.status, found.status_reason) == (
@@ -85,11 +86,11 @@ async def test_a_status_set_while_registering_is_kept(server: FakeServer, client
 
     server.before = hold_its_answer
     registration.session._renewal.lose("test")
-    await server.until(lambda: bool(server.cluster.instances))
+    await until(lambda: bool(server.cluster.instances))
     assert registration.state == "lost"
     await registration.drain()
     server.hold.set()
-    await server.until(lambda: registration.state == "registered")
+    await until(lambda: registration.state == "registered")
     await client.cluster.ping()
     [instance] = server.cluster.instances.values()
     assert instance.status == registration.status == "draining"
@@ -105,7 +106,7 @@ async def test_a_failed_reregistration_is_retried(server: FakeServer, client: Cl
         next(refusals, None) if type(body).__name__ == "ServiceRegister" else None
     )
     registration.session._renewal.lose("test")
-    await server.until(lambda: registration.state == "registered")
+    await until(lambda: registration.state == "registered")
     assert next(refusals, None) is None
     await registration.deregister()
 
@@ -205,7 +206,7 @@ async def test_a_gap_can_be_skipped() -> None:
 async def test_a_session_is_kept_alive(server: FakeServer, client: Client) -> None:
     """A session is renewed in the background, and ended by the end of its body."""
     async with client.sessions.open(ttl=1.5) as session:
-        await server.until(lambda: server.cluster.renewals >= 2)
+        await until(lambda: server.cluster.renewals >= 2)
         assert (session.state, session.alive) == ("connected", True)
         [found] = await client.sessions.list()
         assert found.session == session.id
@@ -218,7 +219,7 @@ async def test_renewals_of_one_moment_share_a_request(server: FakeServer, client
     """Leases and sessions that are due together are renewed by one request."""
     await asyncio.gather(*(client.leases.grant(3) for _ in range(20)))
     before = server.cluster.renewals
-    await server.until(lambda: server.cluster.renewals > before)
+    await until(lambda: server.cluster.renewals > before)
     batches = [
         len(body.leases)
         for member in server.members
@@ -233,7 +234,7 @@ async def test_a_lease_is_kept_alive_until_revoked(server: FakeServer, client: C
     async with client.leases.grant(1.5) as lease:
         await client.kv.put("k", lease=lease)
         assert server.cluster.keys[b"k"].lease == lease.id
-        await server.until(lambda: server.cluster.renewals >= 2)
+        await until(lambda: server.cluster.renewals >= 2)
         assert lease.state == "connected"
     assert server.cluster.sessions == {}
     idle = await client.leases.grant(5, keepalive=False)
@@ -252,7 +253,7 @@ async def test_lease_methods_of_earlier_releases_work(server: FakeServer, client
     lease = await client.leases.grant(1.5, keepalive=False)
     renewals = client._link.renewals
     lease.keep(renewals, now())
-    await server.until(lambda: server.cluster.renewals >= 1)
+    await until(lambda: server.cluster.renewals >= 1)
     client.leases.drop(lease.id)
     assert (renewals.due(now() + 1), lease.lost.is_set()) == ([], False)
     lease.keep(renewals, now())
@@ -275,11 +276,11 @@ async def test_a_cancelled_open_leaves_no_session(server: FakeServer, client: Cl
     server.hold.clear()
     for opening in (client.sessions.open(9), client.leases.grant(9)):
         task = asyncio.ensure_future(opening.__aenter__())
-        await server.until(lambda: bool(server.cluster.sessions))
+        await until(lambda: bool(server.cluster.sessions))
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
             await task
         server.hold.set()
-        await server.until(lambda: not server.cluster.sessions)
+        await until(lambda: not server.cluster.sessions)
         server.hold.clear()
     server.hold.set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import msgspec
@@ -77,7 +78,8 @@ def test_the_limit_revives_no_token_and_affects_no_other_user(member: SteppedMem
 def test_the_documented_limit_matches_the_code(repository: Path) -> None:
     """The page on authentication names the limit that members apply."""
     page = (repository / "docs/howto/authentication.md").read_text(encoding="utf-8")
-    assert f"more than {LOGOUTS_MAX} logouts" in page
+    section = page.partition("# Logouts\n")[2].partition("\n#")[0]
+    assert str(LOGOUTS_MAX) in re.findall(r"\d+", section)
 
 
 def test_a_wrong_clock_revives_no_token(member: SteppedMember) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from coordinator.raft import RawNode
 from coordinator.state.machine import membership
-from coordinator.state.machine.members import SteppedMember as Row
+from coordinator.state.machine.members import Member as Row
 from coordinator.wire import etcd_texts as texts
 from coordinator.wire.command import MemberPublish
 from coordinator.wire.raft import ConfState

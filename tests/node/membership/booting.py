@@ -1,0 +1,40 @@
+"""Opens and closes the first members of a cluster without running them."""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from coordinator.config import Config
+from coordinator.domains import DOMAINS
+from coordinator.engines.raft import boot
+from coordinator.engines.raft.boot import Booted
+from coordinator.node.environment import SystemEnvironment
+from coordinator.node.membership.bootstrap import Inquire
+from tests.node.running import config as lone_config
+
+URLS = {"a": "http://127.0.0.1:11", "b": "http://127.0.0.1:12", "c": "http://127.0.0.1:13"}
+CLUSTER = ",".join(f"{name}={url}" for name, url in URLS.items())
+
+
+def config(path: Path, name: str = "a", **changes: Any) -> Config:
+    """Give settings of one of the first members."""
+    made = lone_config(
+        path,
+        name=name,
+        initial_cluster=CLUSTER,
+        initial_advertise_peer_urls=(URLS.get(name, URLS["a"]),),
+        initial_cluster_token="t",
+    )
+    return replace(made, **changes)
+
+
+async def booted(config: Config, inquire: Inquire | None = None) -> Booted:
+    """Open a member without running it."""
+    return await boot.boot(config, DOMAINS, SystemEnvironment(), lambda *_: None, inquire)
+
+
+async def closed(member: Booted) -> Booted:
+    """Close a member again."""
+    await member.store.close()
+    member.close()
+    return member

@@ -1,0 +1,149 @@
+"""Three members in one process that serve clients, on links that can be cut."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from coordinator.api.domain_api import DomainApi
+from coordinator.api.limits.settings import Limits
+from coordinator.app import build_app
+from coordinator.config import Config
+from coordinator.domains import DOMAINS
+from coordinator.engines.raft.engine import RaftEngine
+from coordinator.node.environment import SystemEnvironment
+from coordinator.node.node import Node
+from coordinator.server.server import Server, listen
+from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
+from tests.support.member import Running
+from tests.support.users import PASSWORD, Guarded
+from tests.support.waiting import until
+
+NAMES = ("a", "b", "c")
+CLUSTER = ",".join(f"{name}=http://{name}:2380" for name in NAMES)
+
+
+class Machine(SystemEnvironment):
+    """The real machine, except for its network to the other members."""
+
+    def __init__(self, switchboard: MemorySwitchboard) -> None:
+        super().__init__()
+        self._switchboard = switchboard
+
+    def open_network(self, config: Config) -> MemoryNetwork:
+        """Return the network between members."""
+        return self._switchboard.open(config.name, config.initial_advertise_peer_urls)
+
+
+class Together:
+    """The members.
+
+    Attributes:
+        members: By name.
+        switchboard: The network between them.
+    """
+
+    def __init__(self, switchboard: MemorySwitchboard, members: dict[str, Running]) -> None:
+        self.switchboard = switchboard
+        self.members = members
+
+    def leader(self) -> str:
+        """Return the name of the member that leads, empty if there is none."""
+        leading = [n for n, one in self.members.items() if one.node.replica.is_leader]
+        return leading[0] if len(leading) == 1 else ""
+
+    def follower(self) -> str:
+        """Return the name of a member that does not lead."""
+        return next(name for name in NAMES if name != self.leader())
+
+    def cut_off(self, name: str) -> None:
+        """Let nothing pass between a member and the others."""
+        for other in NAMES:
+            if other != name:
+                self.switchboard.cut(name, other)
+                self.switchboard.cut(other, name)
+
+    def url(self, name: str) -> str:
+        """Return the client URL of a member."""
+        return f"http://127.0.0.1:{self.members[name].port}"
+
+
+async def guard(members: Iterable[Running]) -> list[Guarded]:
+    """Turn authentication on; return each member with root's login."""
+    members = list(members)
+    initialized = await members[0].ask("POST", "/v1/auth/init", {"password": PASSWORD})
+    assert initialized.status == 200, initialized.body
+    root = await Guarded(members[0], "").token("root")
+    houses = [Guarded(member, root) for member in members]
+    for house in houses:
+        assert (await house.ask("GET", "/v1/auth/status")).json["enabled"]
+    return houses
+
+
+async def _run(
+    folder: Path,
+    name: str,
+    switchboard: MemorySwitchboard,
+    domains: Sequence[DomainApi],
+    limits: Limits | None,
+    settings: dict[str, Any],
+) -> Running:
+    config = Config(
+        name=name,
+        data_dir=str(folder / name),
+        listen_client_urls=("http://127.0.0.1:0",),
+        initial_advertise_peer_urls=(f"http://{name}:2380",),
+        listen_peer_urls=("http://127.0.0.1:2380",),
+        initial_cluster=CLUSTER,
+        **{"heartbeat_interval": 20, "election_timeout": 200, **settings},
+    )
+    sockets = listen(config)
+    port = sockets[0][0].getsockname()[1]
+    config = replace(config, advertise_client_urls=(f"http://127.0.0.1:{port}",))
+    node = Node(config, DOMAINS, RaftEngine(), Machine(switchboard))
+    await node.start()
+    app = build_app(node, domains, limits)
+    server = Server(app, app.state.serving, sockets)
+    await server.startup()
+    task = asyncio.ensure_future(server.until_stopped())
+    return Running(port, node, server, task, app)
+
+
+async def _stop(member: Running) -> None:
+    member.server.stop()
+    await member.task
+    await member.node.stop()
+
+
+@asynccontextmanager
+async def together(
+    folder: Path,
+    domains: Sequence[DomainApi] = (),
+    *,
+    limits: Limits | None = None,
+    **settings: Any,
+) -> AsyncIterator[Together]:
+    """Run three members, with these domains and settings, until the end of the block."""
+    switchboard = MemorySwitchboard(random.Random(0))
+    switchboard.silence_seconds = 0.5
+    async with AsyncExitStack() as stack:
+        created = await asyncio.gather(
+            *(_run(folder, name, switchboard, domains, limits, settings) for name in NAMES)
+        )
+        for one in created:
+            stack.push_async_callback(_stop, one)
+        cluster = Together(switchboard, dict(zip(NAMES, created, strict=True)))
+        nodes = [one.node for one in created]
+        await until(
+            lambda: all(
+                one.replica.standing.lead and not one.cluster.leader_watch.leaderless_ms
+                for one in nodes
+            )
+        )
+        stack.callback(switchboard.mend_all)
+        yield cluster

@@ -1,0 +1,332 @@
+"""Processes of coordctl and of the server at little cost: one that has loaded them forks for each.
+
+A separate process forks, ``python -m tests.support.forked PROGRAM``, because the test process has
+threads. It gets a socket as its standard input, over which five files come for each run: the
+standard input, output and error of the run, its arguments, and where its id and its exit code go.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import gc
+import json
+import os
+import select
+import signal
+import socket
+import socketserver
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any, BinaryIO, NoReturn
+
+from coordinator_sdk.testing import CoordinatorProcess
+
+SERVER = [sys.executable, "-m", "coordinator"]
+RELEASED = [sys.executable, "-P", "-m", "coordinator"]
+"""A server of other packages than today's, which ``PYTHONPATH`` names."""
+
+
+@cache
+def _forker(program: str, packages: str = "") -> socket.socket:
+    ours, its = socket.socketpair()
+    with its:
+        process = subprocess.Popen(
+            [sys.executable, *(["-P"] if packages else []), "-m", "tests.support.forked", program],
+            stdin=its.fileno(),
+            cwd=Path(__file__).parents[2],
+            env=os.environ | ({"PYTHONPATH": packages} if packages else {}),
+        )
+
+    def end() -> None:
+        ours.close()
+        process.wait()
+
+    atexit.register(end)
+    return ours
+
+
+class Forked:
+    """A process that runs, with as much of `subprocess.Popen` as tests use.
+
+    Attributes:
+        pid: Its process id.
+    """
+
+    def __init__(
+        self,
+        program: str,
+        args: Sequence[str],
+        environment: Mapping[str, str],
+        files: Sequence[int],
+        folder: str = "",
+        packages: str = "",
+    ) -> None:
+        (theirs_asked, asks), (news, theirs_news) = os.pipe(), os.pipe()
+        socket.send_fds(_forker(program, packages), [b"."], [*files, theirs_asked, theirs_news])
+        os.close(theirs_asked)
+        os.close(theirs_news)
+        with open(asks, "w") as request:
+            json.dump([list(args), dict(environment), folder or os.getcwd()], request)
+        self._news = news
+        self.pid = self._number()
+        self._status: int | None = None
+
+    def _number(self) -> int:
+        line = b""
+        while not line.endswith(b"\n"):
+            part = os.read(self._news, 1)
+            assert part, "what forks has ended"
+            line += part
+        return int(line)
+
+    def poll(self) -> int | None:
+        """Give its exit code, or the number of its signal, negative; `None` while it runs."""
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            return self.wait(0)
+        return None
+
+    def wait(self, timeout: float | None = None) -> int:
+        """Wait for its end; gives what `poll` gives."""
+        if self._status is None:
+            ready = select.poll()
+            ready.register(self._news, select.POLLIN)
+            if not ready.poll(None if timeout is None else timeout * 1000):
+                raise subprocess.TimeoutExpired(str(self.pid), timeout or 0)
+            self._status = self._number()
+            os.close(self._news)
+        return self._status
+
+    def wait_unless_closed(self, asker: socket.socket) -> None:
+        """Wait for its end, and kill it if whoever has asked for it is killed."""
+        ready = select.poll()
+        ready.register(self._news, select.POLLIN)
+        ready.register(asker, 0)
+        if asker.fileno() in dict(ready.poll()):
+            self.kill()
+
+    def send_signal(self, number: int) -> None:
+        """Send it a signal; one that has ended gets none."""
+        if self._status is None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+    def kill(self) -> None:
+        """End it without warning."""
+        self.send_signal(signal.SIGKILL)
+
+
+class ForkedProcess(Forked):
+    """A coordctl that runs.
+
+    Attributes:
+        stdin: What it reads.
+        stdout: What it prints.
+        stderr: What it complains about.
+    """
+
+    def __init__(self, args: Sequence[str], environment: Mapping[str, str]) -> None:
+        pipes = [os.pipe() for _ in range(3)]
+        (theirs_in, ours_in), (ours_out, theirs_out), (ours_err, theirs_err) = pipes
+        theirs = [theirs_in, theirs_out, theirs_err]
+        super().__init__("coordctl", args, environment, theirs)
+        for file in theirs:
+            os.close(file)
+        self.stdin: BinaryIO = open(ours_in, "wb")
+        self.stdout: BinaryIO = open(ours_out, "rb")
+        self.stderr: BinaryIO = open(ours_err, "rb")
+
+
+SCRIPT = """#!{python} -IS
+import json, os, signal, socket, sys
+with socket.socket(socket.AF_UNIX) as runs:
+    runs.connect({address!r})
+    socket.send_fds(runs, [b"."], [0, 1, 2])
+    runs.sendall(json.dumps([sys.argv[1:], dict(os.environ), os.getcwd()]).encode())
+    runs.shutdown(socket.SHUT_WR)
+    run = int(runs.recv(10))
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda number, _: os.kill(run, number))
+    status = int(runs.recv(10))
+if status >= 0:
+    sys.exit(status)
+signal.signal(-status, signal.SIG_DFL)
+os.kill(os.getpid(), -status)
+"""
+"""Stands for a run: hands it files, arguments and signals, and ends as it does."""
+
+
+class _Run(socketserver.BaseRequestHandler):
+    """A run that a process of `SCRIPT` stands for."""
+
+    def handle(self) -> None:
+        """Fork for it; tell its id, and then how it has ended."""
+        _, files, _, _ = socket.recv_fds(self.request, 1, 3)
+        with self.request.makefile() as asked:
+            args, environment, folder = json.load(asked)
+        run = Forked("coordctl", args, environment, files, folder)
+        for file in files:
+            os.close(file)
+        self.request.sendall(str(run.pid).encode())
+        run.wait_unless_closed(self.request)
+        with contextlib.suppress(BrokenPipeError):
+            self.request.sendall(str(run.wait()).encode())
+
+
+@contextlib.contextmanager
+def coordctl_file(folder: Path) -> Iterator[Path]:
+    """Give a coordctl for those who start programs by their files, again and again."""
+    address = str(folder / "runs")
+    program = folder / "coordctl"
+    program.write_text(SCRIPT.format(python=sys.executable, address=address))
+    program.chmod(0o755)
+    with socketserver.ThreadingUnixStreamServer(address, _Run) as server:
+        thread = threading.Thread(target=server.serve_forever)
+        thread.start()
+        try:
+            yield program
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+_launch: Any = getattr(CoordinatorProcess, "_launch", None)  # Early releases have none.
+
+
+def launch(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) -> Any:
+    """Start a server as `CoordinatorProcess` does, forked if it runs today's program as it is, or
+    that of a release."""
+    program = RELEASED if command[:4] == RELEASED else SERVER
+    packages = member.environment.get("PYTHONPATH", "") if program is RELEASED else ""
+    added = {name for name in member.environment if name.startswith(("LD_", "PYTHON"))}
+    if added != ({"PYTHONPATH"} if packages else set()) or command[: len(program)] != program:
+        return _launch(member, command, log)
+    args, environment = command[len(program) :], os.environ | member.environment
+    with open(os.devnull, "rb") as nothing:
+        files = [nothing.fileno(), log.fileno(), log.fileno()]
+        return Forked("coordinator", args, environment, files, packages=packages)
+
+
+def set_aside_little() -> None:
+    """Have members of this process, and of its forks, set aside 4 MiB for their logs.
+
+    Those of users set aside 64, which costs each of hundreds of members half a second of the disk.
+    """
+    from coordinator.storage.wal import open_log
+
+    defaults = open_log.__kwdefaults__
+    assert defaults is not None
+    defaults["segment_bytes"] = 4 << 20
+
+
+# ---------------------------------------------------------------- in the process that forks
+
+
+def _serve(forker: socket.socket) -> None:
+    """Fork for every run that is asked for; only what was forked returns, to run."""
+    news: dict[int, int] = {}
+    told_of_ends, tells_of_ends = socket.socketpair()
+    tells_of_ends.setblocking(False)
+    signal.set_wakeup_fd(tells_of_ends.fileno(), warn_on_full_buffer=False)
+    signal.signal(signal.SIGCHLD, lambda *_: None)
+    gc.freeze()
+    while True:
+        ready, _, _ = select.select([forker, told_of_ends], [], [])
+        if told_of_ends in ready:
+            told_of_ends.recv(4096)
+            _tell_ends(news)
+        if forker not in ready:
+            continue
+        _, files, _, _ = socket.recv_fds(forker, 1, 5)
+        if not files:
+            sys.exit()
+        *files, its_news = files
+        child = os.fork()
+        if child == 0:
+            signal.set_wakeup_fd(-1)
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            for other in (forker, told_of_ends, tells_of_ends):
+                other.close()
+            for file in (its_news, *news.values()):
+                os.close(file)
+            _prepare(files)
+            return
+        for file in files:
+            os.close(file)
+        news[child] = its_news
+        os.write(its_news, f"{child}\n".encode())
+
+
+def _tell_ends(news: dict[int, int]) -> None:
+    """Tell the exit code of each run that has ended to whoever asked for it."""
+    while news:
+        child, status = os.waitpid(-1, os.WNOHANG)
+        if child == 0:
+            return
+        file = news.pop(child)
+        with contextlib.suppress(BrokenPipeError):
+            os.write(file, f"{os.waitstatus_to_exitcode(status)}\n".encode())
+        os.close(file)
+
+
+def _prepare(files: list[int]) -> None:
+    """Become what a shell would have started."""
+    with open(files.pop()) as request:
+        args, environment, folder = json.load(request)
+    for number, file in enumerate(files):
+        os.dup2(file, number)
+        os.close(file)
+    os.chdir(folder)
+    os.environ.clear()
+    os.environ.update(environment)
+    time.tzset()
+    sys.argv[1:] = args
+
+
+def _end(code: int) -> NoReturn:
+    """End as Python does, but leave what was there before the run to the system."""
+    threading._shutdown()  # type: ignore[attr-defined]
+    atexit._run_exitfuncs()
+    gc.collect()
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(code)
+
+
+def _load_server() -> Callable[[], int]:
+    """Load the server, and have one serve for a moment: what it describes to itself stays."""
+    import uvloop  # noqa: F401
+
+    import coordinator.app  # noqa: F401
+    from coordinator import metrics
+    from coordinator.cli import serve
+    from coordinator_sdk import testing
+
+    set_aside_little()
+    if hasattr(testing, "embedded"):  # Earlier releases have none.
+        with testing.embedded():
+            pass
+
+    def main() -> int:
+        serve._BEGAN, metrics._STARTED = time.monotonic(), time.time()
+        return serve.main()
+
+    return main
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "coordinator":
+        main = _load_server()
+        _serve(socket.socket(fileno=os.dup(0)))
+    else:
+        from coordinator.cli import coordctl
+
+        main = coordctl.main
+        _serve(socket.socket(fileno=os.dup(0)))
+        __file__ = coordctl.__file__  # The SDK names a client after it.
+    _end(main())

@@ -1,0 +1,123 @@
+"""A real member that runs in the test's process and serves clients on a free port."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from websockets.asyncio.client import connect
+
+from coordinator.api.domain_api import DomainApi
+from coordinator.api.limits.settings import Limits
+from coordinator.app import build_app
+from coordinator.config import Config
+from coordinator.engines.raft.engine import RaftEngine
+from coordinator.node.node import Node
+from coordinator.server.server import Server, listen, listen_for_probes
+from coordinator.server.serving import Serving
+from coordinator_sdk.protocol.codec import MSGPACK, Codec
+from tests.support.raw_clients import Answer, Raw, Socket
+
+
+class Running:
+    """A member that serves.
+
+    Attributes:
+        port: Its first client port on 127.0.0.1.
+        ports: All of them.
+        node: The member.
+        serving: What its connections share.
+        server: What accepts connections.
+        task: The server's run.
+        app: The application.
+    """
+
+    def __init__(
+        self, port: int, node: Node, server: Server, task: asyncio.Task[None], app: Any
+    ) -> None:
+        self.port = port
+        self.ports = [port]
+        self.node = node
+        self.server = server
+        self.task = task
+        self.app = app
+        self.serving: Serving = app.state.serving
+
+    @contextlib.asynccontextmanager
+    async def raw(self) -> AsyncIterator[Raw]:
+        """Open a bare connection."""
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
+        try:
+            yield Raw(reader, writer)
+        finally:
+            writer.close()
+            with contextlib.suppress(ConnectionError):
+                await writer.wait_closed()
+
+    async def ask(
+        self,
+        method: str,
+        target: str,
+        body: bytes | dict[str, Any] = b"",
+        headers: Sequence[tuple[str, str]] = (),
+    ) -> Answer:
+        """Make one HTTP request on a connection of its own."""
+        async with self.raw() as raw:
+            return await raw.ask(method, target, body, headers)
+
+    @contextlib.asynccontextmanager
+    async def web_socket(
+        self, codec: Codec = MSGPACK, *, greet: bool = True, **options: Any
+    ) -> AsyncIterator[Socket]:
+        """Open a WebSocket and greet."""
+        url = f"ws://127.0.0.1:{self.port}/v1/ws"
+        options.setdefault("subprotocols", [codec.name])
+        async with connect(
+            url, compression=None, max_size=None, ping_interval=None, **options
+        ) as inner:
+            connected = Socket(inner, codec)
+            if greet:
+                await connected.greet()
+            yield connected
+
+
+@contextlib.asynccontextmanager
+async def running(
+    folder: Path,
+    *,
+    limits: Limits | None = None,
+    domains: Sequence[DomainApi] = (),
+    **settings: Any,
+) -> AsyncIterator[Running]:
+    """Run a member in a folder, with limits and settings of the test's choice."""
+    settings.setdefault("listen_client_urls", ("http://127.0.0.1:0",))
+    settings.setdefault("advertise_client_urls", ("http://127.0.0.1:0",))
+    config = Config(data_dir=str(folder), **settings)
+    sockets = listen(config)
+    node = Node(config, [domain.domain for domain in domains], RaftEngine())
+    await node.start()
+    app = build_app(node, domains, limits)
+    probe_sockets = listen_for_probes(config)
+    server = Server(app, app.state.serving, sockets, probe_sockets)
+    await server.startup()
+    port = sockets[0][0].getsockname()[1]
+    task = asyncio.ensure_future(server.until_stopped())
+    try:
+        started = Running(port, node, server, task, app)
+        started.ports = [one.getsockname()[1] for one, _ in (*sockets, *probe_sockets)]
+        yield started
+    finally:
+        server.stop()
+        await task
+        for one, _ in sockets:
+            one.close()
+        await node.stop()
+
+
+def few(**changes: Any) -> Limits:
+    """Return the default limits with some changes."""
+    return replace(Limits(), **changes)

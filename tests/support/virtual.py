@@ -1,0 +1,92 @@
+"""Whole members in virtual time, on the simulator's machines: nothing waits for anything real."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any
+
+from coordinator.node.node import Node
+from tests.simulation.clock import NothingLeft, VirtualLoop
+from tests.simulation.cluster import Cluster, Host
+from tests.support.waiting import until
+
+STEP_SECONDS = 0.05
+LIMIT_SECONDS = 120.0
+"""Virtual seconds after which something that has not happened never will."""
+
+
+class VirtualCluster:
+    """Some members that run, and have a leader.
+
+    Attributes:
+        cluster: Their machines, and what lies between them.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+
+    @property
+    def hosts(self) -> list[Host]:
+        """The machines, by name."""
+        return self.cluster.hosts
+
+    def node(self, number: int) -> Node:
+        """Give the member on a machine, from 0 on."""
+        node = self.hosts[number].node
+        assert node is not None, f"{self.hosts[number].name} is down"
+        return node
+
+    def leader(self) -> Node:
+        """Give the member that leads."""
+        leading = self.cluster.leader
+        assert leading is not None
+        assert leading.node is not None
+        return leading.node
+
+    def followers(self) -> list[Node]:
+        """Give the other members."""
+        nodes = [host.node for host in self.hosts if host.node is not None]
+        return [node for node in nodes if node is not self.leader()]
+
+    async def until(self, holds: Callable[[], Any]) -> None:
+        """Wait until something holds."""
+        await until(holds, interval=STEP_SECONDS, deadline=LIMIT_SECONDS)
+
+    async def start(self) -> None:
+        """Start all members, and wait until they serve."""
+        for host in self.hosts:
+            host.boot()
+        await self.until(lambda: all(host.is_serving for host in self.hosts))
+
+
+Scene = Callable[[VirtualCluster], Coroutine[Any, Any, None]]
+
+
+def play(scene: Scene, size: int = 3) -> None:
+    """Start some members, and run a scene with them."""
+    loop = VirtualLoop()
+    asyncio.set_event_loop(loop)
+    cluster = Cluster(loop, random.Random(7), size)
+    members = VirtualCluster(cluster)
+
+    async def whole() -> None:
+        await members.start()
+        await scene(members)
+
+    try:
+        loop.run_until_complete(whole())
+        assert cluster.complaints == []
+    finally:
+        for life in cluster.lives:
+            life.bury()
+        tasks = asyncio.all_tasks(loop)
+        for task in tasks:
+            task.cancel()
+        with suppress(NothingLeft):
+            loop.run_until_complete(asyncio.gather(*tasks, return_exceptions=True))
+        asyncio.set_event_loop(None)
+        loop.close()
+        cluster.let_go()
