@@ -29,7 +29,7 @@ DOMAIN = Domain(
     commands={
         GroupJoin: DomainCommand(MEMBERS.acquire, _OWN, since=3),
         GroupLeave: DomainCommand(MEMBERS.release, _OWN, since=3),
-        GroupRemove: DomainCommand(MEMBERS.cancel, _OWN_TICKET, since=3),
+        GroupRemove: DomainCommand(MEMBERS.remove, _OWN_TICKET, since=3),
         GroupArrive: DomainCommand(MEMBERS.arrive, _OWN, since=3),
     },
     queries={

@@ -7,7 +7,7 @@ group is.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from coordinator.domains.groups import model
 from coordinator.domains.groups.model import GroupCount, GroupRecord, MemberTicket, decode_place
@@ -30,12 +30,15 @@ from coordinator_sdk.protocol.groups import (
     GroupState,
     part_owner,
 )
-from coordinator_sdk.protocol.tickets import GRANTED, RELEASED, TicketState
+from coordinator_sdk.protocol.tickets import GRANTED, RELEASED, NamedTicket, TicketState
 
 if TYPE_CHECKING:
     from msgspec import Struct
 
     from coordinator.state.domain import Records
+    from coordinator.state.grants.requests import Claim, OwnerRequest, TicketRequest
+    from coordinator.state.permissions.rules import Requester
+    from coordinator_sdk.protocol.groups import GroupJoin, GroupRemove
     from coordinator_sdk.protocol.kv import KeyValue
 
 
@@ -45,11 +48,11 @@ class GroupQueue(GrantQueue):
     def __init__(self) -> None:
         super().__init__(model.DOMAIN, GroupResult)
 
-    def grant_key(self, claim: Any) -> bytes:
+    def grant_key(self, claim: OwnerRequest) -> bytes:
         """Return the key of the record of the member that a request names."""
         return permit_key(self.domain, claim)
 
-    def followed_key(self, records: Records, request: Any) -> bytes:
+    def followed_key(self, records: Records, request: TicketRequest) -> bytes:
         """Return the key of a ticket, which changes when its member leaves."""
         return self.ticket_key(request.namespace, request.name, request.ticket)
 
@@ -66,16 +69,18 @@ class GroupQueue(GrantQueue):
             return TicketState(ticket, RELEASED)
         return TicketState(ticket, GRANTED, token=model.member_token(place, held))
 
-    def sessions(self, records: Any, request: Any) -> list[int]:
+    def sessions(
+        self, records: Records | Requester, request: OwnerRequest | NamedTicket
+    ) -> list[int]:
         """Return the session of a request: the one that it names, or that of its ticket."""
-        if hasattr(request, "session"):
+        if not isinstance(request, NamedTicket):
             return [request.session]
         record = records.get(self.ticket_key(request.namespace, request.name, request.ticket))
         return [] if record is None else [_session_of(record)]
 
     # ------------------------------------------------------------- commands
 
-    def acquire(self, txn: DomainTxn, request: Any) -> TicketState:
+    def acquire(self, txn: DomainTxn, request: GroupJoin) -> TicketState:
         """Add a member; if the ticket exists already, return its state.
 
         Raises:
@@ -110,7 +115,7 @@ class GroupQueue(GrantQueue):
         txn.put(model.member_key(namespace, name, place), encode(holder), session)
         return self.ticket(txn, namespace, name, request.ticket)
 
-    def release(self, txn: DomainTxn, request: Any) -> Struct:
+    def release(self, txn: DomainTxn, request: Claim) -> Struct:
         """Let a member leave.
 
         Raises:
@@ -129,16 +134,20 @@ class GroupQueue(GrantQueue):
         self._remove_member(txn, request.namespace, request.name, ticket)
         return GroupResult(txn.revision)
 
-    def cancel(self, txn: DomainTxn, request: Any) -> Struct:
+    def remove(self, txn: DomainTxn, request: GroupRemove) -> Struct:
+        """Cancel a member's ticket, for the reason that the request gives."""
+        return self.cancel(txn, request, request.reason)
+
+    def cancel(self, txn: DomainTxn, request: TicketRequest, reason: str = "") -> Struct:
         """Remove a member; if there is a reason, free its parts and keep the reason for a while."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
         if self.ticket(txn, namespace, name, ticket).state != GRANTED:
             return GroupResult(txn.revision - 1, changed=False)
-        if request.reason:
-            _release_parts(txn, namespace, name, ticket, request.reason)
+        if reason:
+            _release_parts(txn, namespace, name, ticket, reason)
         session = self._remove_member(txn, namespace, name, ticket)
-        if request.reason:
-            self._end_ticket(txn, namespace, name, ticket, RELEASED, request.reason, session)
+        if reason:
+            self._end_ticket(txn, namespace, name, ticket, RELEASED, reason, session)
         return GroupResult(txn.revision)
 
     def arrive(self, txn: DomainTxn, request: GroupArrive) -> GroupState:
@@ -235,7 +244,7 @@ def _release_parts(txn: DomainTxn, namespace: str, name: str, ticket: str, reaso
         PARTS.evict_owners(txn, namespace, f"{name}/{number}", place.session, owners, reason)
 
 
-def _check_same_shape(group: GroupRecord, request: Any) -> None:
+def _check_same_shape(group: GroupRecord, request: GroupJoin) -> None:
     """Refuse a member that expects another size or another number of parts."""
     name = request.name
     if group.size != request.size:
@@ -254,7 +263,7 @@ def _check_same_shape(group: GroupRecord, request: Any) -> None:
         )
 
 
-def _member_of(txn: DomainTxn, request: Any) -> KeyValue | None:
+def _member_of(txn: DomainTxn, request: OwnerRequest) -> KeyValue | None:
     """Return the record of the member that a request names, with a rank or in reserve."""
     standby = MemberTicket(GRANTED, 0, "", request.session, request.owner)
     return txn.get(permit_key(model.DOMAIN, request)) or txn.get(

@@ -18,12 +18,13 @@ starting point: time that the previous leader has not reported is lost, and neve
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
 from coordinator.state.grants.grant_records import Limit, decode_permit_holder, encode, is_held_by
 from coordinator.state.grants.permits import PermitQueue
+from coordinator.state.grants.requests import GrantRequest
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import LimitDiffers
 from coordinator_sdk.protocol.limits import LimitResult, LimitSettle
@@ -32,12 +33,22 @@ if TYPE_CHECKING:
     from msgspec import Struct
 
     from coordinator.state.domain import DomainTxn
+    from coordinator.state.grants.requests import Claim
     from coordinator_sdk.protocol.kv import KeyValue
+    from coordinator_sdk.protocol.limits import LimitResize, LimitTake
+    from coordinator_sdk.protocol.tickets import TicketState
 
 BURST_PARTS = 4
 """A refill is due once 1 / `BURST_PARTS` of the burst is used; sooner if somebody waits."""
 _BY_CLIENTS, _BY_OPERATOR = 1, 0
 """The values of `LimitRecord.named`: who has set the rate."""
+
+
+class RefillRequest(GrantRequest, Protocol):
+    """Names a limit, with a reading of the clock of the leader of a term."""
+
+    term: int
+    clock_ms: int
 
 
 class LimitRecord(Limit):
@@ -119,7 +130,7 @@ class BudgetQueue(PermitQueue):
 
     noun = "limit"
 
-    def acquire(self, txn: DomainTxn, request: Any) -> Any:
+    def acquire(self, txn: DomainTxn, request: LimitTake) -> TicketState:
         """End the batches that a request reports as ended, then grant or queue a new one."""
         for ended in request.ended:
             scope = request.namespace, request.name, request.session
@@ -128,14 +139,18 @@ class BudgetQueue(PermitQueue):
                 self._end_batch(txn, request.namespace, request.name, held, ended.used)
         return self._acquire_permits(txn, request, self._require_limit)
 
-    def release(self, txn: DomainTxn, request: Any) -> Struct:
+    def settle(self, txn: DomainTxn, request: LimitSettle) -> Struct:
+        """Release a batch, of which the request says how much was used."""
+        return self.release(txn, request, request.used)
+
+    def release(self, txn: DomainTxn, request: Claim, used: int = 0) -> Struct:
         """End a batch, and grant its unused units to waiters.
 
         Raises:
             NotHeld: The caller holds no batch with this token.
         """
         held = self._require_holder(txn, request)
-        self._end_batch(txn, request.namespace, request.name, held, request.used)
+        self._end_batch(txn, request.namespace, request.name, held, used)
         return self._result(txn.revision, True)
 
     def _end_batch(
@@ -163,14 +178,14 @@ class BudgetQueue(PermitQueue):
             budget.spend(units, used)
             self._grant_waiters(txn, namespace, name, budget)
 
-    def refill(self, txn: DomainTxn, request: Any) -> None:
+    def refill(self, txn: DomainTxn, request: RefillRequest) -> None:
         """Refill a limit, and grant the waiters for which there are enough units now."""
         budget = self._limit(txn, request.namespace, request.name)
         if budget is not None and request.term == txn.meta.term:
             budget.refill(request.term, request.clock_ms)
             self._grant_waiters(txn, request.namespace, request.name, budget)
 
-    def resize(self, txn: DomainTxn, request: Any) -> Struct:
+    def resize(self, txn: DomainTxn, request: LimitResize) -> Struct:
         """Set rate and burst, and grant the waiters for which there are enough units now."""
         namespace, name = request.namespace, request.name
         pace = request.rate, request.per_ms, request.burst
@@ -206,7 +221,7 @@ class BudgetQueue(PermitQueue):
         record = txn.get(self.limit_key(namespace, name))
         return None if record is None else decode_budget(record.value)
 
-    def _require_limit(self, txn: DomainTxn, request: Any) -> LimitRecord:
+    def _require_limit(self, txn: DomainTxn, request: LimitTake) -> LimitRecord:
         """Return the limit that a request names, or a new one; refuse another rate."""
         name, pace = request.name, (request.rate, request.per_ms, request.burst)
         budget = self._limit(txn, request.namespace, name)

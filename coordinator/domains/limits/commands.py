@@ -36,7 +36,7 @@ DOMAIN = Domain(
     BUDGETS.domain,
     commands={
         LimitTake: DomainCommand(BUDGETS.acquire, _OWN, since=3),
-        LimitSettle: DomainCommand(BUDGETS.release, _OWN, since=3),
+        LimitSettle: DomainCommand(BUDGETS.settle, _OWN, since=3),
         LimitCancel: DomainCommand(BUDGETS.cancel, _OWN, since=3),
         LimitResize: DomainCommand(BUDGETS.resize, allowed("limit:operate"), since=3),
         LimitRefill: DomainCommand(BUDGETS.refill, None, since=3),

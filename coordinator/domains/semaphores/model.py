@@ -9,7 +9,7 @@ from coordinator.state.domain import Records
 from coordinator.state.grants.deadlocks import blocked, fill_waits
 from coordinator.state.grants.grant_records import decode_limit, decode_permit_holder, decode_waiter
 from coordinator.state.grants.grant_views import WAITERS_SHOWN_MAX, GrantView, client_struct
-from coordinator.state.grants.permits import PermitQueue
+from coordinator.state.grants.permits import SemaphoreQueue
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.semaphores import (
@@ -19,7 +19,7 @@ from coordinator_sdk.protocol.semaphores import (
     SemaphoreWaiter,
 )
 
-SEMAPHORES = PermitQueue("semaphores", SemaphoreResult)
+SEMAPHORES = SemaphoreQueue("semaphores", SemaphoreResult)
 
 
 class SemaphoreView(GrantView[SemaphoreInfo, SemaphoreHolder]):

@@ -64,6 +64,8 @@ AcquireT = TypeVar("AcquireT", bound="PermitAcquire")
 class PermitQueue(GrantQueue):
     """The permits of one domain, and the queues for them.
 
+    A subclass declares ``acquire`` and ``resize`` for its own requests, which name the limit.
+
     Attributes:
         noun: What messages call the thing that has the permits.
     """
@@ -84,20 +86,6 @@ class PermitQueue(GrantQueue):
         return systemkey.pack(namespace, self.domain, "limit", name)
 
     # ------------------------------------------------------------- commands
-
-    def acquire(self, txn: DomainTxn, request: SemaphoreAcquire) -> TicketState:
-        """Grant at once or join the queue; for an existing ticket, return its state.
-
-        Raises:
-            SessionNotFound: The session has ended.
-            AlreadyExists: The ticket belongs to another session.
-            WouldDeadlock: This owner already holds or awaits permits, or waiting would close a
-                cycle of waiters.
-            LimitDiffers: The request names another limit, or wants more permits than there are.
-        """
-        return self._acquire_permits(
-            txn, request, self._require_limit, reason=request.reason, holds=request.holds
-        )
 
     def _acquire_permits(
         self,
@@ -171,41 +159,9 @@ class PermitQueue(GrantQueue):
         held = self._co_holder(txn, namespace, name, record)
         return self._take_back(txn, namespace, name, held, reason)
 
-    def resize(self, txn: DomainTxn, request: SemaphoreResize) -> Struct:
-        """Change the limit, and grant the waiters that now fit."""
-        namespace, name = request.namespace, request.name
-        limit = self._limit(txn, namespace, name) or Limit(0, 0, 0)
-        if (limit.named, limit.limit) == (0, request.limit):
-            return self._result(txn.revision - 1, False)
-        limit.named, limit.limit = 0, request.limit
-        self._grant_waiters(txn, namespace, name, limit)
-        return self._result(txn.revision, True)
-
     def _limit(self, txn: DomainTxn, namespace: str, name: str) -> Limit | None:
         record = txn.get(self.limit_key(namespace, name))
         return None if record is None else decode_limit(record.value)
-
-    def _require_limit(self, txn: DomainTxn, request: SemaphoreAcquire) -> Limit:
-        """Return the semaphore's limit record, or a new one, if the request agrees with it."""
-        name = request.name
-        limit = self._limit(txn, request.namespace, name)
-        if limit is None:
-            return Limit(request.limit, request.limit, 0)
-        if limit.named and request.limit != limit.named:
-            raise LimitDiffers(
-                f"semaphore {name!r} has a limit of {limit.limit}, not {request.limit}: use one "
-                "number everywhere, or change it with `resize`",
-                name=name,
-                limit=limit.limit,
-            )
-        if request.permits > limit.limit:
-            raise LimitDiffers(
-                f"semaphore {name!r} has {limit.limit} permits since it was resized: "
-                f"there will never be {request.permits}",
-                name=name,
-                limit=limit.limit,
-            )
-        return limit
 
     # ------------------------------------------------------------- timers and ended sessions
 
@@ -295,3 +251,53 @@ class PermitQueue(GrantQueue):
                 txn.put(key, value)
         else:
             txn.delete(key)
+
+
+class SemaphoreQueue(PermitQueue):
+    """The permits of all semaphores: each request names the limit."""
+
+    def acquire(self, txn: DomainTxn, request: SemaphoreAcquire) -> TicketState:
+        """Grant at once or join the queue; for an existing ticket, return its state.
+
+        Raises:
+            SessionNotFound: The session has ended.
+            AlreadyExists: The ticket belongs to another session.
+            WouldDeadlock: This owner already holds or awaits permits, or waiting would close a
+                cycle of waiters.
+            LimitDiffers: The request names another limit, or wants more permits than there are.
+        """
+        return self._acquire_permits(
+            txn, request, self._require_limit, reason=request.reason, holds=request.holds
+        )
+
+    def resize(self, txn: DomainTxn, request: SemaphoreResize) -> Struct:
+        """Change the limit, and grant the waiters that now fit."""
+        namespace, name = request.namespace, request.name
+        limit = self._limit(txn, namespace, name) or Limit(0, 0, 0)
+        if (limit.named, limit.limit) == (0, request.limit):
+            return self._result(txn.revision - 1, False)
+        limit.named, limit.limit = 0, request.limit
+        self._grant_waiters(txn, namespace, name, limit)
+        return self._result(txn.revision, True)
+
+    def _require_limit(self, txn: DomainTxn, request: SemaphoreAcquire) -> Limit:
+        """Return the semaphore's limit record, or a new one, if the request agrees with it."""
+        name = request.name
+        limit = self._limit(txn, request.namespace, name)
+        if limit is None:
+            return Limit(request.limit, request.limit, 0)
+        if limit.named and request.limit != limit.named:
+            raise LimitDiffers(
+                f"semaphore {name!r} has a limit of {limit.limit}, not {request.limit}: use one "
+                "number everywhere, or change it with `resize`",
+                name=name,
+                limit=limit.limit,
+            )
+        if request.permits > limit.limit:
+            raise LimitDiffers(
+                f"semaphore {name!r} has {limit.limit} permits since it was resized: "
+                f"there will never be {request.permits}",
+                name=name,
+                limit=limit.limit,
+            )
+        return limit

@@ -2,8 +2,8 @@
 
 `GrantQueue` has what all kinds of grants share: tickets, waiters, timeouts, and passing a grant
 from a sole holder to the next waiter. Each subclass decides in its ``acquire`` who may hold:
-`ExclusiveQueue` here, `lock_queue.LockQueue` and `permits.PermitQueue`. `grant_records` lists the
-records.
+`ExclusiveQueue` here, `lock_queue.LockQueue` and `permits.PermitQueue`. `grant_records` lists
+the records.
 
 Every request for a grant has a *ticket*, and takes these steps:
 
@@ -84,6 +84,7 @@ if TYPE_CHECKING:
         Acquire,
         Claim,
         OwnerRequest,
+        OwnTicket,
         TicketRequest,
         TokenRequest,
     )
@@ -255,7 +256,7 @@ class GrantQueue:
         reason = self._explain_wait(txn, request.namespace, request.name)
         return TicketState(request.ticket, EXPIRED, reason=reason or "held by another owner")
 
-    def _existing_ticket(self, txn: DomainTxn, request: Acquire, session: int) -> TicketState:
+    def _existing_ticket(self, txn: DomainTxn, request: OwnTicket, session: int) -> TicketState:
         """Return the state of an existing ticket, which belongs to ``session``.
 
         Raises:

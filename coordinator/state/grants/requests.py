@@ -35,7 +35,11 @@ class Claim(OwnerRequest, TokenRequest, Protocol):
     """Claims that its owner holds a grant with its token: a release, or the guard of a write."""
 
 
-class Acquire(OwnerRequest, TicketRequest, Protocol):
+class OwnTicket(OwnerRequest, TicketRequest, Protocol):
+    """Names a ticket, and the owner that it is for."""
+
+
+class Acquire(OwnTicket, Protocol):
     """Asks for a grant. A ``timeout_ms`` of None waits forever, and 0 does not wait."""
 
     timeout_ms: int | None
