@@ -86,7 +86,14 @@ def read_history(path: Path) -> BackupHistory:
     saved_revision = int(facts.get("saved_revision", 0))
     first = first_cluster_id(facts)
     return BackupHistory(
-        path, cluster_id, saved_ms, revision, compact_revision, times, saved_revision, first
+        path=path,
+        cluster_id=cluster_id,
+        saved_ms=saved_ms,
+        revision=revision,
+        compact_revision=compact_revision,
+        times=times,
+        saved_revision=saved_revision,
+        first_cluster_id=first,
     )
 
 

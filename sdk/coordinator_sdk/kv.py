@@ -201,22 +201,22 @@ class KV(ClientPart):
         if sort_by is not None or descending:
             order = SortOrder.DESCEND if descending else SortOrder.ASCEND
         body = Range(
-            start,
-            end,
-            limit,
-            revision,
-            order,
-            SORT_TARGETS[sort_by or "key"],
-            keys_only,
-            count_only,
-            min_mod_revision,
-            max_mod_revision,
-            min_create_revision,
-            max_create_revision,
-            serializable,
-            to_milliseconds(max_staleness, "max_staleness"),
-            self._link.conversation.revision,
-            1 if system else 0,  # `space`: system keys or user keys
+            key=start,
+            range_end=end,
+            limit=limit,
+            revision=revision,
+            sort_order=order,
+            sort_target=SORT_TARGETS[sort_by or "key"],
+            keys_only=keys_only,
+            count_only=count_only,
+            min_mod_revision=min_mod_revision,
+            max_mod_revision=max_mod_revision,
+            min_create_revision=min_create_revision,
+            max_create_revision=max_create_revision,
+            serializable=serializable,
+            max_staleness_ms=to_milliseconds(max_staleness, "max_staleness"),
+            min_revision=self._link.conversation.revision,
+            space=1 if system else 0,
         )
         return await self._link.call(body)
 

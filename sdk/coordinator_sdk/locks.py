@@ -503,15 +503,15 @@ class Semaphore(_Acquirable):
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> SemaphoreAcquire:
         return SemaphoreAcquire(
-            self._namespace,
-            self.name,
-            session,
-            self._owner,
-            self.limit,
-            self.permits,
-            self._ticket,
-            timeout_ms,
-            self._reason,
+            namespace=self._namespace,
+            name=self.name,
+            session=session,
+            owner=self._owner,
+            limit=self.limit,
+            permits=self.permits,
+            ticket=self._ticket,
+            timeout_ms=timeout_ms,
+            reason=self._reason,
             follow=True,
             holds=self._holds,
         )

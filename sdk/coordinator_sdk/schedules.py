@@ -254,14 +254,14 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         """
         check_ttl(ttl)
         definition = ScheduleSet(
-            self._namespace,
-            name,
-            interval_of(every),
-            zone,
-            overlap,
-            to_milliseconds(late, "late"),
-            tries,
-            keep,
+            namespace=self._namespace,
+            name=name,
+            every=interval_of(every),
+            zone=zone,
+            overlap=overlap,
+            late_ms=to_milliseconds(late, "late"),
+            tries=tries,
+            keep=keep,
         )
 
         def serve(function: FunctionT) -> FunctionT:

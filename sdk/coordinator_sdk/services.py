@@ -122,18 +122,18 @@ class Services(Listing[ServiceSummary]):
         """
         check_ttl(ttl)
         body = ServiceRegister(
-            self._namespace,
-            service,
-            0,
-            instance,
-            address,
-            port,
-            to_str_list(tags, "tags"),
-            to_str_dict(metadata, "metadata"),
-            zone,
-            version,
-            weight,
-            status,
+            namespace=self._namespace,
+            service=service,
+            session=0,
+            instance=instance,
+            address=address,
+            port=port,
+            tags=to_str_list(tags, "tags"),
+            metadata=to_str_dict(metadata, "metadata"),
+            zone=zone,
+            version=version,
+            weight=weight,
+            status=status,
         )
         if probe is not None:
             from .probes import request_of
@@ -177,16 +177,16 @@ class Services(Listing[ServiceSummary]):
             Compacted: ``revision`` has been compacted.
         """
         body = ServiceDiscover(
-            self._namespace,
-            service,
-            to_str_list(tags, "tags"),
-            to_str_dict(metadata, "metadata"),
-            zone,
-            version,
-            to_str_list(statuses, "statuses"),
-            revision,
-            serializable,
-            to_milliseconds(max_staleness, "max_staleness"),
+            namespace=self._namespace,
+            service=service,
+            tags=to_str_list(tags, "tags"),
+            metadata=to_str_dict(metadata, "metadata"),
+            zone=zone,
+            version=version,
+            statuses=to_str_list(statuses, "statuses"),
+            revision=revision,
+            serializable=serializable,
+            max_staleness_ms=to_milliseconds(max_staleness, "max_staleness"),
         )
         instances: list[Instance] = await fetch_all_pages(self._link, body, "instances")
         return instances

@@ -292,7 +292,14 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             raise InvalidRequest("on_gap: must be 'raise' or 'continue'", field="on_gap")
         check_non_negative_int(credit, "credit")
         body = TopicSubscribe(
-            self._namespace, pattern, start, position, dict(after or {}), credit, 0, name
+            namespace=self._namespace,
+            pattern=pattern,
+            start=start,
+            position=position,
+            after=dict(after or {}),
+            credit=credit,
+            session=0,
+            name=name,
         )
         if since is not None:
             if start != LATEST or position:
@@ -413,14 +420,14 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             NotFound: There is no such topic.
         """
         body = TopicRead(
-            self._namespace,
-            topic,
-            first,
-            limit,
-            serializable,
-            to_milliseconds(max_staleness, "max_staleness"),
-            0 if since is None else since_ms(since),
-            to_str_dict(headers, "headers"),
+            namespace=self._namespace,
+            topic=topic,
+            first=first,
+            limit=limit,
+            serializable=serializable,
+            max_staleness_ms=to_milliseconds(max_staleness, "max_staleness"),
+            since_ms=0 if since is None else since_ms(since),
+            headers=to_str_dict(headers, "headers"),
         )
         if body.since_ms or body.headers:
             self._check_selecting()

@@ -26,13 +26,13 @@ class Turning:
     def __init__(self, replica: Replica) -> None:
         self.happened: list[str] = []
         clock = SimpleNamespace(monotonic_ns=lambda: 10**9, wall_ms=lambda: 1)
-        group: Any = SimpleNamespace(gather=lambda: None, has_frames=False, send=self._send)
+        cluster: Any = SimpleNamespace(gather=lambda: None, has_frames=False, send=self._send)
         log: Any = SimpleNamespace(write_now=self._write, submit=self._submit)
         self.turns = TurnLoop(
             replica,
             log,
             clock,
-            group=group,
+            cluster=cluster,
             commit=lambda append: None,  # type: ignore[arg-type,return-value]
             after_apply=lambda: self.happened.append("apply"),
             on_failure=self._fail,

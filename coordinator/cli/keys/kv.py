@@ -118,14 +118,14 @@ def get_of(flags: argparse.Namespace, args: list[str]) -> Range:
     key, end = bounds(args, flags.prefix, flags.from_key)
     order, target = _order(flags.order, flags.sort_by)
     return Range(
-        key,
-        end,
-        max(flags.limit, 0),
-        max(flags.rev, 0),
-        order,
-        target,
-        flags.keys_only,
-        flags.count_only,
+        key=key,
+        range_end=end,
+        limit=max(flags.limit, 0),
+        revision=max(flags.rev, 0),
+        sort_order=order,
+        sort_target=target,
+        keys_only=flags.keys_only,
+        count_only=flags.count_only,
         serializable=serializable,
     )
 

@@ -1,9 +1,9 @@
 """Delivers messages to subscriptions: by replay until they have caught up, then live.
 
 One `Fanout` carries the messages of a namespace. It decodes each published message once for all
-subscriptions, encodes each batch once per audience and codec, and sends each connection one item with
-the ids of all its subscriptions that get it. A batch is what one turn of the loop published; an
-audience is live subscriptions with the same pattern and header filter.
+subscriptions, encodes each batch once per audience and codec, and sends each connection one item
+with the ids of all its subscriptions that get it. A batch is what one turn of the loop published;
+an audience is a set of live subscriptions with the same pattern and header filter.
 
 A subscription is *live*, and gets these batches, or it *replays* at its own pace:
 
@@ -98,8 +98,8 @@ class Outlet(Protocol):
 
 
 _AudienceKey = tuple[int, str, tuple[tuple[str, str], ...]]
-"""Identifies an audience: number, pattern and sorted header filter. The first `AUDIENCE_MEMBERS_MAX`
-subscriptions with a pattern and filter are audience number 0, the next ones audience 1."""
+"""Identifies an audience: number, pattern and sorted header filter. Audience 0 has the first
+`AUDIENCE_MEMBERS_MAX` subscriptions with a pattern and filter, audience 1 the next ones."""
 
 
 @dataclass(slots=True, eq=False)

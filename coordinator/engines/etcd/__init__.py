@@ -19,15 +19,15 @@ def open_log(config: Config) -> EtcdLog:
         ConfigError: The settings are wrong.
     """
     settings = EtcdSettings(
-        config.etcd_endpoints,
-        config.etcd_prefix,
-        config.etcd_cacert,
-        config.etcd_cert,
-        config.etcd_key,
-        config.etcd_user,
-        config.etcd_password,
-        config.etcd_allow_faulty,
-        config.etcd_password_file,
+        endpoints=config.etcd_endpoints,
+        prefix=config.etcd_prefix,
+        ca_file=config.etcd_cacert,
+        cert_file=config.etcd_cert,
+        key_file=config.etcd_key,
+        user=config.etcd_user,
+        password=config.etcd_password,
+        takes_faulty=config.etcd_allow_faulty,
+        password_file=config.etcd_password_file,
     )
     if problems := settings.problems():
         raise ConfigError(problems)

@@ -141,7 +141,17 @@ async def boot(
         order = RaftOrder(raw, memory, incarnation=draw(63))
         replica = Replica(order, machine, on_events=on_events)
         opened.pop_all()
-    return Booted(directory, identity, store, machine, replica, log, memory, order, peers)
+    return Booted(
+        directory=directory,
+        identity=identity,
+        store=store,
+        machine=machine,
+        replica=replica,
+        log=log,
+        recent_log=memory,
+        order=order,
+        peers=peers,
+    )
 
 
 async def _first_origin(

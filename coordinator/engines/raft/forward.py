@@ -44,8 +44,8 @@ class Forwarding:
         replica: This member's replica.
         outbox: Queues frames for the peers.
         propose: Proposes a command locally, after the leader's checks.
-        first_call: The first call number. It must be far from those of this member's earlier starts,
-            which the leader may still answer.
+        first_call: The first call number. It must be far from those of this member's earlier
+            starts, which the leader may still answer.
         timeout_ms: How long a command waits for a leader.
     """
 

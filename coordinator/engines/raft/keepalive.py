@@ -37,8 +37,8 @@ class Keepalive:
     Args:
         replica: This member's replica.
         outbox: Queues frames for the peers.
-        first_call: The first call number. It must be far from those of this member's earlier starts,
-            which the leader may still answer.
+        first_call: The first call number. It must be far from those of this member's earlier
+            starts, which the leader may still answer.
         timeout_ms: How long to wait for a leader's answer.
     """
 

@@ -160,7 +160,9 @@ decode_permit_ticket = msgspec.msgpack.Decoder(PermitTicket).decode
 decode_limit = msgspec.msgpack.Decoder(Limit).decode
 
 
-NOBODY = Holder("", "", 0, "", "", "", 0, b"")
+NOBODY = Holder(
+    owner="", ticket="", since_ms=0, reason="", application="", host="", pid=0, value=b""
+)
 """A holder without an owner, such as the record of a shared lock itself."""
 
 WaiterFields = tuple[str, str, int, int | None, str, str, str, int, bytes]

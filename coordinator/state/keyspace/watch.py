@@ -62,8 +62,8 @@ FETCH_REVISIONS_MAX: Final = 1000
 DELIVERIES_MAX: Final = 250
 """Limit on deliveries to clients per turn; the remaining watchers catch up between other work."""
 FEW_AUDIENCES_MAX: Final = 5
-"""A span with at most this many sink audiences has the higher limit `DELIVERIES_TO_FEW_MAX`, so that a
-crowd on another span does not delay it."""
+"""A span with at most this many sink audiences has the higher limit `DELIVERIES_TO_FEW_MAX`, so
+that a crowd on another span does not delay it."""
 DELIVERIES_TO_FEW_MAX: Final = 1000
 """Limit on deliveries per turn for such spans."""
 DELIVERY_EVENTS: Final = 20
@@ -291,7 +291,16 @@ class WatchHub:
         variant = WatchFilter(op.no_put, op.no_delete, op.prev_kv, accept)
         start = op.start_revision if op.start_revision > 0 else self.latest + 1
         credit = op.credit or None
-        watcher = Watcher(sink, stream, span, variant, credit, op.progress, start, self.latest)
+        watcher = Watcher(
+            sink=sink,
+            stream=stream,
+            span=span,
+            variant=variant,
+            credit=credit,
+            wants_progress=op.progress,
+            next_revision=start,
+            progress_revision=self.latest,
+        )
         streams[stream] = watcher
         self._deriving += op.space == DERIVED
         if start < self.compact_revision or self._log.lost_until(start):
@@ -361,7 +370,8 @@ class WatchHub:
         elif not watcher.has_credit:
             watcher.state = WatcherState.BLOCKED
         elif watcher.next_revision <= self.revision or self._is_publishing:
-            # Nobody joins while a revision is being published: the audience may have had it already.
+            # Nobody joins while a revision is being published: the audience may have had it
+            # already.
             self._lagging.add(watcher)
         else:
             self._join(watcher)

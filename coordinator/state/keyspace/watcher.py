@@ -1,9 +1,9 @@
 """A watcher, its filter and its state, and the audiences of watchers that share deliveries.
 
 Pure. Watchers of one sink with the same span (key range) and filter (``variant``) form a
-`SinkAudience` within the span's `SpanAudience`: they get one delivery with all their ids. Credit is how
-many more events a client has allowed. The audience counts the events delivered, and each watcher knows
-the count at which its credit ends.
+`SinkAudience` within the span's `SpanAudience`: they get one delivery with all their ids. Credit is
+how many more events a client has allowed. The audience counts the events delivered, and each
+watcher knows the count at which its credit ends.
 """
 
 from __future__ import annotations

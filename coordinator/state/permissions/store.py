@@ -256,7 +256,14 @@ class AuthStore:
         self._commit("users", name)
         hashed = "" if no_password else password_hash
         self.users[name] = UserRecord(
-            name, hashed, [], no_password, names, self.revision, {}, self.deleted_logouts
+            user=name,
+            password_hash=hashed,
+            roles=[],
+            no_password=no_password,
+            certificate_names=names,
+            since=self.revision,
+            logouts={},
+            dropped_logouts=self.deleted_logouts,
         )
 
     def user_delete(self, name: str) -> None:

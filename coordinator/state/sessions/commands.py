@@ -34,15 +34,15 @@ def apply_open(txn: SessionTxn, command: SessionOpen) -> SessionOpenResult:
     ttl_ms = txn.grant_lease(command.session, command.ttl_ms, "session")
     actor, origin, clock_ms = txn.sender_and_time()
     record = SessionRecord(
-        command.session,
-        ttl_ms,
-        command.application,
-        command.host,
-        command.pid,
-        actor,
-        origin,
-        clock_ms,
-        command.metadata,
+        session=command.session,
+        ttl_ms=ttl_ms,
+        application=command.application,
+        host=command.host,
+        pid=command.pid,
+        actor=actor,
+        origin=origin,
+        opened_ms=clock_ms,
+        metadata=command.metadata,
     )
     txn.put(records.key(command.session), records.encode(record), command.session)
     return SessionOpenResult(command.session, ttl_ms)

@@ -83,16 +83,16 @@ class Batch(Grant):
     def _make_acquire(self, session: int, timeout_ms: int | None) -> LimitTake:
         pace = self._pace
         return LimitTake(
-            self._namespace,
-            self.name,
-            session,
-            self._owner,
-            pace.rate,
-            pace.per_ms,
-            pace.burst,
-            self.units,
-            self._ticket,
-            timeout_ms,
+            namespace=self._namespace,
+            name=self.name,
+            session=session,
+            owner=self._owner,
+            rate=pace.rate,
+            per_ms=pace.per_ms,
+            burst=pace.burst,
+            units=self.units,
+            ticket=self._ticket,
+            timeout_ms=timeout_ms,
             follow=True,
             ended=[
                 EndedBatch(settle.owner, settle.token, settle.used)

@@ -169,17 +169,17 @@ class ServedPort:
         self._task: asyncio.Task[None] | None = None
         self._is_registering = False
         self._body = ServiceRegister(
-            client.namespace,
-            service,
-            0,
-            instance,
-            address,
-            port,
-            to_str_list(tags, "tags"),
-            to_str_dict(metadata, "metadata"),
-            zone,
-            version,
-            weight,
+            namespace=client.namespace,
+            service=service,
+            session=0,
+            instance=instance,
+            address=address,
+            port=port,
+            tags=to_str_list(tags, "tags"),
+            metadata=to_str_dict(metadata, "metadata"),
+            zone=zone,
+            version=version,
+            weight=weight,
         )
 
     async def drain(self, seconds: float) -> None:

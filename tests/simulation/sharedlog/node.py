@@ -94,7 +94,7 @@ class SharedNode:
             self.replica,
             cast(Any, None),
             cast(Any, self._environment),
-            group=cast(Any, self),
+            cluster=cast(Any, self),
             commit=cast(Any, None),
             after_apply=lambda: None,
             on_failure=self.on_failure,
@@ -240,7 +240,7 @@ class SharedNode:
             self.on_failure(error)
         self._loop.schedule()
 
-    # What the loop asks of a group.
+    # What the loop asks of a cluster view.
 
     def gather(self) -> None:
         """Nothing waits for a leader."""
