@@ -40,7 +40,7 @@ class Background:
             start_new_session=True,
         )
 
-    def block_until(self, text: str) -> str:
+    def until(self, text: str) -> str:
         """Read up to the line in which there is a text; gives what was read."""
         assert self._process.stdout is not None
         read = ""
