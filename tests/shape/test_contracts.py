@@ -19,7 +19,7 @@ from tests.shape.source import ROOT
 RULES = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"]
 LAYERS = next(c["layers"] for c in RULES["contracts"] if c["type"] == "layers")
 PACKAGES = re.findall(r"\w+", " ".join(LAYERS))
-STATE = ("machine", "grants", "access", "sessions", "keyspace")
+STATE = ("machine", "grants", "permissions", "sessions", "keyspace")
 ENGINES = ("raft", "shared", "shared/core", "etcd", "postgres")
 MODULES = [
     *(f"coordinator/{package}/__init__.py" for package in PACKAGES),
