@@ -11,10 +11,10 @@ from coordinator_sdk.errors import NotApplied, PermissionDenied
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import Put, Watch
-from tests.api.auth.walk import OPERATIONS, Walk, asked, guarded_routes
+from tests.api.login.walk import OPERATIONS, Walk, asked, guarded_routes
 from tests.api.people import ROOT, Person, allow, propose
 from tests.promises.members import AnyMembers, serving
-from tests.state.access import people
+from tests.state.permissions import people
 from tests.support.cluster import guard
 from tests.support.requests import body_of
 from tests.support.users import COST, KEYS, PASSWORD, Guarded

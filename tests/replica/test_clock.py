@@ -11,7 +11,7 @@ from coordinator_sdk.protocol.auth import ApiKeyCreate, UserGrantRole
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.replica.durations import DAY_MS, HOUR_MS, YEAR_MS, keep_writing
-from tests.state.access.people import allow, guarded, who
+from tests.state.permissions.people import allow, guarded, who
 from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 

@@ -30,13 +30,13 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/api/limits/test_large_changes.py::"
     "test_every_protocol_pauses_while_the_budget_is_full": SIZE,
     "tests/server/http/test_protocol.py::test_a_client_that_never_reads_is_disconnected": SIZE,
-    "tests/api/auth/test_cluster_logout.py::"
+    "tests/api/login/test_cluster_logout.py::"
     "test_a_member_without_a_leader_reports_the_failure": NO_PEERS,
-    "tests/api/auth/test_cluster_logout.py::"
+    "tests/api/login/test_cluster_logout.py::"
     "test_a_simple_token_stays_revoked_after_its_logout_has_expired": NO_PEERS,
-    "tests/api/auth/test_cluster_logout.py::"
+    "tests/api/login/test_cluster_logout.py::"
     "test_a_cut_off_member_serves_only_serializable_reads_after_a_logout": NO_PEERS,
-    "tests/api/auth/test_restored.py": NO_LOG,
+    "tests/api/login/test_restored.py": NO_LOG,
     "tests/api/limits/test_slow_clients.py::test_large_reads_pause_until_the_client_reads": SIZE,
     "tests/operations/test_status_feed.py::"
     "test_a_follower_reports_the_status_of_all_members": NO_LEADER,

@@ -19,7 +19,9 @@ from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
 from coordinator_sdk.protocol.frames import Failure
-from tests.api.auth.walk import (
+from tests.api.credentials.forgeries import forgeries
+from tests.api.credentials.keys import private_pem, rsa_key, written
+from tests.api.login.walk import (
     OPEN,
     OPEN_OPERATIONS,
     OPERATIONS,
@@ -27,8 +29,6 @@ from tests.api.auth.walk import (
     asked,
     guarded_routes,
 )
-from tests.api.credentials.forgeries import forgeries
-from tests.api.credentials.keys import private_pem, rsa_key, written
 from tests.support.open_operations import ANYBODY
 from tests.support.requests import body_of
 from tests.support.users import Guarded, guarded

@@ -19,7 +19,7 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
 from coordinator_sdk.protocol.kv import Compact, LeaseGrant, Put
 from tests.replica.commands import MEETING
-from tests.state.access.people import ROOT, allow, both, guarded, who
+from tests.state.permissions.people import ROOT, allow, both, guarded, who
 from tests.support.stepped import SteppedMember, state_of
 
 NAMES = st.sampled_from(["a", "b", "root"])

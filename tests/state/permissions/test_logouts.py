@@ -19,7 +19,7 @@ from coordinator.wire.command import LogoutsExpire, TokenRevoke
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.kv import Put
-from tests.state.access.people import allow, guarded, who
+from tests.state.permissions.people import allow, guarded, who
 from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 

@@ -55,7 +55,7 @@ from coordinator_sdk.protocol.services import (
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicCreate, TopicPublish
 from tests.replica.commands import a_struct
-from tests.state.access.people import ROOT, allow, both, guarded, read, who, write
+from tests.state.permissions.people import ROOT, allow, both, guarded, read, who, write
 from tests.support.stepped import SteppedMember, state_of
 
 BODIES = sorted(Machine(DOMAINS).applies, key=lambda kind: kind.__name__)
