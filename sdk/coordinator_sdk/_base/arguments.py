@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import Any, Protocol, runtime_checkable
+from typing import Any, Protocol, overload, runtime_checkable
 
 from ..errors import InvalidRequest
 from ..protocol.kv import FROM_KEY, Guard, prefix_end
@@ -16,6 +16,9 @@ _TEN_YEARS_SECONDS = 315_360_000
 
 Bytes = str | bytes | bytearray | memoryview
 """Text is encoded as UTF-8."""
+
+Duration = float | timedelta
+"""A number of seconds, or a ``timedelta``."""
 
 
 @runtime_checkable
@@ -103,17 +106,36 @@ def lease_id(lease: int | Identified) -> int:
     return id
 
 
-def to_milliseconds(seconds: float, name: str) -> int:
-    """Convert seconds to whole milliseconds; a positive time becomes at least 1.
+@overload
+def to_seconds(value: Duration, name: str) -> float: ...
+@overload
+def to_seconds(value: None, name: str) -> None: ...
+def to_seconds(value: Duration | None, name: str) -> float | None:
+    """Convert a duration to seconds; None stays None.
 
     Raises:
-        InvalidRequest: It is not a number of seconds from 0 to ten years.
+        InvalidRequest: It is not a duration from 0 to ten years.
     """
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
-        raise InvalidRequest(f"{name}: expected seconds, got {seconds!r}", field=name)
-    if not 0 <= seconds <= _TEN_YEARS_SECONDS:
-        raise InvalidRequest(f"{name}: {seconds!r} is out of range", field=name)
+    return None if value is None else _bounded_seconds(value, name)
+
+
+def to_milliseconds(seconds: Duration, name: str) -> int:
+    """Convert a duration to whole milliseconds; a positive duration becomes at least 1.
+
+    Raises:
+        InvalidRequest: It is not a duration from 0 to ten years.
+    """
+    seconds = _bounded_seconds(seconds, name)
     return max(1, round(seconds * 1000)) if seconds else 0
+
+
+def _bounded_seconds(value: Duration, name: str) -> float:
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+        raise InvalidRequest(f"{name}: expected seconds or a timedelta, got {value!r}", field=name)
+    if not 0 <= seconds <= _TEN_YEARS_SECONDS:
+        raise InvalidRequest(f"{name}: {value!r} is out of range", field=name)
+    return seconds
 
 
 def since_ms(since: datetime | timedelta) -> int:
@@ -181,31 +203,38 @@ def check_non_negative_int(value: Any, name: str) -> None:
         raise InvalidRequest(f"{name}: expected a whole number, got {value!r}", field=name)
 
 
-def check_ttl(ttl: Any) -> None:
-    """Check that a TTL is a positive number of seconds.
+def check_ttl(ttl: Any) -> float:
+    """Check that a TTL is a positive duration, and return it in seconds.
 
     Raises:
         InvalidRequest: It is not.
     """
-    if to_milliseconds(ttl, "ttl") <= 0:
+    seconds = _bounded_seconds(ttl, "ttl")
+    if seconds <= 0:
         raise InvalidRequest("ttl: must be more than 0 seconds", field="ttl")
+    return seconds
 
 
-def check_seconds(value: Any, name: str) -> None:
-    """Check that a value is a positive number of seconds.
+def check_seconds(value: Any, name: str) -> float:
+    """Check that a value is a positive duration, and return it in seconds.
 
     Raises:
         InvalidRequest: It is not.
     """
-    if isinstance(value, bool) or not isinstance(value, int | float) or not value > 0:
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds > 0:
         raise InvalidRequest(f"{name}: must be positive seconds, got {value!r}", field=name)
+    return seconds
 
 
-def check_timeout(timeout: Any, name: str = "timeout") -> None:
-    """Check that a timeout is a number of seconds, or None.
+@overload
+def check_timeout(timeout: Duration, name: str = "timeout") -> float: ...
+@overload
+def check_timeout(timeout: None, name: str = "timeout") -> None: ...
+def check_timeout(timeout: Duration | None, name: str = "timeout") -> float | None:
+    """Check that a timeout is a duration or None, and return it in seconds.
 
     Raises:
         InvalidRequest: It is neither.
     """
-    if timeout is not None:
-        to_milliseconds(timeout, name)
+    return to_seconds(timeout, name)
