@@ -155,7 +155,7 @@ ci: ## What the build server runs
 	@exec .ci/run
 
 .PHONY: test-nightly
-test-nightly: ## What takes too long for `make ci`: PARTS="simulator mutations fuzzing drills programs"
+test-nightly: ## What takes too long for `make ci`: PARTS="simulator mutations fuzzing drills programs coverage"
 	@exec .ci/nightly $(PARTS)
 
 # ---------------------------------------------------------------- measuring and hunting
