@@ -32,13 +32,14 @@ def copy_checkout(folder: Path) -> None:
 
 
 @contextmanager
-def serving(programs: Path, folder: Path) -> Iterator[str]:
+def serving(programs: Path, folder: Path, *options: str) -> Iterator[str]:
     """Serve with the programs of an installation, on a free port, until the block ends."""
     url = f"http://127.0.0.1:{free_port()}"
     log = folder / "server.log"
     command: list[str | Path] = [
         *(programs / "coordinator", "serve", "--data-dir", folder / "data"),
         *("--listen-client-urls", url, "--advertise-client-urls", url),
+        *options,
     ]
     with log.open("wb") as output:
         server = subprocess.Popen(command, cwd=folder, stdout=output, stderr=output)

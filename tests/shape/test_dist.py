@@ -1,6 +1,8 @@
 """The two wheels hold what they should, and work in a venv that knows nothing of the checkout."""
 
+import asyncio
 import re
+import signal
 import sys
 import sysconfig
 import urllib.request
@@ -9,9 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.compat.etcd import CONDA, EtcdServer, etcd_program, running_etcd
 from tests.deploy.installed import copy_checkout, run, serving
 from tests.deploy.quick_start import QUICK_START
+from tests.engines.postgres.servers import open_folder
+from tests.engines.postgres.servers import programs as postgres_programs
 from tests.shape.source import ROOT, files
+from tools.postgres import LocalPostgres
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -116,6 +122,32 @@ def test_the_server_wheel_alone_runs_the_quick_start(installed: Path, tmp_path: 
             assert page.headers.get_content_type() == "text/html"
             assert b"<html" in page.read().lower()
         run(programs / "python", "-c", QUICK_START, url, cwd=tmp_path)
+
+
+def run_quick_start(installed: Path, folder: Path, *options: str) -> None:
+    """Start the installed server with these options, and run the quick start against it."""
+    with serving(installed / "bin", folder, *options) as url:
+        run(installed / "bin/python", "-c", QUICK_START, url, cwd=folder)
+
+
+def test_the_server_wheel_runs_on_postgresql(installed: Path, tmp_path: Path) -> None:
+    """The installed wheel contains everything that the PostgreSQL engine needs."""
+    with open_folder() as folder:
+        postgres = LocalPostgres(folder, postgres_programs()[-1])
+        postgres.make()
+        postgres.start("shared_buffers=16MB")
+        try:
+            options = ("--engine=postgres", f"--postgres-url={postgres.url}")
+            run_quick_start(installed, tmp_path, *options)
+        finally:
+            postgres.stop(signal.SIGQUIT)
+
+
+async def test_the_server_wheel_runs_on_etcd(installed: Path, tmp_path: Path) -> None:
+    """The installed wheel contains everything that the etcd engine needs."""
+    async with running_etcd(EtcdServer(etcd_program(ROOT, CONDA), tmp_path / "etcd")) as etcd:
+        options = ("--engine=etcd", f"--etcd-endpoints={etcd.url}")
+        await asyncio.to_thread(run_quick_start, installed, tmp_path, *options)
 
 
 def test_the_packages_install_and_uninstall_independently(
