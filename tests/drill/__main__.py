@@ -20,6 +20,7 @@ from typing import Any
 from tests.bench.measure import disk_sync, machine_facts
 from tests.drill.alone import alone
 from tests.drill.catchup import catchup
+from tests.drill.consumers import consumers
 from tests.drill.dashboard import dashboard
 from tests.drill.deploys import deploys
 from tests.drill.etcd_engine import etcd_engine
@@ -38,6 +39,7 @@ RESULTS = Path(__file__).resolve().parents[2] / "drill-results"
 DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "alone": alone,
     "catchup": catchup,
+    "consumers": consumers,
     "dashboard": dashboard,
     "deploys": deploys,
     "etcd-engine": etcd_engine,

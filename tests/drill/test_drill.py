@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.drill.consumers import consumers
 from tests.drill.deploys import deploys
 from tests.drill.disks import LoopDisk, open_disk
 from tests.drill.etcd_engine import etcd_engine
@@ -23,7 +24,6 @@ from tests.drill.partition import partition
 from tests.drill.pauses import pauses
 from tests.drill.powercut import powercut
 from tests.drill.toolbox import toolbox
-from tests.drill.workers import workers
 
 FORGETFUL = """
 import os, signal, sys
@@ -139,7 +139,7 @@ async def test_the_toolbox_keeps_its_promises_among_faults(tmp_path: Path):
 async def test_messages_are_handled_once_among_faults(tmp_path: Path):
     """While members and workers are killed, stopped and cut off, groups handle every message, none
     is acknowledged twice, and each message's effects are there once, in order per key."""
-    report = await workers(tmp_path, seconds=15, seed=1)
+    report = await consumers(tmp_path, seconds=15, seed=1)
     assert report["violations"] == []
     assert report["acknowledged"] > 0
 

@@ -1,63 +1,41 @@
-"""The verdict on consumer groups finds each kind of broken promise."""
-
-from __future__ import annotations
+"""The drill of background work: its verdict detects each fault, and its short form passes."""
 
 import pytest
 
-from tests.chaos.load import Change
-from tests.drill.__main__ import main
-from tests.drill.group_worker import GROUPS
-from tests.drill.workers import check_notes, check_order, effects
+from coordinator_sdk.sessions import DEFAULT_TTL
+from tests.drill.workers import Entry, check_runs, check_stop, workers
 
-MESSAGES = [("work.near", 1), ("work.near", 2)]
-GOOD = [
-    f"{what} {group} {topic} {sequence}"
-    for group in GROUPS
-    for topic, sequence in MESSAGES
-    for what in ("begun", "acknowledged")
-]
-
-
-def test_unhandled_messages_are_found() -> None:
-    """A message that a group never began to handle is found; a redelivered one is no fault."""
-    again = "begun in-order work.near 2"
-    assert check_notes(MESSAGES, [*GOOD, again]) == []
-    notes = [note for note in GOOD if note != again]
-    assert check_notes(MESSAGES, notes) == ["in-order work.near 2 was never handled"]
-
-
-def test_messages_that_were_acknowledged_twice_are_found() -> None:
-    """A message whose acknowledgement was confirmed to two workers is found."""
-    notes = [*GOOD, "acknowledged any-order work.near 1"]
-    assert check_notes(MESSAGES, notes) == ["any-order work.near 1 was acknowledged 2 times"]
+BEGUN = Entry(1.0, "begun", "run", "2000")
 
 
 @pytest.mark.parametrize(
-    ("numbers", "violation"),
+    ("journal", "violations"),
     [
-        ([1, 2, 3], None),
-        ([1, 3, 2], "3 where 2 belongs"),
-        ([1, 2, 2, 3], "2 where 3 belongs"),
-        ([1, 2], "None where 3 belongs"),
-        ([1, 2, 3, 3], "3 where None belongs"),
+        ([BEGUN, Entry(6.0, "done", "run", "2000")], []),
+        ([BEGUN, Entry(4.0, "cancelled", "run", "2000")], []),
+        ([BEGUN, Entry(6.0, "cancelled", "run", "2000")], ["run 2000 was cancelled by a restart"]),
+        ([BEGUN], ["run 2000 was cut off by a restart"]),
     ],
 )
-def test_effects_that_are_missing_doubled_or_out_of_order_are_found(
-    numbers: list[int], violation: str | None
-) -> None:
-    """The effects of a customer's messages are compared number by number."""
-    history: list[Change] = [
-        (revision, b"workers/effects/ada", b"%d" % number)
-        for revision, number in enumerate(numbers, 1)
-    ]
-    expected = [] if violation is None else [f"writes of ada: {violation}"]
-    assert check_order("writes", {"ada": 3}, effects(history)) == expected
+def test_work_that_a_restart_interrupts_is_detected(journal, violations):
+    """Work that is cancelled after SIGTERM, or never ends, is a violation."""
+    assert check_stop(5.0, journal) == violations
 
 
-def test_seconds_is_refused_for_a_drill_without_a_duration(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    """``--seconds`` for a drill whose length is given otherwise is refused."""
-    with pytest.raises(SystemExit):
-        main(["fuzz", "--seconds", "5"])
-    assert "fuzz takes no --seconds" in capsys.readouterr().err
+def test_lost_and_repeated_runs_are_detected():
+    """A run may be lost only after it has begun, and may begin only once."""
+    assert check_runs({2000: "lost"}, [BEGUN]) == []
+    assert check_runs({2000: "lost"}, []) == ["run 2000 is lost without having begun"]
+    assert check_runs({2000: "done"}, [BEGUN, BEGUN]) == ["run 2000 began 2 times"]
+
+
+@pytest.mark.slow
+@pytest.mark.process
+@pytest.mark.timeout(400)
+async def test_background_work_survives_deploys_and_outages(tmp_path):
+    """With default settings, restarts, a failing dependency and an outage lose no work."""
+    report = await workers(
+        tmp_path, restarts=3, dependency_seconds=3, outage_seconds=1.2 * DEFAULT_TTL
+    )
+    assert report["violations"] == []
+    assert report["ended_after_sigterm"] > 0
