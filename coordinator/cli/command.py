@@ -16,6 +16,7 @@ from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.help import GLOBAL_FLAGS, HelpfulParser
 from coordinator.cli.values import seconds
 from coordinator_sdk import TLS, Client
+from coordinator_sdk._workers.registry import DEFAULT_GRACE
 from coordinator_sdk.credentials import Credential, Password
 
 DEFAULT_ADDRESS = "127.0.0.1:2379"
@@ -296,6 +297,8 @@ class Signals:
         self.number = 0
         self._task: asyncio.Task[Any] | None = None
         self._caught: asyncio.Queue[int] | None = None
+        self._drain: Callable[[], Awaitable[None]] | None = None
+        self._draining: asyncio.Future[None] | None = None
 
     def install(self) -> None:
         """Install the handlers; signals cancel the task that calls this."""
@@ -309,12 +312,39 @@ class Signals:
         self._caught = asyncio.Queue()
         return self._caught
 
+    def drain_first(self, drain: Callable[[], Awaitable[None]]) -> None:
+        """Await ``drain`` before SIGTERM cancels the command; any further signal cancels at once."""
+        self._drain = drain
+
     def _on_signal(self, number: int) -> None:
-        self.number = number
+        is_first, self.number = not self.number, number
         if self._caught is not None:
             self._caught.put_nowait(number)
-        elif self._task is not None:
+        elif self._draining is not None:
+            self._draining.cancel()
+        elif is_first and number == signal.SIGTERM and self._drain is not None:
+            self._draining = asyncio.ensure_future(self._drain())
+            self._draining.add_done_callback(self._cancel_command)
+        else:
+            self._cancel_command()
+
+    def _cancel_command(self, _: object = None) -> None:
+        self._draining = None
+        if self._task is not None:
             self._task.cancel()
+
+
+def worker_flags(parser: Parser) -> None:
+    """Add the flags of a command that runs another one for each item of work."""
+    parser.add_argument(
+        "--grace",
+        type=seconds,
+        default=DEFAULT_GRACE,
+        help=f"how long a running command may take to finish after SIGTERM [{DEFAULT_GRACE:g}s]",
+    )
+    parser.add_argument(
+        "--time-limit", type=seconds, help="stop a command that runs longer; no limit by default"
+    )
 
 
 class ReadOptions(TypedDict):
@@ -407,7 +437,7 @@ class Context:
             endpoints: The members to connect to; by default, those of the command line.
             waits: Whether connecting waits for the cluster.
         """
-        return Client(
+        client = Client(
             *(endpoints or self.endpoints),
             tls=self.tls or TLS(),
             auth=self.credential,
@@ -415,6 +445,16 @@ class Context:
             timeout=self.command_timeout,
             namespace=self.namespace,
         )
+        client._link.workers.handles_sigterm = False  # `Signals` does.
+        return client
+
+    def worker_client(self) -> Client:
+        """Create a client whose workers SIGTERM drains; the command needs `worker_flags`."""
+        client = self.client()
+        workers = client._link.workers
+        workers.grace = self.flags.grace
+        self.signals.drain_first(lambda: workers.drain_for_signal(is_held=True))
+        return client
 
     def prepare(self) -> None:
         """Ask for passwords at the terminal before anything else starts."""

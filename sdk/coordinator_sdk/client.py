@@ -10,7 +10,7 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from ._base.arguments import check_seconds, to_milliseconds
+from ._base.arguments import check_seconds, to_seconds
 from ._base.unused_warnings import warn_if_unused
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
@@ -18,6 +18,9 @@ from ._connection.events import Journal
 from ._connection.identity import Prover
 from ._connection.tls import Trust
 from ._parts.part import ClientPart, lazy_part
+from ._workers import sigterm
+from ._workers.registry import DEFAULT_GRACE, Workers
+from ._workers.worker import grace_after
 from .credentials import TLS, Credential, credential_of, tls_of
 from .errors import ClientClosed, InvalidRequest
 from .kv import KV
@@ -27,7 +30,7 @@ from .sessions import Sessions
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from ._base.arguments import Bytes
+    from ._base.arguments import Bytes, Duration
     from ._connection.events import ClientEvent, Telemetry
     from ._connection.leader_search import Leaderless
     from .auth import Auth
@@ -133,12 +136,13 @@ class Client:
         *endpoints: str,
         tls: TLS | None = None,
         auth: Credential | None = None,
-        connect_timeout: float = 5.0,
-        timeout: float | None = 30.0,
+        connect_timeout: Duration = 5.0,
+        timeout: Duration | None = 30.0,
         namespace: str = "default",
         retry: RetryPolicy | None = None,
         on_event: Callable[[ClientEvent], object] | None = None,
         telemetry: Sequence[Telemetry] = (),
+        grace: Duration = DEFAULT_GRACE,
     ) -> None:
         """Create a client; nothing is sent yet.
 
@@ -162,13 +166,16 @@ class Client:
                 ordinary function runs in its own thread, an asynchronous one in the client's event
                 loop.
             telemetry: Collectors of traces and metrics; see `coordinator_sdk.telemetry`.
+            grace: Seconds that running handlers, scheduled runs and jobs get to finish when the
+                client is closed or the process receives SIGTERM.
 
         Raises:
             InvalidRequest: An endpoint, a number or a credential is invalid.
         """
-        to_milliseconds(connect_timeout, "connect_timeout")
+        connect_timeout = to_seconds(connect_timeout, "connect_timeout")
         if timeout is not None:
-            check_seconds(timeout, "timeout")
+            timeout = check_seconds(timeout, "timeout")
+        self._grace = to_seconds(grace, "grace")
         self._policy = RetryPolicy(deadline=timeout) if retry is None else retry
         self._connect_timeout = connect_timeout
         self._endpoints = endpoints_of(endpoints)
@@ -212,6 +219,7 @@ class Client:
         )
         client = weakref.ref(self)
         link.make_successor = lambda: _dereference(client)._replace_link()
+        link.workers = Workers(link, self._grace, lambda: _dereference(client)._end_sessions())
         return link
 
     def _replace_link(self) -> ClusterConnection:
@@ -245,22 +253,49 @@ class Client:
         finally:
             self._start_workers()
 
-    async def close(self) -> None:
-        """End the client's sessions and close its connections; takes at most a second."""
+    async def close(self, *, grace: Duration | None = None) -> None:
+        """Stop the client's workers, end its sessions and close its connections.
+
+        Workers take no more work. Running handlers, scheduled runs and jobs may finish within the
+        grace period, and can use the client meanwhile; then they are cancelled. A handler that
+        calls this is not waited for. The rest takes about a second at most.
+
+        Args:
+            grace: The grace period in seconds; by default the client's.
+        """
+        seconds = to_seconds(grace, "grace")
         if self._link.runs_elsewhere():
-            there = asyncio.run_coroutine_threadsafe(self.close(), self._link.own_loop)
+            there = asyncio.run_coroutine_threadsafe(self.close(grace=grace), self._link.own_loop)
             await asyncio.wrap_future(there)
         elif not self._link.closed:
-            self._link.closing = True
             try:
-                for part in self._parts:
-                    await part._stop_workers(CLOSE_SECONDS)
-                for part in self._parts:  # Handlers may use rate limits until they have ended.
-                    part._settle()
-                await self.sessions.close(CLOSE_SECONDS)
+                await self._drain_for_close(seconds)
             finally:
-                await self._link.stop()
-                await self._journal.close()
+                await self._disconnect()
+
+    async def _drain_for_close(self, grace: float | None) -> None:
+        # The workers of an earlier event loop have ended with it.
+        if not self._link.is_elsewhere():
+            await self._link.workers.drain_for_close(grace)
+
+    async def _disconnect(self) -> None:
+        if self._link.closed:  # Another caller of `close` was quicker.
+            return
+        try:
+            await self._end_sessions()
+        finally:
+            await self._link.stop()
+            await self._journal.close()
+            sigterm.update()
+
+    async def _end_sessions(self) -> None:
+        """Release everything that the client holds, after its workers have been drained."""
+        self._link.closing = True
+        for part in self._parts:
+            await part._stop_workers(CLOSE_SECONDS)
+        for part in self._parts:  # Handlers may use rate limits until they have ended.
+            part._settle()
+        await self.sessions.close(CLOSE_SECONDS)
 
     def cache(
         self,
@@ -339,7 +374,7 @@ class Client:
         return await self.connect()
 
     async def __aexit__(self, *exc: object) -> None:
-        await self.close()
+        await self.close(grace=grace_after(*exc))
 
     def __del__(self, warn: Callable[..., None] = warnings.warn) -> None:
         link = getattr(self, "_link", None)  # Missing if `__init__` raised.

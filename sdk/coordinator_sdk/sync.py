@@ -42,6 +42,7 @@ from . import services as _services
 from . import sessions as _sessions
 from . import shares as _shares
 from . import topics as _topics
+from ._base.arguments import Duration, to_seconds
 from ._base.decorators import wrap_in_with
 from ._base.work import Work, enclosing_jobs
 from ._blocking.config import LiveConfig, follow
@@ -75,6 +76,7 @@ from ._blocking.wrappers import (
 from ._grants.grants import Grant as _Grant
 from ._grants.grants import Held as _Held
 from ._streaming.key_events import Event
+from ._workers.worker import grace_after
 from .errors import ClientClosed
 from .protocol.elections import ElectionChange
 from .protocol.frames import Header
@@ -769,13 +771,14 @@ class Client(SyncWrapper[_client.Client]):
         try:
             self._portal.connect()
         except BaseException:
-            self.close()
+            self.close(grace=0)
             raise
         return self
 
-    def close(self) -> None:
-        """End the client's sessions, connections and thread; takes a second at most."""
-        self._portal.close()
+    @documented_like(_client.Client.close)
+    def close(self, *, grace: Duration | None = None) -> None:
+        """See the asynchronous method."""
+        self._portal.close(to_seconds(grace, "grace"))
 
     def _prepare_exit(self) -> Callable[..., None]:
         self._portal.is_entered = True
@@ -784,7 +787,7 @@ class Client(SyncWrapper[_client.Client]):
         return leave
 
     def _exit_directly(self, *exc: object) -> None:
-        self.close()
+        self.close(grace=grace_after(*exc))
 
     def __enter__(self) -> Self:
         return self.connect()
@@ -800,7 +803,7 @@ def _make_client(*endpoints: str, **options: Any) -> _client.Client:
 
 
 def _close(portal: Portal, *exc: object) -> None:
-    portal.close()
+    portal.close(grace_after(*exc))
 
 
 # Names of earlier releases, which programs may still use.

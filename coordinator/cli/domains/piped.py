@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import re
 import shutil
@@ -14,6 +15,9 @@ from coordinator.cli.errors import CommandError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+
+KILL_AFTER_SECONDS = 5.0
+"""How long a command that is being stopped may ignore SIGTERM before it is killed."""
 
 
 def require_program(program: str) -> None:
@@ -67,7 +71,21 @@ async def run_piped(
         output, _ = await process.communicate(payload)
     except asyncio.CancelledError:
         if process.returncode is None:
-            os.killpg(process.pid, signal.SIGTERM)
-            await process.wait()
+            await _stop(process)
         raise
     return await exit_status(process), output or b""
+
+
+async def _stop(process: asyncio.subprocess.Process) -> None:
+    """End a command and its children, and wait for that even if the caller is cancelled again."""
+
+    def send(number: int) -> None:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, number)
+
+    send(signal.SIGTERM)
+    killing = asyncio.get_running_loop().call_later(KILL_AFTER_SECONDS, send, signal.SIGKILL)
+    while process.returncode is None:
+        with contextlib.suppress(asyncio.CancelledError):  # The caller raises the first one.
+            await process.wait()
+    killing.cancel()

@@ -86,11 +86,16 @@ class Work:
 
 
 async def call_in_thread(
-    function: Callable[[], object], name: str, *, is_daemon: bool | None = None
+    function: Callable[[], object],
+    name: str,
+    *,
+    is_daemon: bool | None = None,
+    on_end: Callable[[], None] | None = None,
 ) -> None:
     """Call a function in a new thread; the loop's small executor is needed for DNS lookups.
 
-    With ``is_daemon``, the process does not wait for the thread when it exits.
+    With ``is_daemon``, the process does not wait for the thread when it exits. ``on_end`` is
+    called in the event loop when the thread has ended, even if this call was cancelled.
 
     Raises:
         RuntimeError: Replaces an exception that would stop or confuse the event loop, such as
@@ -100,6 +105,8 @@ async def call_in_thread(
     ended: asyncio.Future[None] = loop.create_future()
 
     def settle(error: BaseException | None) -> None:
+        if on_end is not None:
+            on_end()
         if ended.done():
             return
         if error is None:
@@ -125,7 +132,10 @@ async def call_in_thread(
             loop.call_soon_threadsafe(settle, error)
 
     target = copy_context().run
-    threading.Thread(target=target, args=(run,), name=name, daemon=is_daemon).start()
+    try:
+        threading.Thread(target=target, args=(run,), name=name, daemon=is_daemon).start()
+    except RuntimeError as error:  # The process cannot have another thread.
+        settle(error)
     await ended
 
 

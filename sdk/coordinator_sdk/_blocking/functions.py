@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from functools import partial
 from threading import Thread
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._base.work import Work, call_in_thread, check_function
+from .._base.work import Work, check_function
+from .._workers.slot import run_in_thread
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,7 +35,7 @@ def run_on_schedule(
         work = Work(function, is_async=False)
 
         async def call(run: Any) -> None:
-            await call_in_thread(partial(work.call, wrap(run)), run.name)
+            await run_in_thread(partial(work.call, wrap(run)), run.name)
 
         _register(portal, lambda client: client.schedules.every(*args, **options)(call))
         return function
@@ -50,7 +52,7 @@ def handle_messages(
         check_function(function, is_async=False)
 
         async def call(message: Any) -> None:
-            await call_in_thread(partial(function, wrap(message)), f"handler-{message.topic}")
+            await run_in_thread(partial(function, wrap(message)), f"handler-{message.topic}")
 
         _register(portal, lambda client: client.topics.handler(*args, **options)(call))
         return function
@@ -68,7 +70,7 @@ def run_workers(work: Callable[[], None], workers: int) -> None:
         except Exception as error:  # All workers fail for the same reason.
             errors.append(error)
 
-    threads = [Thread(target=run, daemon=True) for _ in range(workers)]
+    threads = [Thread(target=copy_context().run, args=(run,), daemon=True) for _ in range(workers)]
     for thread in threads:
         thread.start()
     for thread in threads:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import contextlib
 import sys
 import threading
 import time
@@ -12,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from .._connection.process import PROCESS
+from .._workers import sigterm
 from ..errors import ClientClosed
 from .background import Background, ClientThread, closed_error
 
@@ -99,7 +101,7 @@ class Portal:
             raise ClientClosed("the interpreter is shutting down: nothing can be sent any more")
         background = Background()
         try:
-            background.on_collected(self, partial(background.end, client.close))
+            background.on_collected(self, partial(background.end, _closer_of(client)))
             background.thread.start()
             _close_at_exit_of_child()
             _open_portals.add(self)
@@ -110,7 +112,7 @@ class Portal:
             self._background = None
             if background.thread.ident is None:
                 background.loop.close()
-            background.end(client.close)
+            background.end(_closer_of(client))
             if isinstance(error, RuntimeError):  # say, in a process that is exiting
                 raise ClientClosed(f"cannot start the client's thread: {error}") from None
             raise
@@ -120,10 +122,11 @@ class Portal:
         background = self.background()
         background.run(self.client.connect)
         self.is_connected = True
+        sigterm.update()
 
     def closer(self) -> Callable[[], None]:
         """Return a function that closes the client, and does not keep this portal alive."""
-        return partial(self.background().end, self.client.close)
+        return partial(self.background().end, _closer_of(self.client))
 
     def run(
         self,
@@ -140,6 +143,8 @@ class Portal:
         if not self.is_connected:
             background.run(self.client._reach)
             self.is_connected = True
+        # Workers are created in the client's thread, which cannot install a signal handler.
+        sigterm.update()
         return background.run(work, undo, must_finish=must_finish)
 
     def run_now(self, work: Callable[[], T]) -> T:
@@ -153,18 +158,27 @@ class Portal:
                 if self._background is None:
                     return work()
         run: Any = self.background().run
-        return cast("T", run(work))
+        result = run(work)
+        sigterm.update()
+        return cast("T", result)
 
-    def close(self) -> None:
-        """Close the client, and wait for the end of its thread."""
-        self.leave()
+    def close(self, grace: float | None = None) -> None:
+        """Drain the client's workers, close it, and wait for the end of its thread."""
+        background = self._background
+        try:
+            if grace != 0 and background and not (background.is_inherited or self.is_closed):
+                with contextlib.suppress(ClientClosed):
+                    background.run(partial(self.client._drain_for_close, grace))
+        finally:
+            self.leave()
         self.join(JOIN_SECONDS)
+        sigterm.update()
 
     def leave(self) -> None:
         """Start closing the client, without waiting."""
         background = self._background
         if background is not None and not background.is_inherited:
-            background.end(self.client.close)
+            background.end(_closer_of(self.client))
         self.is_closed = True
 
     def join(self, within: float) -> None:
@@ -179,9 +193,14 @@ class Portal:
         background = self._background
         if background is None or self.is_closed or background.is_inherited or sys.is_finalizing():
             return
-        background.end(self.client.close)
+        background.end(_closer_of(self.client))
         if not self.is_entered:
             warn(f"unclosed {self.client!r}: use it in `with`, or close() it", ResourceWarning, 2)
+
+
+def _closer_of(client: Client) -> Callable[[], Coroutine[Any, Any, None]]:
+    """Return a function that closes a client without a grace period."""
+    return partial(client.close, grace=0)
 
 
 _open_portals: weakref.WeakSet[Portal] = weakref.WeakSet()
@@ -200,6 +219,7 @@ def _close_at_exit_of_child() -> None:
 
 def _close_all() -> None:
     """Close all open clients at exit, unless another thread may still use them."""
+    sigterm.wait_for_held_signal()
     for thread in threading.enumerate():
         if thread is not threading.current_thread() and not isinstance(thread, ClientThread):
             return

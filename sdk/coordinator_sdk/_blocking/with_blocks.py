@@ -14,6 +14,7 @@ from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast
 
+from .._workers.slot import CallerMark
 from ..errors import CoordinatorError
 from .wrappers import Attribute, SyncWrapper
 
@@ -179,8 +180,13 @@ class MessageBlock(WithBlock):
     """The ``with`` of a message or request; how it ends decides whether that was handled."""
 
     def __init__(self, background: Background, message: ReceivedMessage | Question) -> None:
-        super().__init__(background, message.__aenter__, self._settle)
+        super().__init__(background, self._begin, self._settle)
         self._message = message
+        self._mark = CallerMark()
+
+    async def _begin(self) -> None:
+        await self._message.__aenter__()
+        self._mark.adopt()
 
     async def _settle(self) -> None:
         if self.has_exited:

@@ -14,6 +14,8 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any, Self
 
+from .._workers.sigterm import is_loop_handler
+
 if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
@@ -26,6 +28,9 @@ class HeldSignal:
     further signals are ignored while one is held. Does nothing where signals cannot be caught: on
     Windows, and outside the main thread.
     """
+
+    drains_workers = True
+    """Keeps the workers' own handler from wrapping this one, which would delay it."""
 
     def __init__(self, on_signal: Callable[[], None]) -> None:
         """Prepare to catch the signal.
@@ -67,21 +72,13 @@ class HeldSignal:
         if handler in (None, signal.SIG_IGN):  # None: set outside Python, so it can't be restored
             return self
         self._previous_handler = handler
-        if _is_loop_handler(handler):
+        if is_loop_handler(handler):
             self._wakeup_filter = _WakeupFilter(self._loop)
         signal.signal(signal.SIGTERM, self._on_sigterm)
         return self
 
     def __exit__(self, *exc: object) -> None:
         self._restore()
-
-
-def _is_loop_handler(handler: Any) -> bool:
-    """Whether a handler was set by ``loop.add_signal_handler``, and does nothing itself."""
-    module = getattr(handler, "__module__", None) or ""
-    return module.startswith("asyncio.") or isinstance(
-        getattr(handler, "__self__", None), asyncio.AbstractEventLoop
-    )
 
 
 class _WakeupFilter:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from contextvars import copy_context
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
+
+from .._workers.slot import enclosing_slots, leave_slots
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,16 +52,28 @@ class WorkerPart(ClientPart):
         """Start a task now if the client is connected, and whenever it gets a new connection."""
         self._starters.append(start)
         if self._served is self._link:
-            self._worker_tasks.append(start())
+            self._start_task(start)
+
+    def _start_task(self, start: Callable[[], asyncio.Task[None]]) -> None:
+        workers = self._link.workers
+        if not workers.is_stopping:
+            workers.expect_workers()
+            context = copy_context()
+            context.run(leave_slots)  # A handler may register another one.
+            self._worker_tasks.append(context.run(start))
 
     def _start_workers(self) -> None:
         """Start all tasks; called when the client has connected."""
         if self._served is not self._link:
             self._served = self._link
-            self._worker_tasks = [start() for start in self._starters]
+            self._worker_tasks = []
+            for start in self._starters:
+                self._start_task(start)
 
     async def _stop_workers(self, within: float) -> None:
         """Cancel the tasks, and wait up to ``within`` seconds for them to clean up."""
+        if enclosing_slots():
+            return  # The caller may belong to one of them; they end with the connection.
         # The tasks of an earlier event loop have ended with it.
         loop, caller = asyncio.get_running_loop(), asyncio.current_task()
         tasks = [

@@ -1,0 +1,131 @@
+"""All workers of one client, which stop together."""
+
+from __future__ import annotations
+
+import asyncio
+import weakref
+from typing import TYPE_CHECKING
+
+from . import sigterm
+from .slot import Slot, enclosing_slots, finish_slots, leave_slots
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from .._connection.connection import ClusterConnection
+    from .worker import Worker
+
+DEFAULT_GRACE = 20.0
+"""The default grace period in seconds; Kubernetes kills a process 30 s after SIGTERM."""
+
+
+class Workers:
+    """The workers of one connection.
+
+    Attributes:
+        grace: The client's grace period, in seconds.
+        slots: The occupied slots of all workers.
+        is_stopping: Whether the workers must take no more items.
+        is_closing: Whether they stop because the client is being closed.
+        handles_sigterm: Whether SIGTERM stops them; off in programs that do that themselves.
+    """
+
+    def __init__(
+        self, link: ClusterConnection, grace: float, end_sessions: Callable[[], Awaitable[None]]
+    ) -> None:
+        self.grace = grace
+        self.slots: set[Slot] = set()
+        self.is_stopping = False
+        self.is_closing = False
+        self.handles_sigterm = True
+        self._link = weakref.ref(link)
+        self._end_sessions = end_sessions
+        self._workers: weakref.WeakSet[Worker] = weakref.WeakSet()
+        self._has_functions = False
+        self._drains = 0
+        self._drained = asyncio.Event()
+        self._drained.set()
+        self._signal_passed = asyncio.Event()
+        self._signal_passed.set()
+
+    def add(self, worker: Worker) -> None:
+        """Register a worker."""
+        self._workers.add(worker)
+        self._watch_sigterm()
+
+    def discard(self, worker: Worker) -> None:
+        """Unregister a worker."""
+        self._workers.discard(worker)
+        sigterm.update()
+
+    def expect_workers(self) -> None:
+        """Note that tasks have been started which will register workers."""
+        self._has_functions = True
+        self._watch_sigterm()
+
+    def _watch_sigterm(self) -> None:
+        if self.handles_sigterm:
+            sigterm.watch(self)
+
+    @property
+    def is_active(self) -> bool:
+        """Whether there is anything for SIGTERM to stop."""
+        link = self._link()
+        if link is None or link.closed:
+            return False
+        return bool(self._has_functions or self._workers or self.slots)
+
+    @property
+    def running_loop(self) -> asyncio.AbstractEventLoop | None:
+        """The event loop of the workers, if it is running and the client is open."""
+        link = self._link()
+        if link is None or link.closed or not link.is_begun or not link.own_loop.is_running():
+            return None
+        return link.own_loop
+
+    async def drain(self, grace: float | None = None) -> None:
+        """Stop all workers as `Worker.stop` does; the client stays usable."""
+        self.is_stopping = True
+        self._drains += 1
+        self._drained.clear()
+        try:
+            workers = list(self._workers)
+            for worker in workers:
+                worker.stop_taking()
+            await finish_slots(self.slots, self.grace if grace is None else grace)
+            for worker in workers:
+                await worker.wait_for_idle_lanes()
+        finally:
+            self._drains -= 1
+            if not self._drains:
+                self._drained.set()
+
+    async def drain_for_close(self, grace: float | None) -> None:
+        """Drain the workers of a client that is being closed."""
+        self.is_closing = True
+        await self.drain(grace)
+        if grace != 0 and not enclosing_slots():
+            # Otherwise the program could exit before its own handler has seen the signal.
+            await self._signal_passed.wait()
+
+    async def wait_until_drained(self) -> None:
+        """Wait until no drain is in progress, and no SIGTERM is being held."""
+        await self._drained.wait()
+        await self._signal_passed.wait()
+
+    # ------------------------------------------------------------- called by `sigterm`
+
+    async def drain_for_signal(self, is_held: bool) -> None:
+        """Drain the workers; if the signal is held, readers wait for `signal_passed`."""
+        leave_slots()
+        if is_held:
+            self._signal_passed.clear()
+        await self.drain()
+
+    async def end_sessions(self) -> None:
+        """Release what the client holds, because the process is about to end."""
+        await self._end_sessions()
+
+    def signal_passed(self) -> None:
+        """Note that the program's own handler has got the signal."""
+        self._signal_passed.set()

@@ -1,0 +1,197 @@
+"""On SIGTERM, drain the workers of all clients, and then let the signal take its usual effect.
+
+The handler is installed only while there are workers, and only from the main thread. It wraps the
+program's own handler, which runs after the drain. A handler of ``loop.add_signal_handler`` cannot
+be delayed, because the loop learns of the signal through a socket; it runs during the drain.
+"""
+
+from __future__ import annotations
+
+import _thread
+import asyncio
+import atexit
+import concurrent.futures
+import contextlib
+import os
+import signal
+import sys
+import threading
+import time
+import weakref
+from typing import TYPE_CHECKING, Any
+
+from .._connection.process import PROCESS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+    from types import FrameType
+
+    from .registry import Workers
+
+MARGIN_SECONDS = 2.0
+"""How long the signal is held beyond the grace period if an event loop does not respond."""
+POLL_SECONDS = 0.1
+"""How often a drain checks whether the event loop that it waits for has ended."""
+
+
+class _State:
+    """What this process knows about its workers and the signal.
+
+    Attributes:
+        watched: The clients' workers. Replaced, never changed, so that a signal handler can read it.
+        is_new: Whether a worker has been added since the main thread last looked.
+        handler: The handler that was installed last.
+        draining: The workers for which the signal is being held.
+        is_drained: Whether they have finished, so that the next signal is passed on.
+    """
+
+    def __init__(self) -> None:
+        self.handler: _Handler | None = None
+        self.reset()
+
+    def reset(self) -> None:
+        """Forget all workers; those of a parent process are not the child's to drain."""
+        self.lock = threading.RLock()
+        self.watched: tuple[weakref.ref[Workers], ...] = ()
+        self.is_new = False
+        self.draining: list[Workers] = []
+        self.is_drained = False
+
+    def active(self) -> list[Workers]:
+        """Return the workers of the clients that have any."""
+        return [each for ref in self.watched if (each := ref()) is not None and each.is_active]
+
+
+_state = _State()
+PROCESS.after_fork(_state.reset)
+
+
+def watch(workers: Workers) -> None:
+    """Drain these workers on SIGTERM."""
+    with _state.lock:
+        _state.watched = tuple(map(weakref.ref, {*_state.active(), workers}))
+        _state.is_new = True
+    update()
+
+
+def update() -> None:
+    """Install or remove the handler as needed; does nothing outside the main thread."""
+    if not (_state.is_new or _state.handler) or _state.draining or sys.platform == "win32":
+        return
+    if threading.current_thread() is not threading.main_thread():
+        return
+    is_new, _state.is_new = _state.is_new, False
+    with contextlib.suppress(ValueError):  # Only the main interpreter may set handlers.
+        if not _state.active():
+            _uninstall()
+        elif is_new:
+            _install()
+
+
+def _install() -> None:
+    current = signal.getsignal(signal.SIGTERM)
+    if isinstance(current, _Handler):
+        _state.handler = current
+    elif current not in (None, signal.SIG_IGN) and not _drains_workers(current):
+        # None stands for a handler that was set outside Python, which could not be called.
+        _state.handler = _Handler(current)
+        signal.signal(signal.SIGTERM, _state.handler)
+
+
+def _uninstall() -> None:
+    handler, _state.handler = _state.handler, None
+    if handler is not None and signal.getsignal(signal.SIGTERM) is handler:
+        signal.signal(signal.SIGTERM, handler.previous)
+
+
+def _drains_workers(handler: Any) -> bool:
+    """Whether a handler is that of a lifespan, which drains its instance and workers together."""
+    return getattr(getattr(handler, "__self__", None), "drains_workers", False) is True
+
+
+def is_loop_handler(handler: Any) -> bool:
+    """Whether a handler was set by ``loop.add_signal_handler``, and does nothing itself."""
+    if isinstance(handler, _Handler):
+        return is_loop_handler(handler.previous)
+    module = getattr(handler, "__module__", None) or ""
+    return module.startswith("asyncio.") or isinstance(
+        getattr(handler, "__self__", None), asyncio.AbstractEventLoop
+    )
+
+
+class _Handler:
+    """The signal handler; ``previous`` is the one that it has replaced."""
+
+    def __init__(self, previous: Any) -> None:
+        self.previous = previous
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        PROCESS.generation  # noqa: B018 - notices a fork that Python was not told about
+        # If it is not installed, a later handler has called it, and decides when the program ends.
+        is_installed = signal.getsignal(signal.SIGTERM) is self
+        if _state.draining and is_installed and not _state.is_drained:
+            return  # A process often gets the signal twice: from its parent, and with its group.
+        if not _state.draining:
+            active = [each for each in _state.active() if each.running_loop is not None]
+            if active and is_installed and not is_loop_handler(self.previous):
+                _state.draining = active
+                # `threading` takes locks that the interrupted code may hold.
+                _thread.start_new_thread(_drain, (active, not callable(self.previous)))
+                return
+            _submit(active, lambda each: each.drain_for_signal(is_held=False))
+        drained, _state.draining, _state.is_drained = _state.draining, [], False
+        try:
+            if callable(self.previous):
+                self.previous(number, frame)
+            elif is_installed:
+                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.raise_signal(signal.SIGTERM)
+                if drained:  # The kernel does not let the signal end process 1 of a container.
+                    os._exit(128 + signal.SIGTERM)
+        finally:
+            for each in drained:
+                if (loop := each.running_loop) is not None:
+                    with contextlib.suppress(RuntimeError):  # The loop has just been closed.
+                        loop.call_soon_threadsafe(each.signal_passed)
+
+
+def _drain(active: list[Workers], is_fatal: bool) -> None:
+    """Drain the workers, and send the signal again; runs in a thread of its own."""
+    try:
+        grace = max(each.grace for each in active)
+        _wait(_submit(active, lambda each: each.drain_for_signal(is_held=True)), grace)
+        if is_fatal:
+            _wait(_submit(active, lambda each: each.end_sessions()), 0.0)
+    finally:
+        _state.is_drained = True
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+
+
+def _submit(
+    active: list[Workers], call: Callable[[Workers], Coroutine[Any, Any, None]]
+) -> dict[Workers, concurrent.futures.Future[None]]:
+    futures = {}
+    for each in active:
+        if (loop := each.running_loop) is not None:
+            with contextlib.suppress(RuntimeError):  # The loop has just been closed.
+                futures[each] = asyncio.run_coroutine_threadsafe(call(each), loop)
+    return futures
+
+
+def _wait(futures: dict[Workers, concurrent.futures.Future[None]], seconds: float) -> None:
+    deadline = time.monotonic() + seconds + MARGIN_SECONDS
+    for each, future in futures.items():
+        while not future.done() and each.running_loop is not None and time.monotonic() < deadline:
+            concurrent.futures.wait([future], POLL_SECONDS)
+
+
+def wait_for_held_signal() -> None:
+    """Keep a program that reaches its end during a drain from exiting before the signal's effect."""
+    if _state.draining:
+        deadline = time.monotonic() + max(each.grace for each in _state.draining)
+        with contextlib.suppress(SystemExit):  # The program is exiting already.
+            while _state.draining and time.monotonic() < deadline + 2 * MARGIN_SECONDS:
+                time.sleep(POLL_SECONDS)
+
+
+atexit.register(wait_for_held_signal)

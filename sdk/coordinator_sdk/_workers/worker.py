@@ -1,0 +1,188 @@
+"""One source of background work: a consumer, a schedule, a request server or a job."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from .._connection.clock import now
+from ..errors import ClientClosed
+from .slot import CLEANUP_SECONDS, CallerMark, Slot, enclosing_slots, finish_slots
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from .._connection.connection import ClusterConnection
+
+TURN_SECONDS = 0.005
+"""How long handlers may run back to back before the event loop gets a turn.
+
+Yielding after every item would send each acknowledgement in a request of its own.
+"""
+
+
+class Worker:
+    """Tracks the running items of one source of work, and stops it gracefully.
+
+    It is registered with its client, weakly, from its creation until `stop` or `close`.
+
+    Attributes:
+        is_stopping: Whether it must take no more items.
+    """
+
+    def __init__(
+        self, link: ClusterConnection, on_stop: Callable[[], object] | None = None
+    ) -> None:
+        """Register a worker; it is stopping from the start if its client is.
+
+        Args:
+            link: The connection of its client.
+            on_stop: Called once, when `is_stopping` becomes true later. It stops taking, returns
+                the items that have not started, and wakes waiting readers.
+        """
+        self._workers = link.workers
+        self._on_stop = on_stop
+        self._slots: set[Slot] = set()
+        self._lanes: dict[asyncio.Task[None] | None, list[Slot]] = {}
+        """The tasks of `serve`, each with the slots that its current step has begun."""
+        self._turn_began: float | None = None
+        self.is_stopping = self._workers.is_stopping
+        self._workers.add(self)
+
+    # ------------------------------------------------------------- running
+
+    def begin(self, cancel: Callable[[], object] | None = None, *, is_here: bool = True) -> Slot:
+        """Count an item as running until `Slot.end`, or the end of a ``with`` on the slot.
+
+        Args:
+            cancel: Interrupts the item after the grace period; by default its task is cancelled.
+            is_here: Whether the current task runs the item, as opposed to handing it to another.
+        """
+        slot = Slot(self._free, cancel)
+        self._slots.add(slot)
+        self._workers.slots.add(slot)
+        if not is_here:
+            slot.task = None
+            return slot
+        CallerMark(slot)
+        begun = self._lanes.get(slot.task)
+        if begun is not None:
+            slot.hold()
+            begun.append(slot)
+        return slot
+
+    def _free(self, slot: Slot) -> None:
+        self._slots.discard(slot)
+        self._workers.slots.discard(slot)
+
+    async def serve(self, step: Callable[[], Awaitable[object]], slots: int = 1) -> None:
+        """Repeat a step in ``slots`` tasks, until the worker stops or this call is cancelled.
+
+        A step takes one item, calls `begin`, runs the item and settles it. Its slot ends with the
+        step, and the next step starts once the slot's threads have ended too. A stop cancels the
+        steps that have not called `begin`. A step ends its task by raising `StopAsyncIteration`;
+        any other exception cancels the other tasks, and is raised.
+        """
+        try:
+            async with asyncio.TaskGroup() as group:
+                for _ in range(slots):
+                    lane = group.create_task(self._repeat(step))
+                    self._lanes[lane] = []
+                    lane.add_done_callback(self._lanes.pop)
+        except ExceptionGroup as errors:  # All tasks fail for the same reason.
+            raise errors.exceptions[0] from None
+
+    async def _repeat(self, step: Callable[[], Awaitable[object]]) -> None:
+        begun = self._lanes[asyncio.current_task()]
+        while not self.is_stopping:
+            try:
+                await step()
+            except StopAsyncIteration:
+                return
+            finally:
+                ended = begun.copy()
+                begun.clear()
+                for slot in ended:
+                    slot.end()
+                    slot.release()
+            for slot in ended:
+                while not (slot.is_free or self.is_stopping):
+                    await slot.changed()
+            await self.pace()
+
+    async def pace(self) -> None:
+        """Yield if handlers have kept the event loop from sending renewals and acknowledgements."""
+        while self._turn_began is not None and now() - self._turn_began > TURN_SECONDS:
+            await asyncio.sleep(0)
+        if self._turn_began is None:
+            self._turn_began = now()
+            asyncio.get_running_loop().call_soon(self._end_turn)
+
+    def _end_turn(self) -> None:
+        self._turn_began = None
+
+    # ------------------------------------------------------------- stopping
+
+    def stop_taking(self) -> None:
+        """Take no more items, and return those that have not started; does not wait."""
+        if self.is_stopping:
+            return
+        self.is_stopping = True
+        if self._on_stop is not None:
+            self._on_stop()
+        for lane in self._idle_lanes():
+            lane.cancel()
+
+    def _idle_lanes(self) -> list[asyncio.Task[None]]:
+        caller = asyncio.current_task()
+        return [
+            lane for lane, begun in self._lanes.items() if lane and lane is not caller and not begun
+        ]
+
+    async def stop(self, grace: float | None = None) -> None:
+        """Stop taking, let running items finish within the grace period, then cancel them.
+
+        It never waits for the item that calls it. If it is cancelled, so are the items.
+
+        Args:
+            grace: The grace period in seconds; by default the client's.
+        """
+        self.stop_taking()
+        try:
+            await finish_slots(self._slots, self._workers.grace if grace is None else grace)
+            await self.wait_for_idle_lanes()
+        finally:
+            self.close()
+
+    async def wait_for_idle_lanes(self) -> None:
+        """Give the steps that a stop has cancelled a moment to withdraw their requests."""
+        if lanes := self._idle_lanes():
+            await asyncio.wait(lanes, timeout=CLEANUP_SECONDS)
+
+    def close(self) -> None:
+        """Unregister it; the client still waits for its occupied slots."""
+        self._workers.discard(self)
+
+    async def end_of_items(self) -> None:
+        """Wait until a reader may learn that the stopping worker has no more items.
+
+        Whatever follows the reader's loop usually ends the program, so this waits until the
+        client's running items have finished and a held SIGTERM has been passed on.
+
+        Raises:
+            ClientClosed: The worker stops because its client is being closed.
+        """
+        await asyncio.sleep(0)  # A program that reads again at once must not block the loop.
+        if not enclosing_slots():
+            await self._workers.wait_until_drained()
+        if self._workers.is_closing:
+            raise ClientClosed("the client has been closed")
+
+
+def grace_after(*exc: object) -> float | None:
+    """Return the grace period for leaving a ``with`` with these arguments; None for the default.
+
+    Cancellation, `KeyboardInterrupt` and `SystemExit` ask for an immediate stop.
+    """
+    is_urgent = any(isinstance(e, BaseException) and not isinstance(e, Exception) for e in exc)
+    return 0.0 if is_urgent else None
