@@ -6,10 +6,12 @@ A message is with one member of a group at a time. The messages that a member ta
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from msgspec import Struct
 
 from .kv import Delete, Id, Put
-from .requests import ChangeRequest, RepeatableRequest, StreamRequest
+from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest, StreamRequest
 from .tickets import ChangeResult, ListGrants, Named, ReadGrant
 from .topics import EARLIEST, TopicGap, TopicMessage, TopicPublish
 
@@ -32,9 +34,16 @@ class ConsumerGroupSet(Named, ChangeRequest["ConsumerGroupSetResult"], tag="cons
     keeps the messages that the group has not handled yet, and a publish that would push them out is
     refused.
 
+    A failed message is redelivered after ``backoff_ms``. The delay grows fourfold with each try, up
+    to ``backoff_max_ms``, and includes jitter. With ``joins``, the pattern is added to the group's
+    patterns instead of replacing them.
+
     A field that is None, or an empty pattern, leaves the group's setting unchanged. A new group
-    needs a pattern, and defaults to 30 seconds, 5 tries and no other option.
+    needs a pattern, and defaults to 30 seconds, 5 tries, a backoff from 1 second to 5 minutes, and
+    no other option.
     """
+
+    fields_since: ClassVar = {"backoff_ms": 6, "backoff_max_ms": 6, "joins": OVERLOOKED}
 
     pattern: str = ""
     start: str = EARLIEST
@@ -44,6 +53,9 @@ class ConsumerGroupSet(Named, ChangeRequest["ConsumerGroupSetResult"], tag="cons
     since_ms: int = 0
     headers: dict[str, str] | None = None
     hold: bool | None = None
+    backoff_ms: int | None = None
+    backoff_max_ms: int | None = None
+    joins: bool = False
 
 
 class ConsumerGroupRemove(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.remove"):
@@ -62,16 +74,22 @@ class ConsumerGroupRewind(Named, ChangeRequest["ConsumerGroupResult"], tag="cons
 
 
 class MessageTake(Named, ChangeRequest["MessagesTaken"], tag="consumers.take"):
-    """Take the next messages of a group: redeliveries first, then new ones.
+    """Take the next messages of a group: redeliveries first, then new ones in publish order.
 
-    ``topics`` names the topics with new messages, as reported by `ConsumerGroupFollow`. The first
-    ``begin`` messages count as started at once.
+    The first ``begin`` messages count as started at once. With ``pattern``, only messages of those
+    topics are taken, and the pattern is added to the group's if necessary. ``max_bytes`` limits the
+    size of a batch of more than one message. ``topics`` is a hint from `ConsumerGroupFollow`, which
+    only clusters before format 6 use.
     """
+
+    fields_since: ClassVar = {"pattern": OVERLOOKED, "max_bytes": OVERLOOKED}
 
     session: Id
     limit: int = 1
     topics: list[str] = []
     begin: int = 0
+    pattern: str = ""
+    max_bytes: int = 0
 
 
 class GivenBack(Struct, array_like=True):
@@ -80,7 +98,7 @@ class GivenBack(Struct, array_like=True):
     Attributes:
         number: Its number in the batch.
         reason: Why; it is shown with the dead letter.
-        delay_ms: The minimum delay before it is redelivered.
+        delay_ms: The minimum delay before it is redelivered; 0 for the group's backoff.
         is_dead: Whether it becomes a dead letter at once, however many tries are left.
         is_unused: Whether the member has not tried it, so that this does not count as a try.
     """
@@ -92,21 +110,32 @@ class GivenBack(Struct, array_like=True):
     is_unused: bool = False
 
 
-class MessageSettle(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.settle"):
+class MessageSettle(Named, ChangeRequest["MessagesSettled"], tag="consumers.settle"):
     """Report messages of a batch as started, done or given back, by their numbers in it.
 
-    Each such request restarts the acknowledgement timeout for the rest of the batch.
+    With ``extend``, even an empty one, each started message has its own acknowledgement timeout,
+    and the request restarts those of the messages that it lists. Without it, the request restarts
+    the timeout of the whole batch. ``at_once`` lists the returned messages that skip the backoff.
     """
+
+    fields_since: ClassVar = {"extend": OVERLOOKED, "at_once": OVERLOOKED}
 
     session: Id
     token: int
     begun: list[int] = []
     done: list[int] = []
     back: list[GivenBack] = []
+    extend: list[int] | None = None
+    at_once: list[int] = []
 
 
 class MessageComplete(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.complete"):
-    """Acknowledge a message and apply writes atomically, in one revision."""
+    """Acknowledge a message and apply writes atomically, in one revision.
+
+    ``extend`` is as in `MessageSettle`.
+    """
+
+    fields_since: ClassVar = {"extend": OVERLOOKED}
 
     session: Id
     token: int
@@ -114,6 +143,7 @@ class MessageComplete(Named, ChangeRequest["ConsumerGroupResult"], tag="consumer
     puts: list[Put] = []
     deletes: list[Delete] = []
     publishes: list[TopicPublish] = []
+    extend: list[int] | None = None
 
 
 class ConsumerGroupGet(ReadGrant, RepeatableRequest["ConsumerGroupInfo"], tag="consumers.get"):
@@ -138,9 +168,31 @@ class ConsumerPositionList(
 
 
 class ConsumerGroupFollow(Named, StreamRequest["MessagesReady"], tag="consumers.follow"):
-    """Stream a notice when a group has messages to take, one for each ``credit``."""
+    """Stream a notice when a group has messages to take, one for each ``credit``.
+
+    ``pattern`` is as in `MessageTake`.
+    """
+
+    fields_since: ClassVar = {"pattern": OVERLOOKED}
 
     credit: int = 1
+    pattern: str = ""
+
+
+class InFlightList(Named, RepeatableRequest["InFlightListResult"], tag="consumers.in_flight"):
+    """List the messages that a group's consumers have taken and not settled, oldest batch first."""
+
+    serializable: bool = False
+    max_staleness_ms: int = 0
+    limit: int = 0
+    page: str = ""
+
+
+class OldestWaitingGet(Named, RepeatableRequest["OldestWaiting"], tag="consumers.oldest"):
+    """Read the oldest message that waits for a consumer: unread, or awaiting redelivery."""
+
+    serializable: bool = False
+    max_staleness_ms: int = 0
 
 
 class DeadLetterList(Named, RepeatableRequest["DeadLetterListResult"], tag="consumers.dead"):
@@ -171,6 +223,20 @@ class ConsumerGroupResult(ChangeResult):
     """
 
     ack_within_ms: int = 0
+
+
+class MessagesSettled(ConsumerGroupResult):
+    """Answer to `MessageSettle`.
+
+    Attributes:
+        missing: The numbers in the request that are no longer in the batch, because they have timed
+            out or were settled before.
+        gaps: Messages that could not be kept as dead letters, and dead letters that were dropped to
+            make room. Without ``extend`` in the request, the next take reports them instead.
+    """
+
+    missing: list[int] = []
+    gaps: list[TopicGap] = []
 
 
 class ConsumerGroupSetResult(ConsumerGroupResult):
@@ -216,6 +282,8 @@ class MessagesTaken(Struct, array_like=True):
         gaps: Messages that retention removed before the group had handled them.
         has_more: Whether there were more messages than the limit.
         ack_within_ms: How long the member may stay silent before the messages go back to the group.
+        is_alone: Whether the batch is a single message that may have killed its consumer, and must
+            be handled while the process handles no other.
     """
 
     token: int
@@ -223,6 +291,7 @@ class MessagesTaken(Struct, array_like=True):
     gaps: list[TopicGap] = []
     has_more: bool = False
     ack_within_ms: int = 0
+    is_alone: bool = False
 
 
 class MessagesReady(Struct, array_like=True):
@@ -239,6 +308,12 @@ class ConsumerGroupInfo(Struct, array_like=True):
         members: Sessions that hold such messages.
         waiting: Messages awaiting redelivery, now or later.
         dead: Dead letters.
+        patterns: All its patterns, if its consumers use several; ``pattern`` is the newest.
+        dead_bytes: The size of the dead letters.
+        dropped: Dead letters that were dropped because the group had too many.
+        missed: Messages that were removed from their topics before the group had handled them; with
+            a header filter, an upper bound.
+        is_stopped: Whether it delivers no new messages until dead letters are replayed or dropped.
     """
 
     namespace: str
@@ -256,6 +331,13 @@ class ConsumerGroupInfo(Struct, array_like=True):
     since_ms: int = 0
     headers: dict[str, str] = {}
     hold: bool = False
+    backoff_ms: int = 0
+    backoff_max_ms: int = 0
+    patterns: list[str] = []
+    dead_bytes: int = 0
+    dropped: int = 0
+    missed: int = 0
+    is_stopped: bool = False
 
 
 class ConsumerGroupListResult(Struct, array_like=True):
@@ -283,6 +365,49 @@ class ConsumerPositionListResult(Struct, array_like=True):
 
     positions: list[ConsumerPosition]
     next: str = ""
+
+
+class InFlightMessage(Struct, array_like=True):
+    """A message that a consumer has taken and not settled.
+
+    Attributes:
+        id: The token of its batch and its number there, such as ``4711.0``.
+        tries: How often it was started before.
+        session: The consumer's session; ``application``, ``host`` and ``pid`` describe its process.
+        is_started: False while it is only prefetched.
+        started_ms: When the consumer started it, in Unix milliseconds; 0 if it has not, or did so
+            before the cluster had format 6.
+    """
+
+    id: str
+    topic: str
+    sequence: int
+    tries: int
+    session: Id
+    application: str
+    host: str
+    pid: int
+    is_started: bool
+    started_ms: int
+
+
+class InFlightListResult(Struct, array_like=True):
+    """Answer to `InFlightList`."""
+
+    messages: list[InFlightMessage]
+    next: str = ""
+
+
+class OldestWaiting(Struct, array_like=True):
+    """Answer to `OldestWaitingGet`; all fields are empty if no message waits.
+
+    Attributes:
+        published_ms: When the message was published, in Unix milliseconds.
+    """
+
+    topic: str = ""
+    sequence: int = 0
+    published_ms: int = 0
 
 
 class DeadLetter(Struct, array_like=True):
