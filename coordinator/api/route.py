@@ -58,6 +58,7 @@ class Route:
         status: The status of a successful answer.
         example: An example request body.
         descriptions: The descriptions of fields.
+        defaults: Values for omitted fields of the body, where they differ from the struct's.
         position: Tracks a stream's position, so that a browser can resume it; None if it can't be
             resumed.
         adjust: Changes the request in place before it is served.
@@ -71,6 +72,7 @@ class Route:
     status: int = 200
     example: Mapping[str, Any] | None = None
     descriptions: Mapping[str, str] = field(default_factory=dict)
+    defaults: Mapping[str, Any] = field(default_factory=dict)
     position: type[StreamPosition] | None = None
     adjust: Callable[[Any], None] | None = None
     serve: Callable[[Request, Any], Awaitable[Response]] | None = None

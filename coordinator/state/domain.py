@@ -86,6 +86,14 @@ class DomainTxn(Protocol):
         Counters that clients remember, and that a restore would rewind, continue from here.
         """
 
+    @property
+    def writes(self) -> int:
+        """How many keys this entry has written or deleted so far."""
+
+    @property
+    def quota_bytes(self) -> int:
+        """The quota of the keyspace."""
+
     def get(self, key: bytes) -> KeyValue | None:
         """Read one record."""
 

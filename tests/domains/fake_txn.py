@@ -90,6 +90,7 @@ class FakeMachine(FakeView):
         self.watchers: list[Callable[[int, list[Event]], None]] = []
         self.events: list[Event] = []
         self.life = 0
+        self.quota_bytes = 2 << 30
         self.user_keys: dict[bytes, bytes] = {}
         """What commands have written for users beside their own records."""
         self.published = 1
@@ -98,6 +99,10 @@ class FakeMachine(FakeView):
             self.open_session(session)
 
     # ------------------------------------------------------------ what a command sees
+
+    @property
+    def writes(self) -> int:
+        return len(self.events)
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
         assert not lease or lease in self.leases, "a record hangs on a lease that lives"

@@ -70,7 +70,7 @@ CHANGES: tuple[type[CoordinatorError], ...] = (errors.NoSpace, errors.OutcomeUnk
 HISTORY_ERRORS: tuple[type[CoordinatorError], ...] = (errors.Compacted, errors.FutureRevision)
 """Additional errors of any read of a past revision."""
 NOT_OVER_HTTP = frozenset(
-    ("follow", "credit", "after", "seen_revision", "password_hash", "secret_hash")
+    ("follow", "credit", "after", "seen_revision", "ready_revision", "password_hash", "secret_hash")
 )
 """Fields that HTTP clients can't set: only WebSocket streams or the member itself use them."""
 
@@ -260,7 +260,9 @@ def _describe(
     serve = route.serve or partial(_serve_stream if is_stream else _serve_call, route)
     router.add_api_route(
         path,
-        _FieldLayout(method, path, kind).endpoint(serve, route.descriptions, route.example),
+        _FieldLayout(method, path, kind).endpoint(
+            serve, route.descriptions, route.example, route.defaults
+        ),
         methods=[method],
         summary=route.summary,
         description=kind.__doc__ or "",
@@ -333,6 +335,7 @@ class _FieldLayout:
         serve: Callable[[Request, Struct], Awaitable[Response]],
         descriptions: Mapping[str, str],
         example: Mapping[str, Any] | None,
+        defaults: Mapping[str, Any],
     ) -> Callable[..., Any]:
         """Build the endpoint function, with a signature from which FastAPI learns the fields."""
         arguments = [
@@ -345,6 +348,9 @@ class _FieldLayout:
 
         async def endpoint(request: Request, **values: Any) -> Response:
             body = values.pop("body", None)
+            for name, value in defaults.items():
+                if name not in body.model_fields_set:
+                    body = body.model_copy(update={name: value})
             for name, read in readers.items():
                 values[name] = read(values[name])
             return await serve(request, conversion.struct_of(kind, body, **values))

@@ -56,6 +56,16 @@ class EntryTxn:
         """The revision at which a restored cluster began; 0 if it was never restored."""
         return self.machine.life
 
+    @property
+    def writes(self) -> int:
+        """How many keys this entry has written or deleted so far."""
+        return len(self.keys.events)
+
+    @property
+    def quota_bytes(self) -> int:
+        """The quota of the keyspace."""
+        return self.machine.quota_bytes
+
     def commit(self) -> Commit:
         """Make the entry's changes the new revision, if there are any."""
         commit = self.keys.commit()

@@ -18,6 +18,7 @@ from coordinator.domains.topics.consumers.open_group import (
 )
 from coordinator.domains.topics.model import message_view
 from coordinator.wire import systemkey
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import Conflict, NotFound, NotHeld, SessionNotFound
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupInfo,
@@ -44,11 +45,15 @@ from coordinator_sdk.protocol.topics import (
 from tests.domains.fake_txn import FakeMachine, whole
 
 NS, GROUP = "default", "billing"
+ONLY_FORMAT_5 = pytest.mark.parametrize("machine", [5], indirect=True)
+"""For tests of delivery topic by topic; later formats deliver in the order of publishing."""
 
 
-@pytest.fixture
-def machine() -> FakeMachine:
-    return FakeMachine(DOMAIN, sessions=3)
+@pytest.fixture(params=[5, FORMAT])
+def machine(request: pytest.FixtureRequest) -> FakeMachine:
+    made = FakeMachine(DOMAIN, sessions=3)
+    made.format = request.param
+    return made
 
 
 def make(machine: FakeMachine, pattern: str = "orders.>", **options: Any) -> None:
@@ -157,6 +162,7 @@ def test_a_message_out_of_tries_becomes_a_dead_letter(machine: FakeMachine) -> N
         taken = take(machine, limit=1)
         assert taken.deliveries[0].tries == attempt
         settle(machine, taken.token, begun=[0], back=[GivenBack(0, f"no {attempt}")])
+        let_time_pass(machine, "later")
     assert sequences(take(machine)) == [2]
     (letter,) = whole(records.dead_list(machine, NS, GROUP, ""))
     assert (letter.payload, letter.reason, letter.tries) == (b"poison", "no 1", 2)
@@ -233,6 +239,7 @@ def test_messages_with_one_ordering_value_are_handled_in_order(machine: FakeMach
     assert sequences(first) == [1, 3, 5]
     assert take(machine, 2).token == 0
     settle(machine, first.token, begun=[0], back=[GivenBack(0, "again")])
+    let_time_pass(machine, "later")
     again = take(machine, 2)
     assert sequences(again) == [1]
     settle(machine, again.token, session=2, begun=[0], done=[0])
@@ -243,6 +250,7 @@ def test_messages_with_one_ordering_value_are_handled_in_order(machine: FakeMach
     assert sequences(take(machine, 3)) == [4]
 
 
+@ONLY_FORMAT_5
 def test_a_blocked_ordering_value_stalls_only_its_topic(machine: FakeMachine) -> None:
     """A bounded number of messages wait behind one; the group resumes there when one is settled."""
     make(machine, ordered_by="customer")
@@ -364,7 +372,7 @@ def test_a_group_can_be_moved_to_another_position(machine: FakeMachine) -> None:
     with pytest.raises(Conflict, match="replay or drop them first"):
         machine.apply(ConsumerGroupRewind(NS, GROUP))
     machine.apply(DeadLetterDrop(NS, GROUP))
-    machine.apply(ConsumerGroupRewind(NS, GROUP))
+    machine.apply(ConsumerGroupRewind(NS, GROUP, LATEST))
     left = {systemkey.unpack(key)[2] for key in machine.keys if systemkey.unpack(key)[2] in KINDS}
     assert (left, info(machine).dead) == (set(), 0)
 
@@ -413,6 +421,7 @@ def test_one_entry_parks_a_bounded_number_of_messages(machine: FakeMachine) -> N
     assert info(machine).waiting == 5
 
 
+@ONLY_FORMAT_5
 def test_repeated_takes_scan_every_topic(machine: FakeMachine) -> None:
     """A member that does not know which topics have messages scans all, a part with each
     request."""
@@ -426,6 +435,7 @@ def test_repeated_takes_scan_every_topic(machine: FakeMachine) -> None:
     assert not take(machine).token
 
 
+@ONLY_FORMAT_5
 def test_a_backlog_starves_no_other_topic(machine: FakeMachine) -> None:
     """However much there is in one topic, the others have their turn, and nothing is left."""
     make(machine)

@@ -17,6 +17,7 @@ from coordinator.domains.topics.consumers.feed import (
     Follower,
 )
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupFollow,
     ConsumerGroupSet,
@@ -32,11 +33,23 @@ from tests.domains.small_node import Small, turns
 NS, GROUP = "default", "billing"
 
 
+def small_of(format: int) -> Small:
+    small = Small()
+    small.node.machine.format = format
+    return small
+
+
+@pytest.fixture(params=[5, FORMAT])
+def format(request: pytest.FixtureRequest) -> int:
+    return int(request.param)
+
+
 class Followed:
     """A group on an in-memory state machine, whose followers record their notifications."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, topics: int) -> None:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, topics: int, format: int = FORMAT) -> None:
         self.machine = FakeMachine(DOMAIN, sessions=1)
+        self.machine.format = format
         self.machine.apply(ConsumerGroupSet(NS, GROUP, "orders.>"))
         self.topics = [f"orders.{number:03}" for number in range(topics)]
         for topic in self.topics:
@@ -92,7 +105,7 @@ async def test_announced_messages_are_not_checked_for_again(
 
 async def test_idle_topics_do_not_hide_active_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     """However many topics no member takes from, the others are found."""
-    followed = Followed(monkeypatch, 2 * TOPICS_PER_CHECK + 1)
+    followed = Followed(monkeypatch, 2 * TOPICS_PER_CHECK + 1, format=5)
     followed.group.mark(followed.topics)
     followers = [followed.join(1)]
     told = set[str]()
@@ -106,12 +119,12 @@ async def test_idle_topics_do_not_hide_active_ones(monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("gives_credit", [True, False])
-async def test_remaining_messages_wake_the_next_member(gives_credit: bool) -> None:
+async def test_remaining_messages_wake_the_next_member(gives_credit: bool, format: int) -> None:
     """A waiting member is notified as soon as another has taken its message, or returned one.
 
     A member that can't signal that it waits again, as over HTTP, gets every notification.
     """
-    small = Small()
+    small = small_of(format)
     session = small.node.open_session(1)
     small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.new"))
     member = small.connect()
@@ -131,22 +144,26 @@ async def test_remaining_messages_wake_the_next_member(gives_credit: bool) -> No
     taken = small.node.execute(MessageTake(NS, GROUP, session, 1))
     assert await told() == 2
     small.node.execute(MessageTake(NS, GROUP, session, 1))
-    small.node.execute(MessageSettle(NS, GROUP, session, taken.token, back=[GivenBack(0)]))
+    small.node.execute(
+        MessageSettle(NS, GROUP, session, taken.token, back=[GivenBack(0, is_unused=True)])
+    )
     assert await told() == 3
     taken = small.node.execute(MessageTake(NS, GROUP, session, 1))
-    small.node.execute(MessageSettle(NS, GROUP, session, taken.token, back=[GivenBack(0)]))
+    small.node.execute(
+        MessageSettle(NS, GROUP, session, taken.token, back=[GivenBack(0, is_unused=True)])
+    )
     assert await told() == (3 if gives_credit else 4)
     for stream in streams:
         member.cancel_stream(stream)
 
 
 async def test_many_groups_are_notified_in_batches(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, format: int
 ) -> None:
     """Of very many waiting groups some are notified, and the next ones when those have taken the
     message, or have not for a while."""
     monkeypatch.setattr(feed, "TAKE_SECONDS", 0)
-    small = Small()
+    small = small_of(format)
     session = small.node.open_session(1)
     names = [f"group-{number:02}" for number in range(2 * GROUPS_AT_ONCE + 1)]
     for name in names:
@@ -187,9 +204,9 @@ async def test_many_groups_are_marked_over_several_loop_turns(
     assert noted == names
 
 
-async def test_no_message_is_missed_within_one_loop_turn() -> None:
+async def test_no_message_is_missed_within_one_loop_turn(format: int) -> None:
     """A member that starts waiting between two messages of a topic is notified of the second."""
-    small = Small()
+    small = small_of(format)
     small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.>", start="latest"))
     member = small.connect()
     first = member.send_request(ConsumerGroupFollow(NS, GROUP))
@@ -203,10 +220,10 @@ async def test_no_message_is_missed_within_one_loop_turn() -> None:
 
 
 async def test_a_filtering_group_is_woken_only_by_its_messages(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, format: int
 ) -> None:
-    """Other messages wake no member, but after a thousand of them one advances the group."""
-    followed = Followed(monkeypatch, 0)
+    """Other messages wake no member, but in format 5 each thousandth advances the group."""
+    followed = Followed(monkeypatch, 0, format)
     followed.machine.apply(ConsumerGroupSet(NS, GROUP, "orders.>", headers={"kind": "x"}))
     topic = "orders.new"
 
@@ -220,7 +237,31 @@ async def test_a_filtering_group_is_woken_only_by_its_messages(
 
     followed.join(1)
     assert await publish(FILTER_SCAN_MAX - 1, "y") == []
-    assert await publish(1, "y") == [(1, [topic])]
-    followed.join(2)
+    if format == 5:
+        assert await publish(1, "y") == [(1, [topic])]
+        followed.join(1)
     assert await publish(1, "y") == []
-    assert await publish(1, "x") == [(2, [topic])]
+    assert await publish(1, "x") == [(1, [topic])]
+
+
+async def test_a_follower_is_woken_only_for_its_pattern() -> None:
+    """It is also woken to show that its pattern is still in use."""
+    small = small_of(FORMAT)
+    session = small.node.open_session(1)
+    patterns = ["orders.>", "refunds.>"]
+    for pattern in patterns:
+        small.node.execute(ConsumerGroupSet(NS, GROUP, pattern, joins=True))
+    member = small.connect()
+    streams = [member.send_request(ConsumerGroupFollow(NS, GROUP, 9, each)) for each in patterns]
+
+    async def told() -> list[int]:
+        await turns()
+        return [len(member.items(stream, MessagesReady)) for stream in streams]
+
+    small.node.execute(TopicPublish(NS, "refunds.new", b"1"))
+    assert await told() == [0, 1]
+    small.node.execute(MessageTake(NS, GROUP, session, pattern="refunds.>"))
+    small.node.execute(ConsumerGroupSet(NS, GROUP, "refunds.>"))
+    assert await told() == [1, 1]
+    for stream in streams:
+        member.cancel_stream(stream)

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics.consumers import holding, records, rules
-from coordinator.domains.topics.consumers.open_group import OpenBatch, OpenGroup, delay_redelivery
-from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
+from coordinator.domains.topics.consumers import backlog, group_patterns, holding, records, rules
+from coordinator.domains.topics.consumers.open_batch import OpenBatch
+from coordinator.domains.topics.consumers.open_group import OpenGroup
+from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, Item
+from coordinator.domains.topics.consumers.taking import Selection
 from coordinator.state.domain import DomainCommand, DomainTxn, session_record
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound, NotHeld
@@ -30,6 +33,7 @@ from coordinator_sdk.protocol.consumers import (
     Delivery,
     MessageComplete,
     MessageSettle,
+    MessagesSettled,
     MessagesTaken,
     MessageTake,
 )
@@ -42,14 +46,6 @@ RESTORED_DELAY_MS: Final = 1000
 """Timer of the delayed redeliveries that a restore has brought back."""
 LETTERS_MAX: Final = 100
 """Most dead letters that one request replays or drops."""
-DEFAULT_SETTINGS: Final[dict[str, Any]] = {
-    "ack_within_ms": 30_000,
-    "tries": 5,
-    "ordered_by": "",
-    "headers": {},
-    "hold": False,
-}
-"""The default settings of a new group."""
 
 
 # ---------------------------------------------------------------- commands
@@ -60,7 +56,7 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
 
     Raises:
         NotFound: There is no such group, and the request has no pattern for a new one.
-        Exhausted: Too many groups hold retention.
+        Exhausted: Too many groups hold retention, or the group has too many patterns.
     """
     namespace, name = command.namespace, command.name
     old = records.group_record(txn, namespace, name)
@@ -68,7 +64,7 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
     if not pattern:
         text = f"there is no consumer group {name!r}: a new one needs the pattern of its topics"
         raise NotFound(text, name=name)
-    requested = {field: getattr(command, field) for field in DEFAULT_SETTINGS}
+    requested = {field: getattr(command, field) for field in records.SETTINGS}
     settings = {field: value for field, value in requested.items() if value is not None}
     if old is not None:
         group = replace(old, pattern=pattern, **settings)
@@ -79,16 +75,50 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
             created_ms=txn.meta.clock_ms,
             created_revision=txn.revision - 1,
             since_ms=command.since_ms,
-            **(DEFAULT_SETTINGS | settings),
+            **(records.SETTINGS | settings),
         )
+    if txn.format >= records.ORDERED_FORMAT:
+        return _set_with_patterns(txn, command, old, group, settings)
     if group == old:
         return ConsumerGroupSetResult(
             txn.revision - 1, False, group.ack_within_ms, tries=group.tries
         )
     holding.update_index(txn, namespace, name, group)
-    txn.put(records.key("group", namespace, name), records.encode(group))
+    txn.put(records.key("group", namespace, name), records.encode_group(group))
     differences = [] if old is None else _differences(old, group)
     return ConsumerGroupSetResult(txn.revision, True, group.ack_within_ms, differences, group.tries)
+
+
+def _set_with_patterns(
+    txn: DomainTxn,
+    command: ConsumerGroupSet,
+    old: ConsumerGroupRecord | None,
+    new: ConsumerGroupRecord,
+    settings: dict[str, Any],
+) -> ConsumerGroupSetResult:
+    """Apply `ConsumerGroupSet` from format 6 on."""
+    group = OpenGroup(txn, command.namespace, command.name, new if old is None else None)
+    record = group.record = replace(group.record, **settings)
+    if not record.patterns:
+        group_patterns.start(group)
+        record.patterns[0].is_default = old is not None or not command.joins
+    elif old is not None and old.headers != record.headers:
+        group_patterns.restart(group)
+    if command.pattern and not command.joins:
+        record.pattern = command.pattern
+        group_patterns.replace_all(group, command.pattern)
+    elif command.pattern and command.pattern not in records.active_patterns(record):
+        record.pattern = command.pattern
+        group_patterns.find(group, command.pattern)
+    if record != old:
+        group_patterns.apply_changes(group)
+        group.bury_overflow()
+    is_changed = group.save()
+    differences = [] if old is None else _differences(old, record)
+    revision = txn.revision if is_changed else txn.revision - 1
+    return ConsumerGroupSetResult(
+        revision, is_changed, record.ack_within_ms, differences, record.tries
+    )
 
 
 def _start_of(txn: DomainTxn, command: ConsumerGroupSet | ConsumerGroupRewind) -> str:
@@ -108,6 +138,9 @@ def rewound_group(
         waiting=0,
         looked_up_to="",
         has_left=False,
+        overflow=0,
+        gaps=[],
+        alone=[],
     )
 
 
@@ -127,16 +160,27 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
             name=command.name,
         )
     start = _start_of(txn, command)
+    _stop_timers(group)
     group.record = rewound_group(group.record, txn.revision - 1, start, command.since_ms)
+    if group.is_current:
+        group_patterns.restart(group)
+        if not group.record.patterns:
+            group_patterns.start(group)
+        group_patterns.apply_changes(group)
     group.save()
     _clear(txn, command.namespace, command.name, former)
     return ConsumerGroupResult(txn.revision, ack_within_ms=group.record.ack_within_ms)
 
 
+def _stop_timers(group: OpenGroup) -> None:
+    for kind in ("tidy", "attendance"):
+        group.txn.cancel_timer(group.key(kind))
+
+
 def _differences(old: ConsumerGroupRecord, new: ConsumerGroupRecord) -> list[str]:
     return [
         f"{name} is {getattr(new, name)!r} and was {getattr(old, name)!r}"
-        for name in ("pattern", *DEFAULT_SETTINGS)
+        for name in ("pattern", *records.SETTINGS)
         if getattr(new, name) != getattr(old, name)
     ]
 
@@ -150,6 +194,9 @@ def apply_remove(txn: DomainTxn, command: ConsumerGroupRemove) -> ConsumerGroupR
     group = OpenGroup(txn, command.namespace, command.name)
     txn.delete(records.key("group", command.namespace, command.name))
     holding.update_index(txn, command.namespace, command.name, None)
+    for pattern in group.record.patterns:
+        backlog.stop_reading(group, pattern)
+    _stop_timers(group)
     _clear(txn, command.namespace, command.name, group.record.created_revision)
     return ConsumerGroupResult(txn.revision)
 
@@ -171,7 +218,7 @@ def _clear(txn: DomainTxn, namespace: str, name: str, created: int) -> None:
             return
 
 
-def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken:
+def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | TakenBefore6:
     """Hand the next messages to a member, as a new batch.
 
     Raises:
@@ -180,11 +227,68 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken:
     """
     group = OpenGroup(txn, command.namespace, command.name)
     session_record(txn, command.session)
-    limit, gaps = command.limit, list[TopicGap]()
-    taken = group.take_redeliveries(limit)
+    gaps, is_alone = list[TopicGap](), False
+    if group.is_current:
+        selection = Selection(group, command)
+        selection.select()
+        taken, is_alone = selection.items, selection.is_alone
+        if pending := group.record.gaps:
+            pattern = selection.pattern
+            gaps = group.pop_gaps(
+                gap.topic for gap in pending if topics.matches(pattern, gap.topic)
+            )
+    else:
+        taken = _take_before_6(group, command, gaps)
+    token = txn.revision
+    if is_alone:
+        group.record.alone.append((command.session, token))
+    group.save()
+    if not taken:
+        return _result(group, MessagesTaken(0, [], gaps, group.has_more))
+    for number, item in enumerate(taken):
+        item.number = number
+    for item in taken[: max(0, command.begin)]:
+        item.is_begun, item.started_ms = True, txn.meta.clock_ms
+    txn.put(group.key("batch", token), group.encode(taken), lease=command.session)
+    txn.set_timer(group.key("within", token), group.record.ack_within_ms)
+    deliveries = [
+        Delivery(item.number, item.tries, TopicMessage(item.topic, item.sequence, 0, 0, b""))
+        for item in taken
+    ]
+    has_more = group.has_more or len(taken) == command.limit or is_alone
+    within_ms = group.record.ack_within_ms
+    return _result(group, MessagesTaken(token, deliveries, gaps, has_more, within_ms, is_alone))
+
+
+class _GapBefore6(Struct, array_like=True, tag="truncated"):
+    topic: str
+    first_sequence: int
+    after_sequence: int
+
+
+class TakenBefore6(Struct, array_like=True):
+    """`MessagesTaken` before format 6: the size of a stored result is replicated state."""
+
+    token: int
+    deliveries: list[Delivery]
+    gaps: list[_GapBefore6]
+    has_more: bool
+    ack_within_ms: int
+
+
+def _result(group: OpenGroup, taken: MessagesTaken) -> MessagesTaken | TakenBefore6:
+    if group.is_current:
+        return taken
+    gaps = [_GapBefore6(gap.topic, gap.first_sequence, gap.after_sequence) for gap in taken.gaps]
+    return TakenBefore6(taken.token, taken.deliveries, gaps, taken.has_more, taken.ack_within_ms)
+
+
+def _take_before_6(group: OpenGroup, command: MessageTake, gaps: list[TopicGap]) -> list[Item]:
+    """Take redeliveries, and then new messages topic by topic."""
+    taken = group.take_redeliveries(command.limit)
     last = group.record.looked_up_to
     for topic in command.topics or group.next_topics():
-        room = limit - len(taken) - group.parked
+        room = command.limit - len(taken) - group.parked
         if room <= 0:
             group.has_more = True
             if not command.topics:
@@ -194,20 +298,7 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken:
         last = topic
     if not command.topics:
         group.end_scan()
-    for number, item in enumerate(taken):
-        item.number, item.is_begun = number, number < command.begin
-    group.save()
-    if not taken:
-        return MessagesTaken(0, [], gaps, group.has_more)
-    token = txn.revision
-    txn.put(group.key("batch", token), records.encode(taken), lease=command.session)
-    txn.set_timer(group.key("within", token), group.record.ack_within_ms)
-    deliveries = [
-        Delivery(item.number, item.tries, TopicMessage(item.topic, item.sequence, 0, 0, b""))
-        for item in taken
-    ]
-    has_more = group.has_more or len(taken) == limit
-    return MessagesTaken(token, deliveries, gaps, has_more, group.record.ack_within_ms)
+    return taken
 
 
 def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
@@ -219,18 +310,27 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
     """
     group = OpenGroup(txn, command.namespace, command.name)
     batch = OpenBatch(group, command.session, command.token)
-    for number in command.begun:
-        if (item := batch.items.get(number)) is not None:
-            item.is_begun = True
+    batch.begin(command.begun)
     group.settle(batch.pop(command.done))
+    returned_to: list[str] = []
     for back in command.back:
         items = batch.pop([back.number])
+        if items and group.is_current and back.is_unused and not (back.delay_ms or back.is_dead):
+            group.put_back(*items)
+            continue
         for item in items:
             item.is_begun = not back.is_unused
-        group.give_back(items, back.reason, back.delay_ms, back.is_dead)
-    batch.save()
+            if item.is_begun:
+                item.losses = 0  # Its consumer has survived it.
+            returned_to.append(item.topic)
+        backs_off = group.is_current and not back.delay_ms and back.number not in command.at_once
+        group.give_back(items, back.reason, back.delay_ms, back.is_dead, backs_off=backs_off)
+    batch.save(command.extend)
+    gaps = group.pop_gaps(returned_to) if returned_to and command.extend is not None else []
     group.save()
-    return ConsumerGroupResult(txn.revision, ack_within_ms=group.record.ack_within_ms)
+    if not group.is_current:
+        return ConsumerGroupResult(txn.revision, ack_within_ms=group.record.ack_within_ms)
+    return MessagesSettled(txn.revision, True, group.record.ack_within_ms, batch.missing, gaps)
 
 
 def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupResult:
@@ -252,7 +352,7 @@ def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupRes
     group.settle(settled)  # First: it may be what keeps a target topic full.
     for effect in (*command.puts, *command.deletes, *command.publishes):
         txn.perform(effect)
-    batch.save()
+    batch.save(command.extend)
     group.save()
     return ConsumerGroupResult(txn.revision, ack_within_ms=group.record.ack_within_ms)
 
@@ -290,7 +390,10 @@ def _letters(group: OpenGroup, ids: list[str]) -> list[KeyValue]:
 def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:
     for stored in letters:
         group.txn.delete(stored.key)
+        group.record.dead_bytes -= records.decode_dead(stored.value).size
     group.record.dead -= len(letters)
+    if letters and group.record.overflow:
+        group.bury_overflow()
     group.save()
     revision = group.txn.revision if letters else group.txn.revision - 1
     return DeadLetterResult(revision, len(letters), group.record.dead)
@@ -312,24 +415,37 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     kind, token = systemkey.unpack(key)[2], systemkey.unpack(key)[-1]
     if not _group_exists(txn, key):
         _clear(txn, namespace, name, created)
-    elif kind == "within":  # ``ack_within_ms`` has passed.
-        batch = txn.delete(records.key("batch", namespace, name, created, token))
-        if batch is not None:
-            _take_back(txn, namespace, name, batch, "there was no sign of its member in time")
+        return
+    group = OpenGroup(txn, namespace, name)
+    if kind == "within" and (stored := txn.get(group.key("batch", token))) is not None:
+        batch = OpenBatch(group, stored.lease, int(token))
+        overdue = batch.pop_overdue()
+        batch.save([])
+        group.give_back(overdue, "there was no sign of its member in time")
     elif kind == "later" and (stored := txn.get(key)) is not None:
         items = records.decode_items(stored.value)
         if items[0].later_ms:
-            delay_redelivery(txn, key, items, items[0].later_ms)
+            group.delay(key, items, items[0].later_ms)
             return
         txn.delete(key)
-        group = OpenGroup(txn, namespace, name)
         group.record.waiting -= len(items)
         group.redeliver(items)
-        group.save()
+    elif kind == "tidy":
+        group_patterns.tidy(group)
+    elif kind == "attendance":
+        group_patterns.check_attendance(group)
+    group.save()
 
 
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
-    """Restart the timer of a restored record: a redelivery, or part of a removed group."""
+    """Restart the timers of a restored group, redelivery, or part of a removed group."""
+    if systemkey.unpack(record.key)[2] == "group":
+        namespace, _, _, name = map(str, systemkey.unpack(record.key))
+        group = OpenGroup(txn, namespace, name)
+        if group.record.patterns:
+            txn.set_timer(group.key("tidy"), topics.SLICE_PAUSE_MS)
+            txn.set_timer(group.key("attendance"), group_patterns.ATTENDANCE_MS)
+        return
     namespace, name, created = _group_of(record.key)
     if not _group_exists(txn, record.key):
         txn.set_timer(records.key("remove", namespace, name, created), topics.SLICE_PAUSE_MS)
@@ -354,13 +470,31 @@ def _take_back(txn: DomainTxn, namespace: str, name: str, batch: KeyValue, reaso
     if not _group_exists(txn, batch.key):
         return
     group = OpenGroup(txn, namespace, name)
-    group.give_back(records.decode_items(batch.value), reason)
+    items = records.decode_items(batch.value)
+    for item in items:
+        item.losses += item.is_begun
+    group.give_back(items, reason)
+    group.end_batch(int(systemkey.unpack(batch.key)[-1]))
     group.save()
 
 
-KINDS: Final = ("batch", "again", "later", "busy", "parked", "kept", "held", "cursor", "dead")
+KINDS: Final = (
+    "batch",
+    "again",
+    "later",
+    "busy",
+    "parked",
+    "kept",
+    "held",
+    "cursor",
+    "dead",
+    "ready",
+    "aside",
+    "stray",
+    "overflow",
+)
 """The kinds of a group's records, other than the ``group`` record itself."""
-TIMERS: Final = ("remove", "within", "later")
+TIMERS: Final = ("remove", "within", "later", "tidy", "attendance")
 """The kinds of timers of the topics domain that belong to consumer groups."""
 
 
@@ -368,7 +502,7 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
     ConsumerGroupSet: DomainCommand(apply_set, rules.SET, since=5),
     ConsumerGroupRemove: DomainCommand(apply_remove, rules.OPERATE, since=5),
     ConsumerGroupRewind: DomainCommand(apply_rewind, rules.OPERATE, since=5),
-    MessageTake: DomainCommand(apply_take, rules.CONSUME, since=5),
+    MessageTake: DomainCommand(apply_take, rules.TAKE, since=5),
     MessageSettle: DomainCommand(apply_settle, rules.CONSUME, since=5),
     MessageComplete: DomainCommand(apply_complete, rules.COMPLETE, is_consuming=True, since=5),
     DeadLetterReplay: DomainCommand(apply_replay, rules.OPERATE, since=5),

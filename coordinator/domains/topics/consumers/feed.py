@@ -20,12 +20,12 @@ from coordinator.api.connection import Connection
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers.offers import TOPICS_PER_NOTIFICATION, offers
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX, selected
 from coordinator.node.containment import Subject
 from coordinator.state.keyspace import SYSTEM
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, MessagesReady
 from coordinator_sdk.protocol.kv import Event, EventType, Watch
 
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator.state.keyspace.watcher import Watcher
 
-TOPICS_PER_NOTIFICATION: Final = 16
-"""Most topics named in one notification."""
 TOPICS_PER_CHECK: Final = 64
 """Most topics that one check of a group reads."""
 GROUPS_AT_ONCE: Final = 25
@@ -63,6 +61,7 @@ class Follower:
     id: int
     budget: int
     group: FollowedGroup
+    pattern: str = ""
 
     def credit(self, amount: int) -> None:
         """Allow more notifications: the member waits again."""
@@ -83,14 +82,14 @@ class FollowedGroup:
     """A consumer group that has followers on this server.
 
     Attributes:
-        pattern: The pattern of its topics.
+        pattern: Its patterns, separated by spaces.
         created_revision: Differs from that of a former group of this name.
         headers: Its header filter.
     """
 
     def __init__(self, feed: ConsumerFeed, name: str, record: ConsumerGroupRecord) -> None:
         self.name = name
-        self.pattern = record.pattern
+        self.pattern = " ".join(records.patterns_of(record))
         self.created_revision = record.created_revision
         self.headers = record.headers
         self._feed = feed
@@ -98,9 +97,10 @@ class FollowedGroup:
         self._waiting: deque[Follower] = deque()
         self._behind: dict[str, None] = {}
         """Topics that may have messages which nobody has taken."""
-        self._offered: dict[str, int] = {}
+        self._offered: dict[str, object] = {}
         """The next sequence of each topic when a member was last notified of it; under the empty
-        name, the revision of the redelivery that a member was last notified of."""
+        name, the revision of the redelivery that a member was last notified of. From format 6
+        on, the state of each offer."""
         self._scanned_up_to: dict[str, int] = {}
         """With a header filter: for each topic, the sequence before which no message matches."""
         self._unchecked = 0
@@ -111,14 +111,15 @@ class FollowedGroup:
     def has_changed(self, record: ConsumerGroupRecord) -> bool:
         """Return whether a record selects other messages, or is of a new or rewound group."""
         return (self.pattern, self.created_revision, self.headers) != (
-            record.pattern,
+            " ".join(records.patterns_of(record)),
             record.created_revision,
             record.headers,
         )
 
     def update(self, record: ConsumerGroupRecord) -> None:
         """Adopt a changed record, and forget how far topics were scanned for the old one."""
-        self.pattern, self.created_revision = record.pattern, record.created_revision
+        self.pattern = " ".join(records.patterns_of(record))
+        self.created_revision = record.created_revision
         self.headers = record.headers
         self._scanned_up_to.clear()
 
@@ -173,7 +174,10 @@ class FollowedGroup:
             return False
         view = NowView(self._feed.node.keyspace)
         try:
-            names, count = self._find(view)
+            record = records.group_record(view, self._feed.namespace, self.name)
+            if record is not None and record.patterns:
+                return self._notify_by_pattern(view, record)
+            names, count = self._find(view, record)
         except Exception as error:
             self.report(error)
             self._recheck_later()
@@ -191,6 +195,31 @@ class FollowedGroup:
                 self._waiting.append(follower)
         self._recheck_later()
         return True
+
+    def _notify_by_pattern(self, view: NowView, record: ConsumerGroupRecord) -> bool:
+        """Notify the followers of each pattern of what they have not been offered yet."""
+        self._behind.clear()
+        by_pattern: dict[str, list[Follower]] = {}
+        default, is_notified = records.default_pattern(record), False
+        for follower in self._waiting:
+            by_pattern.setdefault(follower.pattern or default, []).append(follower)
+        for pattern, followers in by_pattern.items():
+            names, count = list[str](), 0
+            namespace = self._feed.namespace
+            for offer in offers(view, namespace, self.name, record, pattern, len(followers)):
+                if self._offered.get(offer.source) != offer.state:
+                    self._offered[offer.source] = offer.state
+                    names += offer.topics
+                    count += offer.consumers
+            for follower in followers[:count]:
+                self._waiting.remove(follower)
+                follower.notify(names)
+                is_notified = True
+                if follower.budget > 0:
+                    self._waiting.append(follower)
+        if is_notified:
+            self._recheck_later()
+        return is_notified
 
     def report(self, error: Exception) -> None:
         """Report an unexpected exception; the feed continues with the other groups."""
@@ -211,10 +240,8 @@ class FollowedGroup:
         self._offered.clear()
         self.check_soon()
 
-    def _find(self, view: NowView) -> tuple[list[str], int]:
-        """Return some topics with messages, and a number of messages that can be taken."""
-        namespace, name = self._feed.namespace, self.name
-        group = records.group_record(view, namespace, name)
+    def _find(self, view: NowView, group: ConsumerGroupRecord | None) -> tuple[list[str], int]:
+        """Return some topics with messages, and a number that can be taken, before format 6."""
         if group is None:
             return [], 0
         names: list[str] = []
@@ -293,6 +320,7 @@ class ConsumerFeed:
         kinds = {
             "message": self._on_publish,
             "again": self._on_take,
+            "aside": self._on_take,
             "cursor": self._on_take,
             "group": self._on_group_change,
         }
@@ -325,12 +353,12 @@ class ConsumerFeed:
             if record is None:
                 if not self._groups:
                     self.close()
-                raise _no_group(request.name)
+                raise records.no_group(request.name)
             group = self._groups[request.name] = FollowedGroup(self, request.name, record)
             self._route(group)
             self._survey(group, "")
         credit = request.credit if connection.gives_credit else sys.maxsize
-        return Follower(connection, id, credit, group)
+        return Follower(connection, id, credit, group, request.pattern)
 
     def schedule_check(self, group: FollowedGroup) -> None:
         """Queue a group for a check; at most `GROUPS_AT_ONCE` are notified at a time."""
@@ -364,7 +392,7 @@ class ConsumerFeed:
         """Stop following a group."""
         if self._groups.pop(group.name, None) is None:
             return
-        self._patterns.remove(group.pattern, group)
+        self._unroute(group)
         if not self._groups:
             self.close()
 
@@ -380,16 +408,25 @@ class ConsumerFeed:
             del feeds[self.namespace]
 
     def _route(self, group: FollowedGroup) -> None:
-        self._patterns.add(group.pattern, group)
+        for pattern in group.pattern.split():
+            self._patterns.add(pattern, group)
         self.last_marked = NO_PREFIX
+
+    def _unroute(self, group: FollowedGroup) -> None:
+        for pattern in group.pattern.split():
+            self._patterns.remove(pattern, group)
 
     def _survey(self, group: FollowedGroup, after: str) -> None:
         """Mark all topics of a group for a check, in turns with other long reads."""
         if group.name not in self._groups:
             return
         view = NowView(self.node.keyspace)
+        record = records.group_record(view, self.namespace, group.name)
+        if record is not None and record.patterns:  # It has an index of its own.
+            group.check_soon()
+            return
         next_topics, following = topics.next_topics(view, self.namespace, group.pattern, after)
-        group.mark([topic for topic, record in next_topics if not record.is_deleted])
+        group.mark([topic for topic, stored in next_topics if not stored.is_deleted])
         if following:
             self.node.turns.soon(partial(self._survey, group, following))
 
@@ -431,21 +468,19 @@ class ConsumerFeed:
         """Update a group that has changed or was created again; fail one that is gone."""
         record = records.group_record(NowView(self.node.keyspace), self.namespace, group.name)
         if record is None:
-            group.fail(_no_group(group.name))
+            group.fail(records.no_group(group.name))
         elif group.has_changed(record):
-            self._patterns.remove(group.pattern, group)
+            self._unroute(group)
             group.update(record)
             self._route(group)
             group.recheck()
             self._survey(group, "")
+        elif record.patterns:
+            group.check_soon()
 
 
 def _name_of(event: Event) -> str:
     return str(systemkey.unpack(event.kv.key)[3])
-
-
-def _no_group(name: str) -> NotFound:
-    return NotFound(f"there is no consumer group {name!r}: create it first", name=name)
 
 
 _FEEDS: WeakKeyDictionary[Node, dict[str, ConsumerFeed]] = WeakKeyDictionary()

@@ -41,7 +41,7 @@ def is_anything_held(records: topics.TopicRecords, namespace: str) -> bool:
 
 
 def _patterns(txn: DomainTxn, namespace: str) -> dict[str, str]:
-    """Return the pattern of each group that holds retention, by name."""
+    """Return the patterns of each group that holds retention, separated by spaces, by name."""
     stored = txn.get(_key(namespace))
     return {} if stored is None else _decode_holders(stored.value)
 
@@ -56,7 +56,7 @@ def update_index(
     """
     patterns = _patterns(txn, namespace)
     old = patterns.pop(name, None)
-    new = group.pattern if group is not None and group.hold else None
+    new = " ".join(records.patterns_of(group)) if group is not None and group.hold else None
     if new == old:
         return
     if new is not None:
@@ -89,8 +89,9 @@ class HoldingGroup:
         self.name = name
         self._group = group
         created = group.created_revision
-        cursor = txn.get(records.key("cursor", namespace, name, created, topic))
-        self._next = 0 if cursor is None else records.decode_cursor(cursor.value)
+        self._next, _ = records.read_cursor(
+            txn, records.key("cursor", namespace, name, created, topic)
+        )
         """The first sequence that the group has not taken; 0 if it has not started on the topic."""
         _, end = records.all_of("held", namespace, name, created, topic)
         start = records.key("held", namespace, name, created, topic, first)
@@ -119,8 +120,8 @@ def holding_groups(
         return ()
     return [
         HoldingGroup(txn, namespace, name, topic, first)
-        for name, pattern in _decode_holders(stored.value).items()
-        if topics.matches(pattern, topic)
+        for name, patterns in _decode_holders(stored.value).items()
+        if any(topics.matches(pattern, topic) for pattern in patterns.split())
     ]
 
 

@@ -1,10 +1,11 @@
-"""A consumer group and a batch while an entry changes them: taking, settling, redelivery. Pure.
+"""A consumer group while an entry changes it: order, settling, redelivery and dead letters. Pure.
 
 A message is settled once it is acknowledged, or has become a dead letter.
 """
 
 from __future__ import annotations
 
+import zlib
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model as topics
@@ -12,21 +13,32 @@ from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, DeadRecord, Item
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX, is_selected
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import NotFound, NotHeld
 from coordinator_sdk.protocol.topics import TopicGap
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from coordinator.state.domain import DomainTxn
+    from coordinator_sdk.protocol.kv import KeyValue
 
 TOPICS_PER_TAKE: Final = 100
 """Most topics that one request scans for new messages."""
 PARKED_MAX: Final = 1000
 """Most messages that may be parked, i.e. wait behind an unsettled one with the same value of the
-ordering header; at that limit the group continues with the topic only when one is settled."""
+ordering header; at that limit the group continues only when one is settled."""
 DEAD_MAX: Final = 10_000
-"""Most dead letters that a group keeps; the oldest are dropped first."""
+"""Most dead letters that a group keeps; beyond that it drops the oldest, or stops if it holds."""
+DEAD_QUOTA_SHARE: Final = 16
+"""The dead letters of a group may use the quota divided by this; a single one always fits."""
+DEAD_OVERHEAD_BYTES: Final = 200
+"""What a dead letter counts beside its message and reason."""
+BURIED_PER_ENTRY: Final = 100
+"""Most letters that are dropped for one new letter, and most that one entry takes from overflow."""
+GAPS_MAX: Final = 100
+"""Most gaps that a group keeps between entries; older ones remain in its counts."""
+BACKOFF_FACTOR: Final = 4
+JITTER_SHARE: Final = 4
+"""Jitter lengthens a backoff by up to the delay divided by this."""
 DELAY_STEP_MS: Final = 1_800_000
 """Longest timer of a delayed redelivery, and so the most that a change of leader adds to it."""
 
@@ -34,29 +46,55 @@ DELAY_STEP_MS: Final = 1_800_000
 class OpenGroup:
     """A consumer group while one entry changes it; `save` writes the changes.
 
+    ``new`` is the record of a group that the entry creates.
+
     Raises:
         NotFound: There is no such group.
     """
 
-    def __init__(self, txn: DomainTxn, namespace: str, name: str) -> None:
-        group = records.group_record(txn, namespace, name)
-        if group is None:
-            raise NotFound(
-                f"there is no consumer group {name!r}: make it first, as `consume` does", name=name
-            )
+    def __init__(
+        self, txn: DomainTxn, namespace: str, name: str, new: ConsumerGroupRecord | None = None
+    ) -> None:
+        self._key = records.key("group", namespace, name)
+        stored = txn.get(self._key)
+        record = new if stored is None else records.decode_group(stored.value)
+        if record is None:
+            raise records.no_group(name)
         self.txn, self.namespace, self.name = txn, namespace, name
-        self.record: ConsumerGroupRecord = group
-        self._stored = records.encode(group)
+        self.record: ConsumerGroupRecord = record
+        self._stored = b"" if stored is None else stored.value
+        self.is_current = txn.format >= records.ORDERED_FORMAT
+        """Whether the behaviour of format 6 applies."""
         self.has_more = False
         """Whether there may be more messages than were taken."""
         self.parked = 0
         """How many messages this entry has parked."""
+        self.skipped = 0
+        """How many messages this entry has skipped because of the header filter."""
+        self._backing_off: dict[int, list[Item]] = {}
+        """The messages that this entry delays, by delay; they share a record and a timer."""
 
-    def save(self) -> None:
-        """Write the group if it has changed."""
-        value = records.encode(self.record)
-        if value != self._stored:
-            self.txn.put(records.key("group", self.namespace, self.name), value)
+    def save(self) -> bool:
+        """Write the group if it has changed, and return whether it has."""
+        while self._backing_off:
+            delay_ms, items = self._backing_off.popitem()
+            self.redeliver(items, delay_ms)
+        del self.record.gaps[:-GAPS_MAX]
+        value = records.encode_group(self.record)
+        if value == self._stored:
+            return False
+        self.txn.put(self._key, value)
+        return True
+
+    def encode(self, items: list[Item]) -> bytes:
+        """Encode messages in the cluster's format."""
+        return records.encode(items if self.is_current else [*map(records.item_before_6, items)])
+
+    def message_of(self, item: Item) -> KeyValue | None:
+        """Read the content of a message; None if it has been removed."""
+        return records.find_message(
+            self.txn, self.namespace, self.name, self.record, item.topic, item.sequence
+        )
 
     def key(self, kind: str, *rest: str | int) -> bytes:
         """Return the key of one of its records."""
@@ -73,7 +111,7 @@ class OpenGroup:
         number = int(systemkey.unpack(last[0].key)[-1]) + 1 if last else 0
         return self.key(kind, *of_entry, number)
 
-    # ------------------------------------------------------------- taking
+    # ------------------------------------------------------------- taking before format 6
 
     def take_redeliveries(self, limit: int) -> list[Item]:
         """Take messages for redelivery, in the order in which they came back."""
@@ -83,7 +121,7 @@ class OpenGroup:
             room = limit - len(taken)
             taken += items[:room]
             if len(items) > room:
-                txn.put(stored.key, records.encode(items[room:]))
+                txn.put(stored.key, self.encode(items[room:]))
                 break
             txn.delete(stored.key)
         self.record.waiting -= len(taken)
@@ -119,12 +157,12 @@ class OpenGroup:
             if self.record.ordered_by:
                 headers = topics.decode_message(message.value).headers
                 item.order = headers.get(self.record.ordered_by, "")
-            if self._claim_order(item):
-                self._hold(item)
+            if self.claim_order(item.order):
+                self.hold(item)
                 taken.append(item)
-            elif self._may_park(item):
-                self._hold(item)
-                self._park(item)
+            elif self.may_park(item.order):
+                self.hold(item)
+                self.park(item)
             else:
                 break  # Asking again helps only once a parked message is settled.
             next_sequence = sequence + 1
@@ -133,43 +171,6 @@ class OpenGroup:
         if next_sequence > first or is_gone:
             self.txn.put(self.key("cursor", topic), records.encode(next_sequence))
         return taken
-
-    def _hold(self, item: Item) -> None:
-        """Protect a message from retention until it is settled, if the group holds retention."""
-        if self.record.hold and not item.is_held and not item.is_kept:
-            item.is_held = True
-            self.txn.put(self.key("held", item.topic, item.sequence), b"")
-
-    def _claim_order(self, item: Item) -> bool:
-        """Claim a message's ordering value; False if an unsettled message has it."""
-        if not item.order:
-            return True
-        key = self.key("busy", item.order)
-        if self.txn.get(key) is not None:
-            return False
-        self.txn.put(key, b"")
-        return True
-
-    def _may_park(self, item: Item) -> bool:
-        """Return whether there is room to park one more message with this ordering value."""
-        parked = self.all_of("parked", item.order)
-        return self.txn.count(*parked, limit=PARKED_MAX) < PARKED_MAX
-
-    def _park(self, item: Item) -> None:
-        """Queue a message behind the unsettled ones with the same ordering value."""
-        self.txn.put(self.new_key("parked", item.order), records.encode([item]))
-        self.record.waiting += 1
-        self.parked += 1
-
-    def replay(self, letter: DeadRecord) -> None:
-        """Redeliver a dead letter, even if its topic no longer has the message."""
-        item = letter.item
-        item.tries, item.reason, item.is_kept, item.is_held = 0, "", True, False
-        self.txn.put(self.key("kept", item.topic, item.sequence), letter.message)
-        if self._claim_order(item):
-            self.redeliver([item])
-        else:
-            self._park(item)
 
     def next_topics(self) -> list[str]:
         """Return the next page of topics to scan for messages, and advance ``looked_up_to``."""
@@ -194,6 +195,54 @@ class OpenGroup:
             self.has_more |= record.has_left
             record.has_left = False
 
+    # ------------------------------------------------------------- holds and order
+
+    def hold(self, item: Item) -> None:
+        """Protect a message from retention until it is settled, if the group holds retention."""
+        if self.record.hold and not item.is_held and not item.is_kept:
+            item.is_held = True
+            self.txn.put(self.key("held", item.topic, item.sequence), b"")
+
+    def claim_order(self, order: str) -> bool:
+        """Claim an ordering value; False if an unsettled message has it."""
+        if not order:
+            return True
+        key = self.key("busy", order)
+        if self.txn.get(key) is not None:
+            return False
+        self.txn.put(key, b"")
+        return True
+
+    def may_park(self, order: str) -> bool:
+        """Return whether there is room to park one more message with this ordering value."""
+        parked = self.all_of("parked", order)
+        return self.txn.count(*parked, limit=PARKED_MAX) < PARKED_MAX
+
+    def park(self, item: Item) -> None:
+        """Queue a message behind the unsettled ones with the same ordering value."""
+        self.txn.put(self.new_key("parked", item.order), self.encode([item]))
+        self.record.waiting += 1
+        self.parked += 1
+
+    def release_order(self, item: Item) -> None:
+        """Pass a message's ordering value on to the next one that is parked behind it."""
+        if not item.order:
+            return
+        parked = self.txn.scan(*self.all_of("parked", item.order), limit=1)
+        if parked:
+            self.txn.delete(parked[0].key)
+            self.record.waiting -= 1
+            self.redeliver(records.decode_items(parked[0].value))
+        else:
+            self.txn.delete(self.key("busy", item.order))
+
+    def requeue(self, item: Item) -> None:
+        """Queue a message that does not have its ordering value."""
+        if self.claim_order(item.order):
+            self.redeliver([item])
+        else:
+            self.park(item)
+
     # ------------------------------------------------------------- settling
 
     def settle(self, items: Iterable[Item]) -> None:
@@ -203,15 +252,13 @@ class OpenGroup:
                 self.txn.delete(self.key("kept", item.topic, item.sequence))
             if item.is_held:
                 self.txn.delete(self.key("held", item.topic, item.sequence))
-            if not item.order:
-                continue
-            parked = self.txn.scan(*self.all_of("parked", item.order), limit=1)
-            if parked:
-                self.txn.delete(parked[0].key)
-                self.record.waiting -= 1
-                self.redeliver(records.decode_items(parked[0].value))
-            else:
-                self.txn.delete(self.key("busy", item.order))
+            if item.order:
+                self.release_order(item)
+
+    def end_batch(self, token: int) -> None:
+        """Note that a batch is gone, so that a consumer that tried it alone may take others."""
+        if self.record.alone:
+            self.record.alone = [each for each in self.record.alone if each[1] != token]
 
     def redeliver(self, items: list[Item], delay_ms: int = 0) -> None:
         """Queue messages for redelivery, at once or after a delay."""
@@ -219,35 +266,174 @@ class OpenGroup:
             return
         self.record.waiting += len(items)
         if delay_ms:
-            delay_redelivery(self.txn, self.new_key("later"), items, delay_ms)
+            self.delay(self.new_key("later"), items, delay_ms)
         else:
-            self.txn.put(self.new_key("again"), records.encode(items))
+            self.txn.put(self.new_key("again"), self.encode(items))
+
+    def delay(self, key: bytes, items: list[Item], delay_ms: int) -> None:
+        """Delay a redelivery, in steps: a new leader restarts only the running step."""
+        step_ms = min(delay_ms, DELAY_STEP_MS)
+        for item in items:
+            item.later_ms = delay_ms - step_ms
+        self.txn.put(key, self.encode(items))
+        self.txn.set_timer(key, step_ms)
 
     def give_back(
-        self, items: list[Item], reason: str, delay_ms: int = 0, is_dead: bool = False
+        self,
+        items: list[Item],
+        reason: str,
+        delay_ms: int = 0,
+        is_dead: bool = False,
+        *,
+        backs_off: bool = False,
     ) -> None:
         """Take back unsettled messages: each is redelivered, or becomes a dead letter."""
         again: list[Item] = []
         for item in items:
-            if item.is_begun:
+            has_failed = item.is_begun
+            if has_failed:
                 item.tries += 1
                 item.reason = reason
-            item.number, item.is_begun = 0, False
+            item.number, item.is_begun, item.started_ms, item.renewed_ms = 0, False, 0, 0
             if is_dead or item.tries >= self.record.tries:
                 self._add_dead_letter(item)
+                continue
+            self.hold(item)  # In case ``hold`` was switched on since it was taken.
+            if backs_off and has_failed and self.record.backoff_ms:
+                self._backing_off.setdefault(self._backoff_ms(item.tries), []).append(item)
             else:
-                self._hold(item)  # In case ``hold`` was switched on since it was taken.
                 again.append(item)
         self.redeliver(again, delay_ms)
 
+    def put_back(self, item: Item) -> None:
+        """Return a message that was never started to the front of the queue, in publish order."""
+        message = self.message_of(item)
+        place = (0, 0) if message is None else topics.place_of(message)
+        item.number, item.is_begun, item.started_ms, item.renewed_ms = 0, False, 0, 0
+        self.hold(item)
+        self.record.waiting += 1
+        self.txn.put(self.key("again", 0, *place, item.topic, item.sequence), self.encode([item]))
+
+    def _backoff_ms(self, tries: int) -> int:
+        """Return the delay after a number of failed tries; all members derive the same jitter."""
+        record = self.record
+        longest = max(record.backoff_ms, record.backoff_max_ms)
+        grown: int = record.backoff_ms * BACKOFF_FACTOR ** min(tries - 1, 32)
+        base = max(record.backoff_ms, min(grown, longest * JITTER_SHARE // (JITTER_SHARE + 1)))
+        jitter = zlib.crc32(systemkey.pack(self.txn.revision)) % (base // JITTER_SHARE + 1)
+        return min(base + jitter, longest)
+
+    # ------------------------------------------------------------- gaps
+
+    def report_missed(self, gap: TopicGap, count: int) -> None:
+        """Count messages that were removed before they were handled, and keep their gap."""
+        self.record.missed += count
+        self._add_gap(gap)
+
+    def miss(self, item: Item) -> None:
+        """Settle a message that has been removed from its topic, as a gap."""
+        self.report_missed(TopicGap(item.topic, item.sequence + 1, item.sequence - 1), 1)
+        self.settle([item])
+
+    def _add_gap(self, gap: TopicGap) -> None:
+        gaps = self.record.gaps
+        if gaps and (gaps[-1].topic, gaps[-1].first_sequence) == (
+            gap.topic,
+            gap.after_sequence + 1,
+        ):
+            gaps[-1].first_sequence = gap.first_sequence
+        else:
+            gaps.append(gap)
+
+    def pop_gaps(self, names: Iterable[str]) -> list[TopicGap]:
+        """Return the unreported gaps in some topics, which then count as reported."""
+        wanted, gaps = set(names), self.record.gaps
+        self.record.gaps = [gap for gap in gaps if gap.topic not in wanted]
+        return [gap for gap in gaps if gap.topic in wanted]
+
+    # ------------------------------------------------------------- dead letters
+
+    def replay(self, letter: DeadRecord) -> None:
+        """Redeliver a dead letter, even if its topic no longer has the message."""
+        item = letter.item
+        item.tries, item.reason, item.is_kept, item.is_held, item.losses = 0, "", True, False, 0
+        self.txn.put(self.key("kept", item.topic, item.sequence), letter.message)
+        self.requeue(item)
+
     def _add_dead_letter(self, item: Item) -> None:
-        """Keep a message as a dead letter, unless retention has removed it."""
+        """Keep a message as a dead letter; a holding group without room for it stops."""
+        if not self.is_current:
+            self._add_dead_letter_before_6(item)
+        elif (self.record.hold and self.record.overflow) or not self._bury(item):
+            self.hold(item)
+            self.txn.put(self.new_key("overflow"), self.encode([item]))
+            self.record.overflow += 1
+            self.record.waiting += 1
+
+    def bury_overflow(self) -> None:
+        """Make dead letters of the messages that had no room, as far as there is room now."""
+        for stored in self.txn.scan(*self.all_of("overflow"), limit=BURIED_PER_ENTRY):
+            if not self._bury(*records.decode_items(stored.value)):
+                return
+            self.txn.delete(stored.key)
+            self.record.overflow -= 1
+            self.record.waiting -= 1
+        self.has_more |= self.record.overflow > 0
+
+    def _bury(self, item: Item) -> bool:
+        """Settle a message as a dead letter or a gap; False if that would lose a held message."""
         txn, record = self.txn, self.record
-        message = records.find_message(
-            txn, self.namespace, self.name, record, item.topic, item.sequence
-        )
+        message = self.message_of(item)
+        if message is None:
+            self.miss(item)
+            return True
+        size = len(message.value) + len(item.reason) + DEAD_OVERHEAD_BYTES
+        if record.hold and not self._has_room(record.dead, record.dead_bytes + size):
+            return False
+        if self._make_room(size):
+            dead = DeadRecord(item, txn.meta.clock_ms, message.value, size)
+            txn.put(self.new_key("dead"), records.encode(dead))
+            record.dead += 1
+            record.dead_bytes += size
+        else:
+            self._report_dropped(item)
+        self.settle([item])
+        return True
+
+    def _has_room(self, letters: int, total_bytes: int) -> bool:
+        """Return whether one more letter fits beside others, given their size together."""
+        bytes_max = self.txn.quota_bytes // DEAD_QUOTA_SHARE
+        return not letters or (letters < DEAD_MAX and total_bytes <= bytes_max)
+
+    def _make_room(self, size: int) -> bool:
+        """Drop the oldest letters to make room for one; False if that takes too many."""
+        record, oldest = self.record, list[tuple[bytes, Item]]()
+        letters, dead_bytes = record.dead, record.dead_bytes
+        if self._has_room(letters, dead_bytes + size):
+            return True
+        for stored in self.txn.scan(*self.all_of("dead"), limit=BURIED_PER_ENTRY):
+            letter = records.decode_dead(stored.value)
+            oldest.append((stored.key, letter.item))
+            letters, dead_bytes = letters - 1, dead_bytes - letter.size
+            if self._has_room(letters, dead_bytes + size):
+                break
+        else:
+            return False
+        for key, item in oldest:
+            self.txn.delete(key)
+            self._report_dropped(item)
+        record.dead, record.dead_bytes = letters, dead_bytes
+        return True
+
+    def _report_dropped(self, item: Item) -> None:
+        self.record.dropped += 1
+        self._add_gap(TopicGap(item.topic, item.sequence + 1, item.sequence - 1))
+
+    def _add_dead_letter_before_6(self, item: Item) -> None:
+        txn, record = self.txn, self.record
+        message = self.message_of(item)
         if message is not None:
-            dead = DeadRecord(item, txn.meta.clock_ms, message.value)
+            dead = records.item_before_6(item), txn.meta.clock_ms, message.value
             txn.put(self.new_key("dead"), records.encode(dead))
             record.dead += 1
             if record.dead > DEAD_MAX:
@@ -255,50 +441,3 @@ class OpenGroup:
                 txn.delete(oldest.key)
                 record.dead -= 1
         self.settle([item])
-
-
-def delay_redelivery(txn: DomainTxn, key: bytes, items: list[Item], delay_ms: int) -> None:
-    """Delay a redelivery, in steps: a new leader restarts only the running step."""
-    step_ms = min(delay_ms, DELAY_STEP_MS)
-    for item in items:
-        item.later_ms = delay_ms - step_ms
-    txn.put(key, records.encode(items))
-    txn.set_timer(key, step_ms)
-
-
-class OpenBatch:
-    """The messages that a member has taken, while one entry changes them.
-
-    Raises:
-        NotHeld: The batch has gone back to the group, or is settled.
-    """
-
-    def __init__(self, group: OpenGroup, session: int, token: int) -> None:
-        self.group = group
-        self.key = group.key("batch", token)
-        self.timer = group.key("within", token)
-        stored = group.txn.get(self.key)
-        if stored is None or stored.lease != session:
-            raise NotHeld(
-                f"these messages of consumer group {group.name!r} are not this member's any more: "
-                "all are settled, the session has ended, or too much time passed without a sign",
-                name=group.name,
-                token=token,
-            )
-        self.session = session
-        self.items = {item.number: item for item in records.decode_items(stored.value)}
-
-    def pop(self, numbers: Iterable[int]) -> list[Item]:
-        """Remove messages from the batch and return them; skip those already settled."""
-        return [item for number in numbers if (item := self.items.pop(number, None)) is not None]
-
-    def save(self) -> None:
-        """Write the remaining messages and restart the timer; delete an empty batch."""
-        txn = self.group.txn
-        if self.items:
-            value = records.encode(list(self.items.values()))
-            txn.put(self.key, value, lease=self.session)
-            txn.set_timer(self.timer, self.group.record.ack_within_ms)
-        else:
-            txn.delete(self.key)
-            txn.cancel_timer(self.timer)

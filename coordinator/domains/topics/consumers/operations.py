@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import check_bytes, check_count, check_session, invalid
@@ -12,7 +12,7 @@ from coordinator.api.registry import Change, ListQuery, Live, Operation, Query
 from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_record
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers import progress, records
 from coordinator.domains.topics.consumers.commands import LETTERS_MAX
 from coordinator.domains.topics.consumers.feed import serve_follow
 from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE
@@ -36,10 +36,14 @@ from coordinator_sdk.protocol.consumers import (
     DeadLetterDrop,
     DeadLetterList,
     DeadLetterReplay,
+    InFlightList,
+    InFlightMessage,
     MessageComplete,
     MessageSettle,
     MessagesTaken,
     MessageTake,
+    OldestWaiting,
+    OldestWaitingGet,
 )
 from coordinator_sdk.protocol.topics import EARLIEST, LATEST, TIME, TopicGap
 
@@ -67,6 +71,10 @@ def _check_set(request: ConsumerGroupSet) -> None:
         check_between("ack_within_ms", request.ack_within_ms, ACK_WITHIN_MS_MIN, ACK_WITHIN_MS_MAX)
     if request.tries is not None:
         check_between("tries", request.tries, 1, TRIES_MAX)
+    if request.backoff_ms is not None:
+        check_between("backoff_ms", request.backoff_ms, 0, DELAY_MS_MAX)
+    if request.backoff_max_ms is not None:
+        check_between("backoff_max_ms", request.backoff_max_ms, 0, DELAY_MS_MAX)
 
 
 def _check_start(request: ConsumerGroupSet | ConsumerGroupRewind) -> None:
@@ -76,8 +84,16 @@ def _check_start(request: ConsumerGroupSet | ConsumerGroupRewind) -> None:
         raise invalid("since_ms", f"a time in Unix milliseconds if start is {TIME}, else 0")
 
 
+def _check_own_pattern(request: MessageTake | ConsumerGroupFollow) -> None:
+    if request.pattern:
+        check_pattern(request)
+
+
 def _check_take(request: MessageTake) -> None:
     check_session(request)
+    _check_own_pattern(request)
+    if request.max_bytes < 0:
+        raise invalid("max_bytes", "a number of bytes, or 0 for no limit")
     check_between("limit", request.limit, 1, TAKE_MAX)
     check_count("topics", request.topics, TOPICS_PER_TAKE)
     for topic in request.topics:
@@ -86,6 +102,8 @@ def _check_take(request: MessageTake) -> None:
 
 def _check_settle(request: MessageSettle) -> None:
     check_session(request)
+    check_count("extend", request.extend or [], TAKE_MAX)
+    check_count("at_once", request.at_once, TAKE_MAX)
     for back in request.back:
         check_between("back.delay_ms", back.delay_ms, 0, DELAY_MS_MAX)
         check_bytes("back.reason", back.reason, REASON_BYTES_MAX)
@@ -93,6 +111,7 @@ def _check_settle(request: MessageSettle) -> None:
 
 def _check_complete(request: MessageComplete) -> None:
     check_session(request)
+    check_count("extend", request.extend or [], TAKE_MAX)
     writes: list[Put | Delete] = [*request.puts, *request.deletes]
     if len(writes) + len(request.publishes) > EFFECTS_MAX:
         raise InvalidRequest(
@@ -118,7 +137,7 @@ def _check_letter(field: str, letter: str) -> None:
         raise invalid(field, f"{letter!r} is not a dead letter id such as 4711.0") from None
 
 
-def _check_dead_list(request: DeadLetterList) -> None:
+def _check_page(request: DeadLetterList | InFlightList) -> None:
     if request.page:
         _check_letter("page", request.page)
 
@@ -128,7 +147,9 @@ def _with_messages(view: View, request: MessageTake, taken: MessagesTaken) -> Me
 
     A message that retention has deleted since its first delivery is reported as a gap.
     """
-    deliveries, gaps, (namespace, name) = [], list(taken.gaps), (request.namespace, request.name)
+    taken = MessagesTaken(*astuple(taken))  # Before format 6 it lacks the last fields.
+    taken.gaps = gaps = [TopicGap(*astuple(gap)) for gap in taken.gaps]
+    deliveries, namespace, name = [], request.namespace, request.name
     group = records.group_record(view, namespace, name)
     if group is None:
         return taken  # It has just been removed.
@@ -146,7 +167,7 @@ def _with_messages(view: View, request: MessageTake, taken: MessagesTaken) -> Me
 def _find(view: View, namespace: str, name: str) -> records.ConsumerGroupRecord:
     group = records.group_record(view, namespace, name)
     if group is None:
-        raise NotFound(f"there is no consumer group {name!r}", name=name)
+        raise records.no_group(name)
     return group
 
 
@@ -177,6 +198,16 @@ def _dead(view: View, request: DeadLetterList) -> Iterator[list[DeadLetter]]:
     return records.dead_list(view, request.namespace, request.name, request.page)
 
 
+def _in_flight(view: View, request: InFlightList) -> Iterator[list[InFlightMessage]]:
+    group = _find(view, request.namespace, request.name)
+    return progress.in_flight(view, request.namespace, request.name, group, request.page)
+
+
+def _oldest(view: View, request: OldestWaitingGet) -> OldestWaiting:
+    group = _find(view, request.namespace, request.name)
+    return progress.oldest_waiting(view, request.namespace, request.name, group)
+
+
 OPERATIONS: dict[type[Any], Operation] = {
     ConsumerGroupSet: Change(
         _check_set,
@@ -194,6 +225,9 @@ OPERATIONS: dict[type[Any], Operation] = {
                 "ack_within_ms": "Redeliver a batch if its member reports nothing for this long.",
                 "tries": "Number of tries before a message becomes a dead letter.",
                 "ordered_by": "Header name; messages with equal values come one at a time.",
+                "backoff_ms": "Delay before the first retry of a failed message; 0 for none.",
+                "backoff_max_ms": "Longest delay between tries.",
+                "joins": "Add the pattern to the group's patterns instead of replacing them.",
             },
         ),
     ),
@@ -216,7 +250,13 @@ OPERATIONS: dict[type[Any], Operation] = {
             "Take the next messages",
             raises=(NotFound, errors.SessionNotFound),
             example={"session": "0000000000000a1b", "limit": 10},
-            descriptions={"topics": "Topics to take new messages from; all if omitted."},
+            defaults={"begin": TAKE_MAX},
+            descriptions={
+                "topics": "A hint from `follow`; used only by clusters before format 6.",
+                "begin": "How many of the messages count as started; all if omitted.",
+                "pattern": "Take only messages of these topics; the group's pattern if omitted.",
+                "max_bytes": "Largest size of a batch of several messages; 0 for no limit.",
+            },
         ),
     ),
     MessageSettle: Change(
@@ -230,6 +270,8 @@ OPERATIONS: dict[type[Any], Operation] = {
                 "begun": "Messages that are being handled now, by their numbers in the batch.",
                 "done": "Messages to acknowledge.",
                 "back": "Messages to give back, for redelivery or as dead letters.",
+                "extend": "Messages whose timeouts restart; the whole batch if omitted.",
+                "at_once": "Messages in `back` to redeliver without the group's backoff.",
             },
         ),
     ),
@@ -244,6 +286,7 @@ OPERATIONS: dict[type[Any], Operation] = {
     ),
     ConsumerGroupFollow: Live(
         serve_follow,
+        _check_own_pattern,
         fresh=True,
         route=Route(
             "GET /consumers/{name:path}/follow",
@@ -260,9 +303,27 @@ OPERATIONS: dict[type[Any], Operation] = {
             raises=(NotFound,),
         ),
     ),
+    InFlightList: ListQuery(
+        _in_flight,
+        _check_page,
+        named_by="id",
+        route=Route(
+            "GET /consumers/{name:path}/in-flight",
+            "List the messages in flight, with their consumers",
+            raises=(NotFound,),
+        ),
+    ),
+    OldestWaitingGet: Query(
+        _oldest,
+        route=Route(
+            "GET /consumers/{name:path}/oldest",
+            "Read the oldest message that waits for a consumer",
+            raises=(NotFound,),
+        ),
+    ),
     DeadLetterList: ListQuery(
         _dead,
-        _check_dead_list,
+        _check_page,
         named_by="id",
         route=Route(
             "GET /consumers/{name:path}/dead",

@@ -2,10 +2,17 @@
 
 ===============================================  ===================================================
 ``(ns, topics, group, name)``                    a group and its settings
-``(ns, topics, cursor, name, topic)``            the first message of a topic that nobody has taken
+``(ns, topics, cursor, name, topic)``            the first message of a topic that nobody has taken,
+                                                 and the topic's place in the index
+``(ns, topics, ready, name, id, place, topic)``  the index of a pattern; see `backlog`
+``(ns, topics, indexed, prefix, name, …)``       an indexed pattern, for publishes to find
+``(ns, topics, queued, topic)``                  marks a topic that is in all its groups' indexes
 ``(ns, topics, batch, name, token)``             what a member has taken, attached to its session
 ``(ns, topics, again, name, revision, number)``  messages to redeliver
 ``(ns, topics, later, name, revision, number)``  messages to redeliver after a delay
+``(ns, topics, aside, name, id, …)``             a message to redeliver to a certain pattern
+``(ns, topics, stray, name, …)``                 a message to redeliver that has no active pattern
+``(ns, topics, overflow, name, …)``              a message that waits for room as a dead letter
 ``(ns, topics, busy, name, value)``              marks a value of the ordering header that an
                                                  unsettled message has
 ``(ns, topics, parked, name, value, …)``         a message that waits for that value
@@ -17,16 +24,16 @@
 ``(ns, topics, within, name, token)``            key of the timer of a batch; no record
 ===============================================  ===================================================
 
-A message that a group has not taken costs it nothing: it has one cursor for each topic, and one
-record for each batch.
+A message that a group has not taken costs it nothing: it has a cursor and at most one index record
+per pattern for each topic, and one record for each batch.
 
-After the name, all keys of a group but the ``group`` key have its ``created_revision``. So the
-records of a removed group can be deleted in slices, unseen by a new group of the same name.
+After the name, a group's keys other than ``group`` and ``indexed`` have its ``created_revision``.
+So the records of a removed group can be deleted in slices, unseen by a new group of the same name.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -34,13 +41,15 @@ from msgspec import Struct
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.selection import first_where, is_since, selected
 from coordinator.wire import systemkey
+from coordinator.wire.records import record_encoder
+from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupInfo,
     ConsumerGroupList,
     ConsumerPosition,
     DeadLetter,
 )
-from coordinator_sdk.protocol.topics import EARLIEST, TIME
+from coordinator_sdk.protocol.topics import EARLIEST, TIME, TopicGap
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -51,6 +60,52 @@ if TYPE_CHECKING:
 DOMAIN: Final = topics.DOMAIN
 BATCHES_COUNTED: Final = 1000
 """Most batches that are read to count the messages in flight; there may be more."""
+ORDERED_FORMAT: Final = 6
+"""The format from which groups deliver in publish order, back off, and have several patterns."""
+DORMANT_ABSENCES: Final = 2
+"""Number of checks without a consumer after which a pattern is dormant."""
+SETTINGS: Final[dict[str, Any]] = {
+    "ack_within_ms": 30_000,
+    "tries": 5,
+    "ordered_by": "",
+    "headers": {},
+    "hold": False,
+    "backoff_ms": 1000,
+    "backoff_max_ms": 300_000,
+}
+"""The settings of a group, with their defaults."""
+_ITEM_FIELDS_BEFORE_6: Final = 10
+
+Place = tuple[int, int]
+"""The revision of a message, and its position among the writes of that revision."""
+
+
+class GroupPattern(Struct, array_like=True, gc=False):
+    """One of the patterns of a group.
+
+    Attributes:
+        id: Identifies its records.
+        is_indexed: Whether it has an index of the topics with unread messages.
+        is_surveyed: Whether the index is complete.
+        surveyed_up_to: Otherwise, the last topic for which it is.
+        is_default: Whether it applies to takes that name no pattern.
+        is_attended: Whether a consumer has taken from it since the last check.
+        absences: Number of consecutive checks that found it without a consumer.
+    """
+
+    pattern: str
+    id: int
+    is_indexed: bool
+    is_surveyed: bool
+    surveyed_up_to: str = ""
+    is_default: bool = False
+    is_attended: bool = True
+    absences: int = 0
+
+    @property
+    def is_dormant(self) -> bool:
+        """Whether its consumers seem to be gone."""
+        return self.absences >= DORMANT_ABSENCES
 
 
 class ConsumerGroupRecord(Struct, array_like=True):
@@ -67,6 +122,16 @@ class ConsumerGroupRecord(Struct, array_like=True):
         looked_up_to: The topic after which the next scan for messages continues; empty to start
             with the first one.
         has_left: Whether messages are left in the topics scanned since the first one.
+        patterns: Its patterns, of which ``pattern`` is the one set last. Empty until the group is
+            first used in format 6, which needs neither of the two fields above.
+        removed_patterns: The ids of removed patterns whose records are yet to be cleared.
+        strays_before: The ``stray`` records from before this revision are yet to be requeued.
+        dead_bytes: The size of the dead letters that were added from format 6 on.
+        overflow: Number of waiting messages for which there is no room among the dead letters.
+        dropped: Number of dead letters that were dropped for lack of room.
+        missed: Number of messages that were removed before they were handled.
+        gaps: The latest of those dropped and missed messages that no consumer has been told of.
+        alone: Session and token of each batch that is tried alone.
     """
 
     pattern: str
@@ -83,9 +148,21 @@ class ConsumerGroupRecord(Struct, array_like=True):
     since_ms: int = 0
     headers: dict[str, str] = {}
     hold: bool = False
+    patterns: list[GroupPattern] = []
+    last_pattern_id: int = 0
+    removed_patterns: list[int] = []
+    strays_before: int = 0
+    backoff_ms: int = SETTINGS["backoff_ms"]
+    backoff_max_ms: int = SETTINGS["backoff_max_ms"]
+    dead_bytes: int = 0
+    overflow: int = 0
+    dropped: int = 0
+    missed: int = 0
+    gaps: list[TopicGap] = []
+    alone: list[tuple[int, int]] = []
 
 
-class Item(Struct, array_like=True, gc=False):
+class Item(Struct, array_like=True, gc=False, omit_defaults=True):
     """A message that a group has taken and not yet settled.
 
     Attributes:
@@ -97,6 +174,9 @@ class Item(Struct, array_like=True, gc=False):
         is_kept: Whether the group has a copy of its content, because it was a dead letter.
         later_ms: The delay that is left after the running timer.
         is_held: Whether a ``held`` record protects it from retention.
+        started_ms: When its consumer began to handle it.
+        renewed_ms: When its own acknowledgement timeout last started; 0 if it shares the batch's.
+        losses: How many consumers in a row were lost while they handled it.
     """
 
     topic: str
@@ -109,21 +189,53 @@ class Item(Struct, array_like=True, gc=False):
     is_kept: bool = False
     later_ms: int = 0
     is_held: bool = False
+    started_ms: int = 0
+    renewed_ms: int = 0
+    losses: int = 0
 
 
 class DeadRecord(Struct, array_like=True, gc=False):
-    """A dead letter, with a copy of the stored message."""
+    """A dead letter, with a copy of the stored message; ``size`` counts in ``dead_bytes``."""
 
     item: Item
     died_ms: int
     message: bytes
+    size: int = 0
 
 
 encode = msgspec.msgpack.Encoder().encode
 decode_group = msgspec.msgpack.Decoder(ConsumerGroupRecord).decode
 decode_items = msgspec.msgpack.Decoder(list[Item]).decode
-decode_cursor = msgspec.msgpack.Decoder(int).decode
 decode_dead = msgspec.msgpack.Decoder(DeadRecord).decode
+_decode_cursor = msgspec.msgpack.Decoder(int | tuple[int, Place]).decode
+_encode_group = record_encoder(ConsumerGroupRecord, fields=14)
+
+
+def encode_group(group: ConsumerGroupRecord) -> bytes:
+    """Encode a group, without the fields of format 6 while it does not use them."""
+    return encode(group) if group.patterns else _encode_group(group)
+
+
+def item_before_6(item: Item) -> tuple[object, ...]:
+    """Return the fields of a message that formats before 6 store."""
+    return msgspec.structs.astuple(item)[:_ITEM_FIELDS_BEFORE_6]
+
+
+def encode_cursor(sequence: int, place: Place | None) -> bytes:
+    """Encode a group's next sequence in a topic, and the topic's place if it is in the index."""
+    return encode(sequence if place is None else (sequence, place))
+
+
+def decode_cursor(value: bytes) -> tuple[int, Place | None]:
+    """Decode the result of `encode_cursor`."""
+    cursor = _decode_cursor(value)
+    return (cursor, None) if isinstance(cursor, int) else cursor
+
+
+def read_cursor(records: topics.TopicRecords, key: bytes) -> tuple[int, Place | None]:
+    """Read a cursor; its sequence is 0 if there is none."""
+    stored = records.get(key)
+    return (0, None) if stored is None else decode_cursor(stored.value)
 
 
 def key(kind: str, namespace: str, name: str, *rest: str | int) -> bytes:
@@ -140,6 +252,49 @@ def group_record(records: Records, namespace: str, name: str) -> ConsumerGroupRe
     """Read a group; None if there is none of that name."""
     stored = records.get(key("group", namespace, name))
     return None if stored is None else decode_group(stored.value)
+
+
+def no_group(name: str) -> NotFound:
+    """Return the error for a group that does not exist."""
+    text = f"there is no consumer group {name!r}: it may have been removed, or was never created"
+    return NotFound(text, name=name)
+
+
+def patterns_of(group: ConsumerGroupRecord) -> list[str]:
+    """Return all patterns of a group."""
+    return [each.pattern for each in group.patterns] or [group.pattern]
+
+
+def active_patterns(group: ConsumerGroupRecord) -> list[str]:
+    """Return the patterns of a group that are not dormant."""
+    return [each.pattern for each in group.patterns if not each.is_dormant] or [group.pattern]
+
+
+def default_pattern(group: ConsumerGroupRecord) -> str:
+    """Return the pattern of the consumers that name none."""
+    return next((each.pattern for each in group.patterns if each.is_default), group.pattern)
+
+
+def find_pattern(group: ConsumerGroupRecord, pattern: str) -> GroupPattern | None:
+    """Return the record of a pattern; None if the group does not have it."""
+    for each in group.patterns:
+        if each.pattern == pattern:
+            return each
+    return None
+
+
+def indexed_patterns(group: ConsumerGroupRecord, topic: str) -> list[GroupPattern]:
+    """Return the indexed patterns of a group that match a topic."""
+    return [
+        each for each in group.patterns if each.is_indexed and topics.matches(each.pattern, topic)
+    ]
+
+
+def is_surveyed(group: ConsumerGroupRecord, topic: str) -> bool:
+    """Return whether a topic is in the group's index exactly if it has unread messages."""
+    return any(
+        each.is_surveyed or topic <= each.surveyed_up_to for each in indexed_patterns(group, topic)
+    )
 
 
 def is_after_start(group: ConsumerGroupRecord, message: KeyValue) -> bool:
@@ -165,7 +320,7 @@ def unread_from(
     """
     stored = records.get(key("cursor", namespace, name, group.created_revision, topic))
     if stored is not None:
-        return decode_cursor(stored.value)
+        return decode_cursor(stored.value)[0]
     if group.start == EARLIEST:
         return kept_from
     return first_where(
@@ -186,8 +341,11 @@ def position(
     With a header filter, non-matching messages are skipped, and the number is an upper bound.
     """
     kept_from, last = topics.bounds(records, namespace, topic, record)
-    first = unread_from(records, namespace, name, group, topic, kept_from)
+    first = max(unread_from(records, namespace, name, group, topic, kept_from), record.origin)
     if group.headers:
+        cursor = key("cursor", namespace, name, group.created_revision, topic)
+        if is_surveyed(group, topic) and read_cursor(records, cursor)[1] is None:
+            return last + 1, 0
         first = max(first, kept_from)
         wanted, first = selected(records, namespace, topic, first, group.headers, limit=1)
         first = topics.sequence_of(wanted[0].key) if wanted else first
@@ -237,6 +395,13 @@ def group_view(
         since_ms=group.since_ms,
         headers=group.headers,
         hold=group.hold,
+        backoff_ms=group.backoff_ms,
+        backoff_max_ms=group.backoff_max_ms,
+        patterns=patterns_of(group) if len(group.patterns) > 1 else [],
+        dead_bytes=group.dead_bytes,
+        dropped=group.dropped,
+        missed=group.missed,
+        is_stopped=group.overflow > 0,
     )
 
 
@@ -256,11 +421,14 @@ def position_list(
     records: ListableRecords, namespace: str, name: str, group: ConsumerGroupRecord, after: str
 ) -> Iterator[list[ConsumerPosition]]:
     """Yield a group's position in each of its topics, by topic."""
-    for portion in topics.live_topics(records, namespace, group.pattern, after):
+    patterns = patterns_of(group)
+    scanned = patterns[0] if len(patterns) == 1 else ">"
+    for portion in topics.live_topics(records, namespace, scanned, after):
         for topic, record in portion:
-            yield [
-                ConsumerPosition(topic, *position(records, namespace, name, group, topic, record))
-            ]
+            if any(topics.matches(pattern, topic) for pattern in patterns):
+                first, left = position(records, namespace, name, group, topic, record)
+                yield [ConsumerPosition(topic, first, left)]
+        yield []
 
 
 def letter_id(stored: bytes) -> str:

@@ -14,6 +14,8 @@ from coordinator_sdk.protocol.consumers import (
     ConsumerGroupList,
     ConsumerPositionList,
     DeadLetterList,
+    InFlightList,
+    OldestWaitingGet,
 )
 
 if TYPE_CHECKING:
@@ -25,18 +27,46 @@ def _group(requester: Requester, namespace: str, name: str) -> records.ConsumerG
     return None if stored is None else records.decode_group(stored.value)
 
 
-def _may_consume(requester: Requester, request: Any) -> bool:
-    """Return whether a requester may subscribe to a group's topics, and owns the session."""
-    pattern = getattr(request, "pattern", "")
+def _may_subscribe(requester: Requester, request: Any, patterns: list[str]) -> bool:
+    """Return whether a requester may subscribe to patterns; without any, to some topic."""
+    if not patterns:
+        return requester.rights.may_some("topic:subscribe", request.namespace)
+    return all(_may(requester, "topic:subscribe", request.namespace, each) for each in patterns)
+
+
+def _may_read(requester: Requester, request: Any) -> bool:
+    """Return whether a requester may subscribe to all topics whose messages a group may have."""
     group = _group(requester, request.namespace, request.name)
-    patterns = {pattern} if pattern else set()
-    if group is not None:
-        patterns.add(group.pattern)
-    return (
-        all(_may(requester, "topic:subscribe", request.namespace, each) for each in patterns)
-        and (bool(patterns) or requester.rights.may_some("topic:subscribe", request.namespace))
-        and requester.owns(getattr(request, "session", 0))
+    return _may_subscribe(requester, request, [] if group is None else records.patterns_of(group))
+
+
+def _may_get(requester: Requester, request: Any) -> bool:
+    group = _group(requester, request.namespace, request.name)
+    return _may_subscribe(requester, request, records.active_patterns(group) if group else [])
+
+
+def _may_take(requester: Requester, request: Any) -> bool:
+    """Return whether a requester may consume its pattern, and add it to the group if it is new."""
+    group = _group(requester, request.namespace, request.name)
+    if not requester.owns(getattr(request, "session", 0)):
+        return False
+    if group is None:
+        return _may_subscribe(requester, request, [])
+    # A group of an earlier format ignores the pattern of a request.
+    pattern = (group.patterns and request.pattern) or records.default_pattern(group)
+    if pattern in records.patterns_of(group):
+        return _may_subscribe(requester, request, [pattern])
+    return _may_subscribe(requester, request, [pattern, *records.active_patterns(group)]) and (
+        not group.hold or _may(requester, "topic:operate", request.namespace, pattern)
     )
+
+
+def _may_consume(requester: Requester, request: Any) -> bool:
+    """Return whether a requester may consume one of a group's patterns, and owns the session."""
+    group = _group(requester, request.namespace, request.name)
+    choices = [[]] if group is None else [[each] for each in records.patterns_of(group)]
+    is_allowed = any(_may_subscribe(requester, request, patterns) for patterns in choices)
+    return is_allowed and requester.owns(request.session)
 
 
 def _may(requester: Requester, action: str, namespace: str, pattern: str) -> bool:
@@ -51,15 +81,33 @@ def _may_set(requester: Requester, request: ConsumerGroupSet) -> bool:
 
     Holding retention affects publishers, so to hold more it also needs ``topic:operate``.
     """
-    if not _may_consume(requester, request):
-        return False
     group = _group(requester, request.namespace, request.name)
-    pattern = request.pattern or (group.pattern if group is not None else "")
-    holds_more = bool(request.hold)
+    own = [request.pattern] if request.pattern else []
+    known = [] if group is None else records.patterns_of(group)
+    active = [] if group is None else records.active_patterns(group)
+    if (
+        group is not None
+        and group.patterns
+        and request.pattern in known
+        and _only_joins(request, group)
+    ):
+        active = []
+    if not _may_subscribe(requester, request, own + active):
+        return False
+    keeps_others = not own or (request.joins and group is not None and bool(group.patterns))
+    held = own + known if keeps_others else own
     if request.hold is None and group is not None and group.hold:
-        holds_more = pattern != group.pattern or request.headers not in (None, group.headers)
-    return not (holds_more and pattern) or _may(
-        requester, "topic:operate", request.namespace, pattern
+        if request.headers in (None, group.headers):
+            held = [pattern for pattern in own if pattern not in known]
+    elif not request.hold:
+        held = []
+    return all(_may(requester, "topic:operate", request.namespace, each) for each in held)
+
+
+def _only_joins(request: ConsumerGroupSet, group: records.ConsumerGroupRecord) -> bool:
+    """Return whether a request leaves the settings and the other patterns of a group unchanged."""
+    return request.joins and all(
+        getattr(request, name) in (None, getattr(group, name)) for name in records.SETTINGS
     )
 
 
@@ -83,7 +131,8 @@ def _may_operate(requester: Requester, request: Any) -> bool:
     group = _group(requester, request.namespace, request.name)
     if group is None:
         return requester.rights.may_some("topic:operate", request.namespace)
-    return _may(requester, "topic:operate", request.namespace, group.pattern)
+    patterns = records.patterns_of(group)
+    return all(_may(requester, "topic:operate", request.namespace, each) for each in patterns)
 
 
 def _hide(requester: Requester, request: Any, result: Any) -> None:
@@ -95,25 +144,35 @@ def _hide(requester: Requester, request: Any, result: Any) -> None:
 def _may_see(requester: Requester, namespace: str, group: Any) -> bool:
     """Return whether a requester may see a group; a search result has only its name."""
     pattern = getattr(group, "pattern", "")
-    if not pattern and (record := _group(requester, namespace, group.name)) is not None:
-        pattern = record.pattern
-    return bool(pattern) and _may(requester, "topic:subscribe", namespace, pattern)
+    patterns = [pattern] if pattern else []
+    is_single = patterns and not group.patterns
+    if not is_single and (record := _group(requester, namespace, group.name)) is not None:
+        patterns = records.active_patterns(record)
+    return bool(patterns) and all(
+        _may(requester, "topic:subscribe", namespace, each) for each in patterns
+    )
 
 
-CONSUME: Final = Rule("`topic:subscribe` on all topics of the group, own session", _may_consume)
+_ALL_TOPICS: Final = "`topic:subscribe` on all topics of the group"
+_OWN_TOPICS: Final = "`topic:subscribe` on the consumer's pattern, own session"
+READ: Final = Rule(_ALL_TOPICS, _may_read)
+TAKE: Final = Rule(_OWN_TOPICS, _may_take)
+CONSUME: Final = Rule(_OWN_TOPICS, _may_consume)
 OPERATE: Final = Rule("`topic:operate` on all topics of the group", _may_operate)
 SET: Final = Rule("as for the group; `topic:operate`, too, to hold retention", _may_set)
 COMPLETE: Final = Rule("as for the group, and for each write", _may_complete)
 
 QUERIES: Final[dict[type[Any], Rule]] = {
-    ConsumerGroupGet: CONSUME,
+    ConsumerGroupGet: Rule(_ALL_TOPICS, _may_get),
     ConsumerGroupList: Rule(
         "`topic:subscribe`; shows what it is allowed on",
         lambda requester, request: requester.rights.may_some("topic:subscribe", request.namespace),
         _hide,
     ),
-    ConsumerPositionList: CONSUME,
-    ConsumerGroupFollow: CONSUME,
-    DeadLetterList: CONSUME,
+    ConsumerPositionList: READ,
+    ConsumerGroupFollow: TAKE,
+    DeadLetterList: READ,
+    InFlightList: READ,
+    OldestWaitingGet: READ,
 }
 """Part of the query rules of the topics domain."""

@@ -179,14 +179,16 @@ class ConsumerTally(NamedTally):
 
     def _add_group(self, namespace: str, name: str, record: ConsumerGroupRecord) -> None:
         self._groups[namespace, name] = _Group(record)
-        self._patterns.setdefault(namespace, Patterns()).add(record.pattern, name)
+        for pattern in records.active_patterns(record):
+            self._patterns.setdefault(namespace, Patterns()).add(pattern, name)
         self.changed[namespace, name, ""] = None
 
     def _remove_group(self, namespace: str, name: str) -> None:
         group = self._groups.pop((namespace, name))
         for topic in list(group.topics):
             self._set_unread(group, topic, 0, b"")
-        self._patterns[namespace].remove(group.record.pattern, name)
+        for pattern in records.active_patterns(group.record):
+            self._patterns[namespace].remove(pattern, name)
 
     # ------------------------------------------------------------- recounts
 
@@ -216,12 +218,16 @@ class ConsumerTally(NamedTally):
     def _recount_group(self, namespace: str, name: str) -> Iterator[None]:
         """Recount all topics of a group that is new or has changed."""
         group = self._groups.get((namespace, name))
-        if group is not None and not topics.is_wildcard(group.record.pattern):
-            yield from self._recount_steps(namespace, name, group.record.pattern)
-            return
+        for pattern in [] if group is None else records.active_patterns(group.record):
+            if topics.is_wildcard(pattern):
+                yield from self._recount_pattern(namespace, name, pattern)
+            else:
+                yield from self._recount_steps(namespace, name, pattern)
+
+    def _recount_pattern(self, namespace: str, name: str, pattern: str) -> Iterator[None]:
+        """Recount the topics of one of a group's patterns."""
         after, has_more = "", True
-        while has_more and (group := self._groups.get((namespace, name))) is not None:
-            pattern = group.record.pattern
+        while has_more and (namespace, name) in self._groups:
             matching, after = topics.next_topics(self._view, namespace, pattern, after)
             has_more = bool(after)
             yield
@@ -247,7 +253,7 @@ class ConsumerTally(NamedTally):
         if (
             topic_record is not None
             and not topic_record.is_deleted
-            and topics.matches(record.pattern, topic)
+            and any(topics.matches(each, topic) for each in records.active_patterns(record))
         ):
             first, unread = records.position(view, namespace, name, record, topic, topic_record)
             if unread:
@@ -274,9 +280,9 @@ class ConsumerTally(NamedTally):
                 self._oldest.insert(stamp)
 
 
-def _selection(group: ConsumerGroupRecord) -> tuple[str, dict[str, str], int]:
+def _selection(group: ConsumerGroupRecord) -> tuple[list[str], dict[str, str], int]:
     """Return what selects a group's messages; the last part changes when it is rewound."""
-    return group.pattern, group.headers, group.created_revision
+    return records.active_patterns(group), group.headers, group.created_revision
 
 
 def _length(batch: KeyValue | None) -> int:

@@ -1,0 +1,362 @@
+"""Reads the unread messages of a group in publish order, across any number of topics. Pure.
+
+A pattern with a wildcard or a header filter is *indexed*: each of its topics with unread messages
+has a ``ready`` record, whose key sorts by the place of the next one. A take merges the topics at
+the front of that index, and so never looks at the others.
+
+A survey builds the index when the pattern is added. From then on a publish queues the topic for the
+groups that had caught up with it. Once all of them have it queued, the topic's ``queued`` record
+spares further publishes that work.
+
+A filtering group stays caught up until a message that it wants is published. So it never takes a
+message that it would have skipped for a gap.
+"""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from heapq import heappop, heappush
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+from msgspec import Struct
+
+from coordinator.domains.topics import model as topics
+from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE, OpenGroup
+from coordinator.domains.topics.patterns import pattern_prefix
+from coordinator.domains.topics.selection import FILTER_SCAN_MAX, is_selected
+from coordinator.wire import systemkey
+from coordinator_sdk.protocol.topics import TopicGap
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from coordinator.domains.topics.consumers.records import GroupPattern, Place
+    from coordinator.state.domain import DomainTxn
+    from coordinator_sdk.protocol.kv import KeyValue
+
+TOPICS_PER_SURVEY: Final = 100
+"""Most topics that one entry adds to the index of a new pattern."""
+SKIPPED_MIN: Final = 10
+"""How many unwanted messages an entry may skip in each topic, beyond `FILTER_SCAN_MAX` in all."""
+FIRST_PAGE: Final = 4
+"""How many messages of a topic are read at first; each further page is four times as long."""
+_ALL: Final = 1 << 30
+
+Filters = dict[str, dict[str, str]]
+"""The header filters of some groups, by name."""
+_Head = tuple[int, int, str]
+"""The place of a topic's next message, and the topic."""
+
+
+class _IndexedPattern(Struct, array_like=True, gc=False):
+    """What a publish needs to know about a group with an indexed pattern."""
+
+    name: str
+    created_revision: int
+    pattern: str
+    headers: dict[str, str]
+
+
+_decode_indexed = msgspec.msgpack.Decoder(_IndexedPattern).decode
+
+
+# ---------------------------------------------------------------- reading
+
+
+class TopicReader:
+    """A group's position in one topic while an entry advances it.
+
+    Attributes:
+        gap: The messages that were removed before the group took them, if any.
+        missed: Their number.
+    """
+
+    def __init__(self, group: OpenGroup, topic: str, page: int = FIRST_PAGE) -> None:
+        self.topic = topic
+        self.gap: TopicGap | None = None
+        self.missed = 0
+        self._group, self._page_size = group, page
+        self._page: list[KeyValue] = []
+        """The next messages, the last one first."""
+        self._is_at_end = True
+        self._key = group.key("cursor", topic)
+        self._stored = self._next, self.place = records.read_cursor(group.txn, self._key)
+        record = topics.read_topic(group.txn, group.namespace, topic)
+        if record is not None:
+            self._open(record)
+
+    def _open(self, record: topics.TopicRecord) -> None:
+        group, topic = self._group, self.topic
+        if not self._next:
+            kept_from, _ = topics.bounds(group.txn, group.namespace, topic, record)
+            self._next = records.unread_from(
+                group.txn, group.namespace, group.name, group.record, topic, kept_from
+            )
+            self._stored = self._next, None
+        first = max(self._next, record.origin)
+        self._next = max(first, record.first_sequence)
+        self._read_page()
+        if self._page:
+            self._next = topics.sequence_of(self._page[-1].key)
+        # Retention removes only unwanted messages from under a group that holds and filters.
+        is_protected = group.record.hold and group.record.headers and not record.is_deleted
+        if self._next > first and not is_protected:
+            self.missed = record.distance(first - 1, self._next - 1)
+            if self.missed:
+                self.gap = TopicGap(topic, self._next, first - 1)
+
+    def _read_page(self) -> None:
+        group, size = self._group, self._page_size
+        self._page = group.txn.scan(
+            *topics.messages(group.namespace, self.topic, self._next), limit=size
+        )[::-1]
+        self._is_at_end, self._page_size = len(self._page) < size, size * 4
+
+    def peek(self) -> KeyValue | None:
+        """Return the next message; None if the group has caught up."""
+        if not self._page and not self._is_at_end:
+            self._read_page()
+        return self._page[-1] if self._page else None
+
+    def advance(self) -> int:
+        """Move past the message that `peek` has returned, and return its sequence."""
+        sequence = topics.sequence_of(self._page.pop().key)
+        self._next = sequence + 1
+        return sequence
+
+    def skip_unwanted(self) -> None:
+        """Move on to the next message that passes the header filter, as far as this entry may."""
+        group, skipped = self._group, 0
+        allowed = max(SKIPPED_MIN, FILTER_SCAN_MAX - group.skipped)
+        while skipped < allowed and (message := self.peek()) is not None:
+            if is_selected(message, group.record.headers):
+                break
+            self.advance()
+            skipped += 1
+        group.skipped += skipped
+
+    def save(self) -> None:
+        """Write the cursor, and move the topic to its new place in the index."""
+        group, place = self._group, None
+        indexed = records.indexed_patterns(group.record, self.topic)
+        if indexed:
+            if group.record.headers:
+                self.skip_unwanted()
+            if (message := self.peek()) is not None:
+                place = topics.place_of(message)
+            else:
+                group.txn.delete(_queued_key(group.namespace, self.topic))
+        if (self._next, place) != self._stored:
+            _move(group, self.topic, self.place, place)
+            group.txn.put(self._key, records.encode_cursor(self._next, place))
+
+    def queue(self) -> None:
+        """Add the topic to the index if it has unread messages, or a gap for a take to report."""
+        if self.gap is None:
+            self.save()
+        else:
+            _queue(self._group, self.topic, self.gap.after_sequence + 1, (0, 0))
+
+
+class Backlog:
+    """The unread messages of one pattern of a group, while an entry takes some of them."""
+
+    def __init__(self, group: OpenGroup, pattern: GroupPattern, limit: int) -> None:
+        self._group, self._pattern, self._limit = group, pattern, limit
+        self._readers: list[TopicReader] = []
+
+    def __iter__(self) -> Iterator[tuple[TopicReader, KeyValue]]:
+        """Yield the next message and its reader, which the caller advances to get another."""
+        if self._pattern.is_indexed:
+            yield from self._merge()
+            return
+        reader = self._open(self._pattern.pattern, self._limit + 1)
+        while (message := reader.peek()) is not None:
+            yield reader, message
+
+    def _merge(self) -> Iterator[tuple[TopicReader, KeyValue]]:
+        heads: list[tuple[_Head, TopicReader]] = []
+        entries = self._entries()
+        entry = next(entries, None)
+        while entry is not None or heads:
+            # An entry is only a lower bound, since retention may have removed its message.
+            if entry is not None and (not heads or entry < heads[0][0]):
+                if len(self._readers) == TOPICS_PER_TAKE:
+                    self._group.has_more = True
+                    return
+                reader = self._open(entry[2], FIRST_PAGE)
+                entry = next(entries, None)
+            else:
+                _, reader = heappop(heads)
+                others = [head[0] for head, _ in heads[:1]] + ([entry[0]] if entry else [])
+                before = min(others, default=1 << 63)
+                message = reader.peek()
+                while message is not None:
+                    yield reader, message
+                    message = reader.peek()
+                    if message is not None and message.mod_revision >= before:
+                        break
+            if (message := reader.peek()) is not None:
+                heappush(heads, ((*topics.place_of(message), reader.topic), reader))
+
+    def _entries(self) -> Iterator[_Head]:
+        start, end = self._group.all_of("ready", self._pattern.id)
+        for stored in self._group.txn.scan(start, end, limit=TOPICS_PER_TAKE + 1):
+            *_, revision, position, topic = systemkey.unpack(stored.key)
+            yield int(revision), int(position), str(topic)
+
+    def _open(self, topic: str, page: int) -> TopicReader:
+        reader = TopicReader(self._group, topic, page)
+        self._readers.append(reader)
+        if reader.gap is not None:
+            self._group.report_missed(reader.gap, reader.missed)
+        return reader
+
+    def save(self) -> None:
+        """Write the positions in the topics that were read."""
+        for reader in self._readers:
+            reader.save()
+
+
+# ---------------------------------------------------------------- the index
+
+
+@lru_cache(maxsize=4096)
+def _queued_key(namespace: str, topic: str) -> bytes:
+    return records.key("queued", namespace, topic)
+
+
+@lru_cache(maxsize=256)
+def _all_indexed(namespace: str) -> tuple[bytes, bytes]:
+    return systemkey.children(namespace, records.DOMAIN, "indexed")
+
+
+def _indexed_key(group: OpenGroup, pattern: str) -> bytes:
+    prefix = pattern_prefix(pattern)
+    start = pattern if prefix is None else prefix
+    return records.key("indexed", group.namespace, start, group.name, pattern)
+
+
+def _move(group: OpenGroup, topic: str, old: Place | None, new: Place | None) -> None:
+    """Move a topic in the indexes of all the group's patterns that match it."""
+    if old == new:
+        return
+    for pattern in records.indexed_patterns(group.record, topic):
+        if old is not None:
+            group.txn.delete(group.key("ready", pattern.id, *old, topic))
+        if new is not None:
+            group.txn.put(group.key("ready", pattern.id, *new, topic), b"")
+
+
+def _queue(group: OpenGroup, topic: str, sequence: int, place: Place) -> None:
+    _move(group, topic, None, place)
+    group.txn.put(group.key("cursor", topic), records.encode_cursor(sequence, place))
+
+
+def start_reading(group: OpenGroup, pattern: GroupPattern) -> None:
+    """Begin to track the messages of a new pattern, so that none is removed unnoticed."""
+    txn, record, topic = group.txn, group.record, pattern.pattern
+    if pattern.is_indexed:
+        indexed = _IndexedPattern(group.name, record.created_revision, topic, record.headers)
+        txn.put(_indexed_key(group, topic), records.encode(indexed))
+    elif txn.get(key := group.key("cursor", topic)) is None:
+        first = 1
+        if (existing := topics.read_topic(txn, group.namespace, topic)) is not None:
+            kept_from, _ = topics.bounds(txn, group.namespace, topic, existing)
+            first = records.unread_from(txn, group.namespace, group.name, record, topic, kept_from)
+        txn.put(key, records.encode_cursor(first, None))
+
+
+def stop_reading(group: OpenGroup, pattern: GroupPattern) -> None:
+    """Stop queueing topics for a pattern; the caller deletes its ``ready`` records."""
+    if pattern.is_indexed:
+        group.txn.delete(_indexed_key(group, pattern.pattern))
+
+
+def survey(group: OpenGroup, pattern: GroupPattern) -> None:
+    """Add the next topics to the index of a new pattern."""
+    txn = group.txn
+    page = topics.topics(group.namespace, pattern.pattern, pattern.surveyed_up_to)
+    names = [topics.topic_of(stored.key) for stored in txn.scan(*page, limit=TOPICS_PER_SURVEY)]
+    for topic in names:
+        if not topics.matches(pattern.pattern, topic):
+            continue
+        _, place = records.read_cursor(txn, group.key("cursor", topic))
+        if place is not None:
+            txn.put(group.key("ready", pattern.id, *place, topic), b"")
+        elif not records.is_surveyed(group.record, topic):
+            TopicReader(group, topic).queue()
+    pattern.is_surveyed = len(names) < TOPICS_PER_SURVEY
+    pattern.surveyed_up_to = "" if pattern.is_surveyed else names[-1]
+
+
+def forget_cursor(group: OpenGroup, topic: str, record: topics.TopicRecord) -> None:
+    """Drop a group's position in a deleted topic, and report the messages that it never took."""
+    key = group.key("cursor", topic)
+    first, place = records.read_cursor(group.txn, key)
+    if not first:
+        return
+    first, end = max(first, record.origin), record.first_sequence
+    is_read = any(topics.matches(each, topic) for each in records.patterns_of(group.record))
+    is_caught_up = place is None and records.is_surveyed(group.record, topic)
+    if is_read and not is_caught_up and (missed := record.distance(first - 1, end - 1)) > 0:
+        group.report_missed(TopicGap(topic, end, first - 1), missed)
+    _move(group, topic, place, None)
+    if any(each.pattern == topic and not each.is_indexed for each in group.record.patterns):
+        group.txn.put(key, records.encode_cursor(end, None))  # The topic may be created again.
+    else:
+        group.txn.delete(key)
+
+
+def forget_topic(txn: DomainTxn, namespace: str, topic: str) -> None:
+    """Make the next publish to a topic of this name queue it again."""
+    txn.delete(_queued_key(namespace, topic))
+
+
+# ---------------------------------------------------------------- publishing
+
+
+def caught_up_groups(view: topics.TopicRecords, namespace: str, topic: str) -> Filters | None:
+    """Return the groups that index a topic and do not have it queued.
+
+    Returns:
+        None if no group indexes the topic, or it is marked as queued by all of them.
+    """
+    if view.get(_queued_key(namespace, topic)) or not view.scan(*_all_indexed(namespace), limit=1):
+        return None
+    prefixes = ["", *(topic[: at + 1] for at, letter in enumerate(topic) if letter == "."), topic]
+    groups: Filters | None = None
+    for prefix in prefixes:
+        for stored in view.scan(*records.all_of("indexed", namespace, prefix), limit=_ALL):
+            group = _decode_indexed(stored.value)
+            if topics.matches(group.pattern, topic):
+                groups = groups or {}
+                key = records.key("cursor", namespace, group.name, group.created_revision, topic)
+                if records.read_cursor(view, key)[1] is None:
+                    groups[group.name] = group.headers
+    return groups
+
+
+def changes_index(groups: Filters, headers: Mapping[str, str]) -> bool:
+    """Return whether `on_publish` writes anything for a message, given `caught_up_groups`."""
+    return not groups or any(wanted.items() <= headers.items() for wanted in groups.values())
+
+
+def on_publish(
+    txn: DomainTxn, namespace: str, topic: str, message: KeyValue, headers: Mapping[str, str]
+) -> None:
+    """Queue a topic for the groups that had caught up with it and want its new message."""
+    groups = caught_up_groups(txn, namespace, topic)
+    if groups is None:
+        return
+    names = [name for name, wanted in groups.items() if wanted.items() <= headers.items()]
+    for name in names:
+        group = OpenGroup(txn, namespace, name)
+        if records.is_surveyed(group.record, topic):
+            _queue(group, topic, topics.sequence_of(message.key), topics.place_of(message))
+        else:
+            TopicReader(group, topic).queue()
+    if len(names) == len(groups):
+        txn.put(_queued_key(namespace, topic), b"")

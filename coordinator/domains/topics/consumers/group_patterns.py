@@ -1,0 +1,168 @@
+"""The patterns of a consumer group, from format 6 on. Pure.
+
+A consumer brings its pattern along, and gets only those topics. So several handlers can share a
+group, and two versions of a program can run side by side.
+
+While a group has several patterns, a timer checks which of them consumers still take from. An
+abandoned one becomes *dormant*: its messages wait for it, but no longer block others with the same
+ordering value. It is removed after a day, and its cursors stay.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from coordinator.domains.topics import model as topics
+from coordinator.domains.topics.consumers import backlog, holding, records
+from coordinator.domains.topics.consumers.records import GroupPattern
+from coordinator_sdk.errors import Exhausted
+
+if TYPE_CHECKING:
+    from coordinator.domains.topics.consumers.open_group import OpenGroup
+
+PATTERNS_MAX: Final = 16
+"""Most patterns of a group."""
+ATTENDANCE_MS: Final = 15_000
+"""Interval between checks for abandoned patterns."""
+ABSENCES_MAX: Final = 86_400_000 // ATTENDANCE_MS
+"""Number of checks without a consumer after which a pattern is removed."""
+MOVED_PER_ENTRY: Final = 100
+"""Most records that one entry moves or deletes after the patterns have changed."""
+
+
+def start(group: OpenGroup) -> None:
+    """Give a new group, or one of an earlier format, its first pattern."""
+    _add(group, group.record.pattern).is_default = True
+
+
+def find(group: OpenGroup, pattern: str) -> GroupPattern:
+    """Return a pattern of the group, which is added or woken up if necessary.
+
+    Raises:
+        Exhausted: The group has too many patterns.
+    """
+    found = records.find_pattern(group.record, pattern)
+    if found is None:
+        found = _add(group, pattern)
+        apply_changes(group)
+    elif not found.is_attended:
+        was_dormant, found.is_attended, found.absences = found.is_dormant, True, 0
+        if was_dormant:
+            group.record.strays_before = group.txn.revision
+            tidy(group)
+    return found
+
+
+def replace_all(group: OpenGroup, pattern: str) -> None:
+    """Make a pattern the group's only one."""
+    for other in [each for each in group.record.patterns if each.pattern != pattern]:
+        _remove(group, other)
+    find(group, pattern).is_default = True
+
+
+def restart(group: OpenGroup) -> None:
+    """Index all patterns afresh, after a rewind or a change of the header filter."""
+    for old in list(group.record.patterns):
+        _remove(group, old)
+        new = _add(group, old.pattern)
+        new.is_default, new.is_attended = old.is_default, old.is_attended
+        new.absences = old.absences
+
+
+def _add(group: OpenGroup, pattern: str) -> GroupPattern:
+    record = group.record
+    if len(record.patterns) >= PATTERNS_MAX:
+        abandoned = max(record.patterns, key=lambda each: each.absences)
+        if not abandoned.is_dormant:
+            raise Exhausted(
+                f"pattern: a consumer group has at most {PATTERNS_MAX} patterns", limit="patterns"
+            )
+        _remove(group, abandoned)
+    is_indexed = topics.is_wildcard(pattern) or bool(record.headers)
+    record.last_pattern_id += 1
+    added = GroupPattern(pattern, record.last_pattern_id, is_indexed, is_surveyed=not is_indexed)
+    record.patterns.append(added)
+    record.strays_before = group.txn.revision
+    backlog.start_reading(group, added)
+    return added
+
+
+def _remove(group: OpenGroup, pattern: GroupPattern) -> None:
+    group.record.patterns.remove(pattern)
+    group.record.removed_patterns.append(pattern.id)
+    backlog.stop_reading(group, pattern)
+
+
+def apply_changes(group: OpenGroup) -> None:
+    """Bring holds, indexes and timers in line with the group's patterns.
+
+    Raises:
+        Exhausted: Too many groups hold retention.
+    """
+    holding.update_index(group.txn, group.namespace, group.name, group.record)
+    tidy(group)
+    if len(group.record.patterns) > 1:
+        group.txn.set_timer(group.key("attendance"), ATTENDANCE_MS)
+    else:
+        group.txn.cancel_timer(group.key("attendance"))
+
+
+def check_attendance(group: OpenGroup) -> None:
+    """Count an absence for each pattern that no consumer has taken from, if another has one."""
+    record = group.record
+    if any(each.is_attended for each in record.patterns):
+        for pattern in list(record.patterns):
+            pattern.absences = 0 if pattern.is_attended else pattern.absences + 1
+            pattern.is_attended = False
+            if pattern.absences >= ABSENCES_MAX:
+                _remove(group, pattern)
+        if record.pattern not in (active := records.active_patterns(record)):
+            record.pattern = active[-1]
+    apply_changes(group)
+
+
+def tidy(group: OpenGroup) -> None:
+    """Do a slice of the work that a change of patterns leaves, and set the timer for the next."""
+    unsurveyed = [each for each in group.record.patterns if not each.is_surveyed]
+    if unsurveyed:
+        backlog.survey(group, unsurveyed[0])
+    is_done = _clear_abandoned(group) and _recall_strays(group)
+    if is_done and all(each.is_surveyed for each in unsurveyed):
+        group.txn.cancel_timer(group.key("tidy"))
+    else:
+        group.txn.set_timer(group.key("tidy"), topics.SLICE_PAUSE_MS)
+
+
+def _clear_abandoned(group: OpenGroup) -> bool:
+    """Requeue what was set aside for abandoned patterns, and delete the indexes of removed ones."""
+    txn, record, room = group.txn, group.record, MOVED_PER_ENTRY
+    for id in (*record.removed_patterns, *(each.id for each in record.patterns if each.is_dormant)):
+        for stored in txn.scan(*group.all_of("aside", id), limit=room):
+            txn.delete(stored.key)
+            txn.put(group.new_key("again"), stored.value)
+            room -= 1
+        if room and id in record.removed_patterns:
+            for stored in txn.scan(*group.all_of("ready", id), limit=room):
+                txn.delete(stored.key)
+                room -= 1
+            if room:
+                record.removed_patterns.remove(id)
+        if not room:
+            return False
+    return True
+
+
+def _recall_strays(group: OpenGroup) -> bool:
+    """Requeue the messages that had no pattern, since a new one may match them."""
+    record = group.record
+    if not record.strays_before:
+        return True
+    start, _ = group.all_of("stray")
+    strays = group.txn.scan(start, group.key("stray", record.strays_before), limit=MOVED_PER_ENTRY)
+    for stored in strays:
+        group.txn.delete(stored.key)
+        record.waiting -= 1
+        group.requeue(*records.decode_items(stored.value))
+    if len(strays) < MOVED_PER_ENTRY:
+        record.strays_before = 0
+    return not record.strays_before

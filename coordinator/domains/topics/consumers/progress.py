@@ -1,0 +1,116 @@
+"""Views of a group's work: its messages in flight, and those that wait. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from coordinator.domains.topics import model as topics
+from coordinator.domains.topics.consumers import records
+from coordinator.state.sessions import records as sessions
+from coordinator.wire import systemkey
+from coordinator_sdk.protocol.consumers import InFlightMessage, OldestWaiting
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, GroupPattern
+    from coordinator.state.domain import ListableRecords, Records
+    from coordinator_sdk.protocol.kv import KeyValue
+
+EXAMINED_MAX: Final = 1000
+"""Most topics, and most messages of each queue, among which the oldest is looked for."""
+_QUEUES: Final = ("again", "later", "aside", "stray", "overflow", "parked")
+
+
+def in_flight(
+    view: ListableRecords, namespace: str, name: str, group: ConsumerGroupRecord, after: str
+) -> Iterator[list[InFlightMessage]]:
+    """Yield the messages in flight, by batch and number."""
+    last = records.parse_letter_id(after) if after else (0, 0)
+    _, end = records.all_of("batch", namespace, name, group.created_revision)
+    start = records.key("batch", namespace, name, group.created_revision, last[0])
+    for chunk in view.chunks(start, end):
+        for batch in chunk:
+            token = int(systemkey.unpack(batch.key)[-1])
+            stored = view.get(sessions.key(batch.lease))
+            session = None if stored is None else sessions.decode(stored.value)
+            yield [
+                InFlightMessage(
+                    id=f"{token}.{item.number}",
+                    topic=item.topic,
+                    sequence=item.sequence,
+                    tries=item.tries,
+                    session=batch.lease,
+                    application=session.application if session else "",
+                    host=session.host if session else "",
+                    pid=session.pid if session else 0,
+                    is_started=item.is_begun,
+                    started_ms=item.started_ms,
+                )
+                for item in records.decode_items(batch.value)
+                if (token, item.number) > last
+            ]
+
+
+def queued_topics(
+    view: Records,
+    namespace: str,
+    name: str,
+    group: ConsumerGroupRecord,
+    pattern: GroupPattern,
+    limit: int,
+) -> list[str]:
+    """Return the topics of a pattern that may have unread messages, in the order of delivery."""
+    if not pattern.is_indexed:
+        return [pattern.pattern]
+    index = records.all_of("ready", namespace, name, group.created_revision, pattern.id)
+    return [str(systemkey.unpack(stored.key)[-1]) for stored in view.scan(*index, limit=limit)]
+
+
+def oldest_waiting(
+    view: Records, namespace: str, name: str, group: ConsumerGroupRecord
+) -> OldestWaiting:
+    """Return the oldest message that is unread or awaits redelivery."""
+    candidates = [
+        (topics.decode_head(message.value).timestamp_ms, message.mod_revision, sequence, topic)
+        for source in (_unread, _returned)
+        for topic, sequence, message in source(view, namespace, name, group)
+    ]
+    published_ms, _, sequence, topic = min(candidates, default=(0, 0, 0, ""))
+    return OldestWaiting(topic, sequence, published_ms)
+
+
+def _unread(
+    view: Records, namespace: str, name: str, group: ConsumerGroupRecord
+) -> Iterator[tuple[str, int, KeyValue]]:
+    limit = EXAMINED_MAX // 10 // max(1, len(group.patterns))
+    names = [
+        topic
+        for pattern in group.patterns
+        for topic in queued_topics(view, namespace, name, group, pattern, limit)
+    ]
+    if not group.patterns:
+        page = view.scan(*topics.topics(namespace, group.pattern), limit=EXAMINED_MAX)
+        names = [topics.topic_of(stored.key) for stored in page]
+        names = [topic for topic in names if topics.matches(group.pattern, topic)]
+    for topic in names:
+        if (record := topics.read_topic(view, namespace, topic)) is None:
+            continue
+        first, left = records.position(view, namespace, name, group, topic, record)
+        first = max(first, record.first_sequence)
+        if left and (message := topics.first_message(view, namespace, topic, first)) is not None:
+            yield topic, topics.sequence_of(message.key), message
+
+
+def _returned(
+    view: Records, namespace: str, name: str, group: ConsumerGroupRecord
+) -> Iterator[tuple[str, int, KeyValue]]:
+    for kind in _QUEUES if group.waiting else ():
+        queue, room = records.all_of(kind, namespace, name, group.created_revision), EXAMINED_MAX
+        for stored in view.scan(*queue, limit=EXAMINED_MAX):
+            for item in records.decode_items(stored.value):
+                place, room = (item.topic, item.sequence), room - 1
+                if message := records.find_message(view, namespace, name, group, *place):
+                    yield *place, message
+            if room <= 0:
+                break

@@ -1,0 +1,489 @@
+"""Order, patterns, backoff, timeouts and accounting of consumer groups, from format 6 on."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import pytest
+
+from coordinator.domains.topics.commands import DOMAIN
+from coordinator.domains.topics.consumers import deleted_topics, progress, records
+from coordinator.domains.topics.consumers.group_patterns import ABSENCES_MAX, PATTERNS_MAX
+from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PARKED_MAX
+from coordinator.wire import systemkey
+from coordinator_sdk.errors import Exhausted, NotFound, TopicFull
+from coordinator_sdk.protocol.consumers import (
+    ConsumerGroupRemove,
+    ConsumerGroupSet,
+    DeadLetterDrop,
+    GivenBack,
+    MessageSettle,
+    MessageTake,
+)
+from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
+from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
+from tests.domains.fake_txn import FakeMachine, whole
+
+NS, GROUP = "default", "billing"
+Message = tuple[str, int]
+
+
+class Billing(FakeMachine):
+    """A state machine with shorthands for one group."""
+
+    def __init__(self) -> None:
+        super().__init__(DOMAIN, sessions=9)
+        self.reads = 0
+
+    def get(self, key: bytes) -> Any:
+        self.reads += 1
+        return super().get(key)
+
+    @property
+    def group(self) -> records.ConsumerGroupRecord:
+        group = records.group_record(self, NS, GROUP)
+        assert group is not None
+        return group
+
+    def set(self, pattern: str = "orders.>", **settings: Any) -> None:
+        self.apply(ConsumerGroupSet(NS, GROUP, pattern, **settings))
+
+    def publish(self, topic: str = "orders.a", size: int = 0, **headers: str) -> Message:
+        return topic, self.apply(TopicPublish(NS, topic, bytes(size), headers)).sequence
+
+    def take(self, session: int = 1, limit: int = 100, **options: Any) -> Any:
+        return self.apply(MessageTake(NS, GROUP, session, limit, **{"begin": limit} | options))
+
+    def settle(self, taken: Any, session: int = 1, **fates: Any) -> Any:
+        return self.apply(MessageSettle(NS, GROUP, session, taken.token, **fates))
+
+    def drain(self, **options: Any) -> list[Message]:
+        """Take and acknowledge all that is available."""
+        seen: list[Message] = []
+        while (taken := self.take(**options)).token or taken.has_more:
+            seen += places(taken)
+            if taken.token:
+                self.settle(taken, done=[each.number for each in taken.deliveries])
+        return seen
+
+    def timers_of(self, kind: str) -> dict[bytes, int]:
+        return {key: ms for key, ms in self.timers.items() if systemkey.unpack(key)[2] == kind}
+
+    def fire(self, kind: str) -> None:
+        for key in self.timers_of(kind):
+            self.run_timer(key)
+
+    def kinds(self) -> list[Any]:
+        return [parts[2] for key in self.keys if (parts := systemkey.unpack(key))[1] == "topics"]
+
+
+def places(taken: Any) -> list[Message]:
+    return [(each.message.topic, each.message.sequence) for each in taken.deliveries]
+
+
+def ranges(gaps: list[Any]) -> list[tuple[int, int]]:
+    return [(gap.after_sequence + 1, gap.first_sequence - 1) for gap in gaps]
+
+
+@pytest.fixture
+def billing() -> Billing:
+    return Billing()
+
+
+# ---------------------------------------------------------------- order
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_delivery_follows_the_order_of_publishing(billing: Billing, seed: int) -> None:
+    """This holds for a backlog in many topics, later publishes, a filter, and misleading hints."""
+    chance, wanted = random.Random(seed), {"kind": "x"} if seed % 2 else {}
+    published: list[Message] = []
+
+    def publish(count: int) -> None:
+        for _ in range(count):
+            topic, kind = f"orders.{chance.randrange(chance.choice((3, 400)))}", chance.choice("xy")
+            message = billing.publish(topic, kind=kind)
+            if kind == "x" or not wanted:
+                published.append(message)
+
+    publish(400)
+    billing.set(headers=wanted)
+    seen: list[Message] = []
+    for _ in range(40):
+        publish(chance.randrange(10))
+        seen += places(billing.take(limit=chance.randint(1, 60), topics=["orders.2"]))
+    assert seen + billing.drain() == published
+    assert "ready" not in billing.kinds()
+
+
+def test_messages_of_one_revision_keep_their_order(billing: Billing) -> None:
+    """The order of a batch counts, not the names of its topics."""
+    billing.set()
+    names = [f"orders.{name}" for name in "cbacab"]
+    billing.apply(TopicPublishMany(NS, [MessageDraft(name, b"") for name in names]))
+    assert [topic for topic, _ in billing.drain(limit=2)] == names
+
+
+def test_a_take_reads_no_more_with_more_topics() -> None:
+    """Neither idle topics nor those with later messages are read."""
+
+    def reads(topics: int) -> int:
+        billing = Billing()
+        billing.set()
+        for number in range(topics):
+            billing.publish(f"orders.{number}")
+        before = billing.reads
+        assert len(billing.take(limit=5).deliveries) == 5
+        return billing.reads - before
+
+    assert reads(10) == reads(300)
+
+
+def test_no_message_overtakes_one_behind_a_full_parking_queue(billing: Billing) -> None:
+    """Another topic may have a later message with the same ordering value."""
+    billing.set(ordered_by="customer")
+    for _ in range(PARKED_MAX + 2):
+        billing.publish(customer="a")
+    expected = [billing.publish(customer="b"), billing.publish("orders.b", customer="b")]
+    first = billing.take(2, limit=1)
+    assert billing.drain() == []
+    billing.settle(first, 2, done=[0])
+    assert [message for message in billing.drain() if message in expected] == expected
+
+
+def test_unstarted_messages_return_to_the_front(billing: Billing) -> None:
+    """A consumer that returns what it has prefetched still sees the order of publishing."""
+    billing.set()
+    messages = [billing.publish(f"orders.{name}") for name in "edcba"]
+    for limit in (5, 3):
+        taken = billing.take(limit=limit, begin=0)
+        for number in reversed(range(limit)):
+            billing.settle(taken, back=[GivenBack(number, is_unused=True)])
+    assert billing.drain() == messages
+
+
+def test_a_batch_is_bounded_in_bytes(billing: Billing) -> None:
+    """This applies to redeliveries too, and a larger message comes by itself."""
+    billing.set()
+    for size in (400, 400, 400, 5000):
+        billing.publish(size=size)
+    first = billing.take(max_bytes=1000)
+    assert (len(first.deliveries), first.has_more) == (2, True)
+    billing.settle(first, back=[GivenBack(number, is_unused=True) for number in (0, 1)])
+    assert [len(billing.take(max_bytes=500).deliveries) for _ in range(5)] == [1, 1, 1, 1, 0]
+
+
+# ---------------------------------------------------------------- backoff and timeouts
+
+
+def fail(billing: Billing, **options: Any) -> int:
+    """Fail the next message, wait for its redelivery, and return the delay."""
+    billing.settle(billing.take(limit=1), **{"back": [GivenBack(0)]} | options)
+    delay_ms = sum(billing.timers_of("later").values())
+    billing.fire("later")
+    return delay_ms
+
+
+def test_retries_back_off_with_jitter(billing: Billing) -> None:
+    """The default tries outlast a minute, and no delay exceeds the maximum."""
+    billing.set(tries=20)
+    billing.publish()
+    delays = [fail(billing) for _ in range(12)]
+    for delay_ms, least in zip(delays, (1000, 4000, 16_000, 64_000), strict=False):
+        assert least <= delay_ms <= least * 1.25
+    assert all(240_000 <= delay_ms <= 300_000 for delay_ms in delays[4:])
+    assert len(set(delays[4:])) > 1
+
+
+def test_an_explicit_delay_replaces_the_backoff(billing: Billing) -> None:
+    """An unused message never waits, nor does any in a group without backoff."""
+    billing.set(tries=20)
+    billing.publish()
+    assert fail(billing, back=[GivenBack(0, delay_ms=7)]) == 7
+    assert fail(billing, at_once=[0]) == 0
+    assert fail(billing, back=[GivenBack(0, is_unused=True)]) == 0
+    billing.set(backoff_ms=0)
+    assert fail(billing) == 0
+
+
+def test_order_holds_during_a_backoff(billing: Billing) -> None:
+    """Only messages with other ordering values go first."""
+    billing.set(ordered_by="customer")
+    first, second = billing.publish("orders.b", customer="a"), billing.publish(customer="a")
+    other = billing.publish(customer="b")
+    billing.settle(billing.take(limit=1), back=[GivenBack(0)])
+    assert billing.drain() == [other]
+    billing.fire("later")
+    assert billing.drain() == [first, second]
+
+
+def test_each_message_has_its_own_timeout(billing: Billing) -> None:
+    """A neighbour's extension does not help a hung message, whose late report is named."""
+    billing.set(ack_within_ms=2000)
+    hung, _, _ = (billing.publish() for _ in range(3))
+    taken = billing.take(begin=2)
+    billing.meta.clock_ms += 1500
+    billing.settle(taken, extend=[1])
+    assert list(billing.timers_of("within").values()) == [500]
+    billing.meta.clock_ms += 500
+    billing.fire("within")
+    assert list(billing.timers_of("within").values()) == [1500]
+    assert billing.settle(taken, done=[0], extend=[]).missing == [0]
+    assert billing.drain() == [hung]
+    billing.fire("within")
+    assert [each.tries for each in billing.take().deliveries] == [1, 0]
+
+
+def test_a_request_without_extend_renews_the_whole_batch(billing: Billing) -> None:
+    """Earlier clients extend a message by an empty request."""
+    billing.set(ack_within_ms=2000)
+    billing.publish()
+    taken = billing.take()
+    billing.meta.clock_ms += 1500
+    billing.settle(taken)
+    assert list(billing.timers_of("within").values()) == [2000]
+
+
+@pytest.mark.parametrize("tries", [2, 3, 5])
+def test_a_fatal_message_takes_no_others_along(billing: Billing, tries: int) -> None:
+    """This holds for a consumer that knows nothing of it, and takes as much as it can."""
+    billing.set(tries=tries)
+    messages = [billing.publish() for _ in range(5)]
+    session, handled = 1, []
+    while batches := [taken for _ in range(3) if (taken := billing.take(session)).token]:
+        if any(messages[2] in places(taken) for taken in batches):
+            billing.end_session(session)
+            session += 1
+            continue
+        for taken in batches:
+            assert taken.is_alone
+            handled += places(taken)
+            billing.settle(taken, session, done=[0])
+    assert handled == messages[:2] + messages[3:]
+    assert (billing.group.dead, billing.group.alone) == (1, [])
+
+
+def test_a_busy_consumer_gets_no_suspect_message(billing: Billing) -> None:
+    """It would run beside the consumer's other messages."""
+    billing.set(tries=2)
+    suspect = billing.publish()
+    billing.take(2)
+    billing.publish()
+    busy = billing.take()
+    billing.end_session(2)
+    assert not billing.take().token
+    billing.settle(busy, done=[0])
+    assert places(billing.take()) == [suspect]
+
+
+# ---------------------------------------------------------------- dead letters and gaps
+
+
+def reject_all(billing: Billing, **options: Any) -> Any:
+    taken = billing.take()
+    back = [GivenBack(each.number, "no", is_dead=True) for each in taken.deliveries]
+    return billing.settle(taken, back=back, **options)
+
+
+@pytest.mark.parametrize("extend", [None, []])
+def test_dead_letters_are_bounded_in_bytes(billing: Billing, extend: list[int] | None) -> None:
+    """The oldest are dropped, counted, and reported once: in the answer or by the next take."""
+    billing.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
+    billing.set()
+    for _ in range(5):
+        billing.publish(size=10_000)
+    gaps = reject_all(billing, extend=extend).gaps, billing.take().gaps
+    assert [ranges(each) for each in gaps] == ([[], [(1, 3)]] if extend is None else [[(1, 3)], []])
+    assert [each.sequence for each in whole(records.dead_list(billing, NS, GROUP, ""))] == [4, 5]
+    assert billing.group.dropped == 3
+    billing.apply(DeadLetterDrop(NS, GROUP))
+    assert billing.group.dead_bytes == 0
+
+
+def test_a_holding_group_stops_when_its_dead_letters_are_full(billing: Billing) -> None:
+    """The failed message stays held, and the group continues once there is room for it."""
+    billing.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 3, 0)))
+    billing.set(hold=True)
+    for _ in range(3):
+        billing.publish(size=10_000)
+    reject_all(billing)
+    later = [billing.publish(), billing.publish()]
+    with pytest.raises(TopicFull):
+        billing.publish()
+    info = records.group_view(billing, NS, GROUP, billing.group)
+    assert (info.dead, info.waiting, info.dropped, info.is_stopped) == (2, 1, 0, True)
+    assert billing.drain() == []
+    assert billing.apply(DeadLetterDrop(NS, GROUP)).left == 1
+    assert billing.drain() == later
+
+
+@pytest.mark.parametrize("pattern", ["orders.>", "orders.a"])
+@pytest.mark.parametrize("before", [None, 0, 2])
+def test_a_gap_before_the_first_take_is_reported(
+    billing: Billing, pattern: str, before: int | None
+) -> None:
+    """The topic may be newer than the group, or older, and may start above the floor."""
+    billing.publish("old")
+    billing.apply(TopicDelete(NS, "old"))
+    billing.fire("forget")
+    if before is None:
+        billing.set(pattern)
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 3, 0)))
+    for count in range(7):
+        if count == before:
+            billing.set(pattern)
+        billing.publish()
+    assert (ranges(billing.take().gaps), billing.group.missed) == ([(2, 5)], 4)
+
+
+@pytest.mark.parametrize("is_dead", [True, False])
+def test_a_message_removed_in_flight_is_a_gap(billing: Billing, is_dead: bool) -> None:
+    """It can be neither a dead letter nor redelivered."""
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 1, 0)))
+    billing.set(backoff_ms=0)
+    billing.publish()
+    taken = billing.take()
+    following = billing.publish()
+    billing.settle(taken, back=[GivenBack(0, is_dead=is_dead)])
+    taken = billing.take()
+    assert (ranges(taken.gaps), places(taken), billing.group.missed) == ([(1, 1)], [following], 1)
+
+
+@pytest.mark.parametrize("pattern", ["orders.>", "orders.a"])
+def test_a_filtering_group_reports_only_real_gaps(billing: Billing, pattern: str) -> None:
+    """Removed messages that it would have skipped are no gap."""
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 3, 0)))
+    billing.set(pattern, headers={"kind": "x"})
+    for kinds, has_gap in (("yx", False), ("yyyyyyxy", False), ("yyyyx", False), ("xyyyx", True)):
+        for kind in kinds:
+            billing.publish(kind=kind)
+        taken = billing.take()
+        assert (len(taken.deliveries), bool(taken.gaps)) == (1, has_gap)
+
+
+def test_cursors_do_not_outlive_a_deleted_topic(billing: Billing) -> None:
+    """What was unread is reported, and a later topic of that name is read without a gap."""
+    billing.set()
+    for number in range(deleted_topics.GROUPS_PER_ENTRY):
+        billing.apply(ConsumerGroupSet(NS, f"audit-{number}", "orders.>"))
+    billing.publish()
+    billing.apply(TopicDelete(NS, "orders.a"))
+    billing.fire("forget")
+    billing.fire(deleted_topics.KIND)
+    assert set(billing.kinds()) == {"group", "indexed", "floor"}
+    assert ranges(billing.take().gaps) == [(1, 1)]
+    message = billing.publish()
+    taken = billing.take()
+    assert (places(taken), taken.gaps) == ([message], [])
+
+
+def test_the_error_for_a_removed_group_says_so(billing: Billing) -> None:
+    """A consumer whose group is gone learns the likely cause."""
+    billing.set()
+    billing.apply(ConsumerGroupRemove(NS, GROUP))
+    with pytest.raises(NotFound, match="may have been removed"):
+        billing.take()
+
+
+# ---------------------------------------------------------------- patterns
+
+
+def test_each_consumer_gets_only_its_own_pattern(billing: Billing) -> None:
+    """This includes redeliveries, and consumers of earlier releases that name no pattern."""
+    billing.set("orders.>", backoff_ms=0)
+    billing.set("refunds.>", joins=True)
+    orders = [billing.publish() for _ in range(2)]
+    refunds = [billing.publish("refunds.a") for _ in range(2)]
+    billing.settle(billing.take(limit=1, pattern="refunds.>"), back=[GivenBack(0)])
+    assert billing.drain() == orders
+    assert billing.drain(pattern="refunds.>") == refunds
+    assert billing.group.waiting == 0
+
+
+def test_overlapping_patterns_share_their_messages(billing: Billing) -> None:
+    """Two versions of a program handle each message once."""
+    billing.set("orders.a", joins=True)
+    messages = [billing.publish(f"orders.{name}") for name in "abab"]
+    billing.set("orders.>", joins=True)
+    assert places(billing.take(limit=1, pattern="orders.a")) == messages[:1]
+    assert places(billing.take(limit=2, pattern="orders.>")) == messages[1:3]
+    assert billing.drain(pattern="orders.a") == []
+    assert billing.drain(pattern="orders.>") == messages[3:]
+
+
+@pytest.mark.parametrize("checks", [3, ABSENCES_MAX + 1])
+def test_an_abandoned_pattern_blocks_nothing_and_loses_nothing(
+    billing: Billing, checks: int
+) -> None:
+    """Its messages give up their ordering values, and are delivered in order if it returns."""
+    billing.set("orders.>", joins=True, ordered_by="customer")
+    billing.set("refunds.>", joins=True)
+    orders = [billing.publish(customer="a") for _ in range(2)]
+    refund = billing.publish("refunds.a", customer="a")
+    billing.take(2, pattern="orders.>")
+    billing.end_session(2)
+    seen = []
+    for _ in range(checks):
+        billing.fire("attendance")
+        seen += billing.drain(pattern="refunds.>")
+    assert seen == [refund]
+    assert len(billing.group.patterns) == (2 if checks < ABSENCES_MAX else 1)
+    orders.append(billing.publish(customer="a"))
+    assert billing.drain(pattern="orders.>") == orders
+    assert billing.group.waiting == 0
+
+
+def test_setting_the_pattern_replaces_all_others(billing: Billing) -> None:
+    """Their holds and index records go; the number of patterns is bounded."""
+    billing.apply(TopicCreate(NS, "t0.a", Retention(0, 1, 0)))
+    for number in range(PATTERNS_MAX):
+        billing.set(f"t{number}.>", joins=True, hold=True)
+    with pytest.raises(Exhausted, match="patterns"):
+        billing.set(joins=True)
+    billing.publish("t0.a")
+    with pytest.raises(TopicFull):
+        billing.publish("t0.a")
+    billing.set("orders.>")
+    billing.publish("t0.a")
+    assert (records.patterns_of(billing.group), billing.drain()) == (["orders.>"], [])
+    assert "ready" not in billing.kinds()
+    assert not billing.timers_of("attendance")
+
+
+# ---------------------------------------------------------------- upgrades and views
+
+
+def test_a_group_of_format_5_carries_on(billing: Billing) -> None:
+    """Its batches, parked messages and backlog survive, and it gets the default backoff."""
+    billing.format = 5
+    billing.set(ordered_by="customer")
+    first, parked = (billing.publish(customer="a") for _ in range(2))
+    taken = billing.take()
+    unread = [billing.publish(f"orders.{name}") for name in "cb"]
+    billing.format = 6
+    billing.settle(taken, back=[GivenBack(0)], extend=[])
+    assert billing.drain(pattern="orders.>") == unread
+    billing.fire("later")
+    assert billing.drain(pattern="orders.>") == [first, parked]
+
+
+def test_operators_see_what_is_in_flight_and_what_waits(billing: Billing) -> None:
+    """The oldest waiting message may be unread or await its redelivery."""
+
+    def oldest() -> Message:
+        found = progress.oldest_waiting(billing, NS, GROUP, billing.group)
+        return found.topic, found.sequence
+
+    billing.set()
+    assert oldest() == ("", 0)
+    messages = [billing.publish(f"orders.{name}") for name in "cba"]
+    taken = billing.take(limit=2, begin=1)
+    started, prefetched = whole(progress.in_flight(billing, NS, GROUP, billing.group, ""))
+    assert (started.host, started.session, started.started_ms) == ("host", 1, billing.meta.clock_ms)
+    assert (prefetched.is_started, prefetched.topic) == (False, "orders.b")
+    assert whole(progress.in_flight(billing, NS, GROUP, billing.group, started.id)) == [prefetched]
+    assert oldest() == messages[2]
+    billing.settle(taken, back=[GivenBack(0)])
+    assert oldest() == messages[0]
