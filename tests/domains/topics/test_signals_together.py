@@ -6,13 +6,14 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any
 
+import httpx
 import pytest
 import pytest_asyncio
 
 from coordinator.domains import apis
 from coordinator.domains.topics.signals import exchange, listeners
 from coordinator.domains.topics.signals.exchange import exchange_of
-from coordinator_sdk.errors import NotServed, OutcomeUnknown
+from coordinator_sdk.errors import NotServed, OutcomeUnknown, Unavailable
 from coordinator_sdk.protocol.signals import (
     SignalItem,
     SignalSend,
@@ -138,7 +139,7 @@ async def test_signals_and_requests_survive_a_lost_member(
     clients: Clients, cluster: Together
 ) -> None:
     """They continue without that member; a request in flight to it fails with an unknown
-    outcome."""
+    outcome. The member itself does not claim that a topic of the others has no server."""
     lost = cluster.follower()
     here, there = (clients[name] for name in NAMES if name != lost)
     stream = clients[lost].send_request(TopicServe(NS, "only"))
@@ -157,6 +158,11 @@ async def test_signals_and_requests_survive_a_lost_member(
         await until(lambda: asked in here.failures)
         assert type(here.failures[asked]) is OutcomeUnknown
         assert isinstance(await ask(here, "only"), NotServed)
+        there.send_request(TopicServe(NS, "elsewhere"))
+        assert type(await ask(clients[lost], "elsewhere")) is Unavailable
+        async with httpx.AsyncClient(base_url=cluster.url(lost)) as http:
+            refused = await http.post("/v1/topics/elsewhere/requests", json={})
+        assert (refused.status_code, refused.json()["error"]["code"]) == (503, "unavailable")
     finally:
         cluster.switchboard.mend_all()
     await all_linked(cluster)

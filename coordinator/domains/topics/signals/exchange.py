@@ -58,6 +58,7 @@ class Exchange:
     def __init__(self, node: Node) -> None:
         loop = asyncio.get_running_loop()
         self._own = node.member_id
+        self._node = node
         self._cluster = node.cluster
         self._relay = node.cluster.relay
         self._loop = loop
@@ -156,6 +157,16 @@ class Exchange:
     def present(self) -> list[int]:
         """Return the members that can be asked now."""
         return [member for member in self._present if self._relay.is_linked(member)]
+
+    def is_cut_off(self) -> bool:
+        """Return whether some member cannot be asked while this one is out of touch with a leader.
+
+        A member that is in touch takes unreachable ones for stopped, as their clients move on.
+        """
+        reached = {self._own, *self.present()}
+        if reached.issuperset(self._node.machine.members):
+            return False
+        return bool(self._cluster.leader_watch.leaderless_ms) or not self._cluster.reaches_leader()
 
     def ask(self, member: int, request: PassedRequest) -> bool:
         """Forward a request to a member; False if there is no link to it."""

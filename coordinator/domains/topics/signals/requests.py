@@ -2,8 +2,9 @@
 
 A request goes to one server of its topic, at this member or another. Which members have such
 servers is not known beforehand: each is asked, and one that has none is remembered for a moment.
-The caller gets "not served" only when every member has declined. No request is sent to a second
-server unless the first one has returned it unread.
+The caller gets "not served" only when every reachable member has declined, and this member is not
+cut off from the cluster. No request is sent to a second server unless the first one has returned it
+unread.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from coordinator_sdk.errors import (
     InvalidRequest,
     NotServed,
     OutcomeUnknown,
+    Unavailable,
 )
 from coordinator_sdk.protocol.signals import TopicAnswer, TopicQuestion, TopicRequest
 
@@ -62,6 +64,9 @@ class Others(Protocol):
 
     def present(self) -> list[int]:
         """Return the members that can be asked now."""
+
+    def is_cut_off(self) -> bool:
+        """Return whether the cluster may be serving requests through members out of reach."""
 
     def ask(self, member: int, request: PassedRequest) -> bool:
         """Forward a request to a member; False if it can't be sent."""
@@ -161,9 +166,7 @@ class Requests:
         while (left_ms := int(1000 * (question.deadline - self._now()))) > 0:
             member, server = self._choose(question)
             if not member:
-                self._end(
-                    number, "busy" if question.is_busy else "not_served", _no_server_error(question)
-                )
+                self._end(number, *self._no_server(question))
                 return
             question.tried.add(member)
             if server is not None:
@@ -177,6 +180,16 @@ class Requests:
                 question.at = member
                 self._count_at[member] += 1
                 return
+
+    def _no_server(self, question: _OpenRequest) -> tuple[str, CoordinatorError]:
+        """Return the outcome and the error of a request that no member has taken."""
+        topic = question.request.topic
+        if question.is_busy:
+            return "busy", Exhausted(f"all servers of {topic!r} are busy", limit="credit")
+        if self._others.is_cut_off():
+            text = f"this member is cut off from the cluster, and reaches no server of {topic!r}"
+            return "unavailable", Unavailable(text)
+        return "not_served", NotServed(f"nobody serves {topic!r}", topic=topic)
 
     def _choose(self, question: _OpenRequest) -> tuple[int, QuestionServer | None]:
         """Choose the member to ask next: the one whose servers are least busy, as far as known.
@@ -281,13 +294,6 @@ class Requests:
             caller.answer(answer)
         else:
             caller.fail(answer)
-
-
-def _no_server_error(question: _OpenRequest) -> CoordinatorError:
-    topic = question.request.topic
-    if question.is_busy:
-        return Exhausted(f"all servers of {topic!r} are busy", limit="credit")
-    return NotServed(f"nobody serves {topic!r}", topic=topic)
 
 
 def question_name(member: int, number: int) -> str:

@@ -122,11 +122,12 @@ class Servers:
         """Find the free server of a topic that has the fewest questions.
 
         Returns:
-            The server, None if none is free; and whether the topic has any server.
+            The server, None if none is free; and whether the topic has a server that stays.
         """
         servers = self._patterns.match(topic)
         free = [server for server in servers if server.is_free]
-        return min(free, key=lambda server: len(server.questions), default=None), bool(servers)
+        is_served = not all(server.is_leaving for server in servers)
+        return min(free, key=lambda server: len(server.questions), default=None), is_served
 
     def assign(self, server: QuestionServer, question: TopicQuestion) -> None:
         """Record which server has a question, until it times out."""
