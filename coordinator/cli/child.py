@@ -64,6 +64,8 @@ class Child:
     def __init__(self, process: asyncio.subprocess.Process, has_group: bool) -> None:
         self._process = process
         self._has_group = has_group
+        self.was_signalled = False
+        """Whether it has been sent a signal."""
 
     @classmethod
     async def start(cls, command: Sequence[str], environment: Mapping[str, str]) -> Child:
@@ -82,6 +84,7 @@ class Child:
 
     def send(self, number: int) -> None:
         """Send a signal to the command."""
+        self.was_signalled = True
         with contextlib.suppress(ProcessLookupError):
             if self._has_group:
                 os.killpg(self._process.pid, number)
@@ -98,7 +101,7 @@ class Child:
         return await self.wait()
 
     async def wait_while_held(
-        self, context: Context, lost: asyncio.Event, why: Callable[[], str]
+        self, context: Context, lost: asyncio.Event, why: Callable[[], str], grace: float = 0.0
     ) -> int:
         """Wait for the exit, and stop the command if the lock or leadership is lost.
 
@@ -106,11 +109,12 @@ class Child:
             context: Its signals are forwarded to the command; it has the flags of `loss_flags`.
             lost: Set when the lock or leadership is lost.
             why: Returns the message to print on loss.
+            grace: Seconds for which a first SIGTERM is withheld, so that the command can finish.
 
         Returns:
             The exit code, or 128 + n if signal n ended the command.
         """
-        running = asyncio.ensure_future(self.wait_and_forward(context.signals))
+        running = asyncio.ensure_future(self.wait_and_forward(context.signals, grace=grace))
         losing = asyncio.ensure_future(lost.wait())
         await asyncio.wait({running, losing}, return_when=asyncio.FIRST_COMPLETED)
         losing.cancel()
@@ -123,7 +127,11 @@ class Child:
         return await running
 
     async def wait_and_forward(
-        self, signals: Signals, before_stop: Callable[[], Awaitable[None]] | None = None
+        self,
+        signals: Signals,
+        before_stop: Callable[[], Awaitable[None]] | None = None,
+        *,
+        grace: float = 0.0,
     ) -> int:
         """Wait for the exit, and forward signals that coordctl gets to the command.
 
@@ -131,10 +139,12 @@ class Child:
             signals: The source of the signals.
             before_stop: Awaited before SIGTERM is forwarded; further SIGTERMs are
                 ignored meanwhile.
+            grace: Seconds for which a first SIGTERM is withheld; further signals are not.
         """
         queue = signals.catch()
         exited = asyncio.ensure_future(self.wait())
         stopping: asyncio.Future[None] | None = None
+        withheld: asyncio.TimerHandle | None = None
         try:
             while True:
                 next_signal = asyncio.ensure_future(queue.get())
@@ -147,9 +157,13 @@ class Child:
                     if stopping is None:
                         stopping = asyncio.ensure_future(before_stop())
                         stopping.add_done_callback(lambda _: self.send(signal.SIGTERM))
+                elif number == signal.SIGTERM and grace and withheld is None:
+                    withheld = asyncio.get_running_loop().call_later(grace, self.send, number)
                 elif self._has_group or number != signal.SIGINT:  # A terminal sends Ctrl-C itself.
                     self.send(number)
         finally:
             exited.cancel()
+            if withheld is not None:
+                withheld.cancel()
             if stopping is not None:
                 stopping.cancel()

@@ -309,11 +309,12 @@ class Signals:
 
     def catch(self) -> asyncio.Queue[int]:
         """Put signals into a queue from now on, and do not cancel the command."""
-        self._caught = asyncio.Queue()
+        if self._caught is None:
+            self._caught = asyncio.Queue()
         return self._caught
 
     def drain_first(self, drain: Callable[[], Awaitable[None]]) -> None:
-        """Await ``drain`` before SIGTERM cancels the command; any further signal cancels at once."""
+        """Await ``drain`` before SIGTERM cancels the command; another signal cancels at once."""
         self._drain = drain
 
     def _on_signal(self, number: int) -> None:

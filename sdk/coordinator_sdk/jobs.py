@@ -5,17 +5,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import logging
 import random
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from msgspec.structs import replace
+
 from ._base import work as _work
-from ._base.arguments import check_timeout, check_ttl
+from ._base.arguments import Duration, check_seconds, check_timeout, check_ttl, to_milliseconds
 from ._base.work import Work, enclosing_jobs, error_text
 from ._connection.calls import note_failure
 from ._grants.grants import Held
 from ._grants.queries import Grants
 from ._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ._streaming.callback_stream import wait_for_item
+from ._workers import sigterm
+from ._workers.slot import Slot, run_limited, time_limit_error
+from ._workers.worker import Worker
 from .errors import (
     AcquireTimeout,
     CoordinatorError,
@@ -27,6 +34,7 @@ from .errors import (
     NotHeld,
     OutcomeUnknown,
     SessionNotFound,
+    UpgradeNeeded,
 )
 from .protocol.jobs import (
     DONE,
@@ -50,9 +58,12 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from ._connection.connection import ClusterConnection
+    from ._workers.slot import CallerMark
     from .sessions import Sessions
 
 __all__ = ["Jobs", "Run"]
+
+_log = logging.getLogger("coordinator_sdk")
 
 NAMES_KEPT = 1024
 """Number of jobs for which a client remembers the function, to detect a reused name."""
@@ -81,6 +92,13 @@ class Run(Held):
         self._task: asyncio.Task[Any] | None = None
         self._finish_request: JobFinish | None = None
         self._outcome: bytes = b"null"
+        self._time_limit: float | None = None
+        self._expire_after_ms = 0
+        self._slot: Slot | None = None
+        self._has_cancelled_work = False
+        self._limit_timer: asyncio.TimerHandle | None = None
+        self._overrun: TimeoutError | None = None
+        """The failure of work in a thread that has passed its time limit."""
 
     def check(self) -> None:
         """Raise if the run was lost; this only reads the clock, and sends nothing.
@@ -112,6 +130,7 @@ class Run(Held):
                 while True:
                     job = await self._start()
                     if self._token:
+                        self._occupy_slot()
                         return
                     if job.runner is not None:
                         job = await self._wait_for_runner(job.runner, deadline)
@@ -123,6 +142,28 @@ class Run(Held):
                 name=self.name,
             ) from None
         self._adopt_outcome(job.last)
+
+    def _occupy_slot(self) -> None:
+        """Make the client's stop wait for this run; the run is lost if it outlasts the grace."""
+        worker = Worker(self._link)
+        reason = "the client was stopped, and the grace period has ended"
+        self._slot = worker.begin(partial(self.session_lost, reason))
+        worker.close()  # It takes nothing further.
+
+    async def _begin_for_thread(self, mark: CallerMark) -> None:
+        """Like `_begin`, for work that runs in the marked thread, and so cannot be cancelled."""
+        await self._begin()
+        mark.adopt()
+        if self._token and self._time_limit is not None:
+            error = time_limit_error(self._time_limit)
+            self._limit_timer = self._link.loop.call_later(self._time_limit, self._overran, error)
+
+    def _overran(self, error: TimeoutError) -> None:
+        """Fail the run while its thread goes on, so that other callers stop waiting."""
+        if self._finish_request is None and not self.lost.is_set():
+            self._overrun = error
+            self._link.send_and_forget(self._make_finish(b"null", error_text(error)), NO_TIMEOUT)
+            self.session_lost(str(error))
 
     async def _start(self) -> JobInfo:
         """Ask to run the job, and return its state; the token is set if this process runs it."""
@@ -218,7 +259,14 @@ class Run(Held):
     def _make_finish(self, outcome: bytes, error: str | None) -> JobFinish:
         assert self._session is not None
         return JobFinish(
-            self._namespace, self.name, self._session.id, self._owner, self._token, outcome, error
+            self._namespace,
+            self.name,
+            self._session.id,
+            self._owner,
+            self._token,
+            outcome=outcome,
+            error=error,
+            expire_after_ms=self._expire_after_ms,
         )
 
     async def _leave(self, *_: object) -> None:
@@ -230,14 +278,19 @@ class Run(Held):
         session = self._session
         if not self._token or session is None:
             return
+        if self._limit_timer is not None:
+            self._limit_timer.cancel()
         try:
-            if self._finish_request is None:
+            if self._finish_request is None or self._overrun is not None:
                 self._abandon()
             else:
                 await self._send_finish(self._finish_request)
         finally:
             session.detach(self)
             self._token = 0
+            if self._slot is not None:
+                self._slot.end()
+                sigterm.update()
 
     async def _send_finish(self, request: JobFinish) -> None:
         """Store the outcome in the cluster, retrying until that succeeds or the run is lost."""
@@ -257,11 +310,17 @@ class Run(Held):
                     self.lost.set()
                 except OutcomeUnknown:
                     continue  # resending with the same token is idempotent
-                except CoordinatorError:
-                    self._abandon()
-                    raise
+                except CoordinatorError as error:
+                    if not (isinstance(error, UpgradeNeeded) and request.expire_after_ms):
+                        self._abandon()
+                        raise
+                    # Dropping the outcome would repeat the work.
+                    _log.warning("job %r: its outcome will not expire: %s", self.name, error)
+                    request = replace(request, expire_after_ms=0)
         finally:
             lost.cancel()
+        if self._slot is not None and self._slot.is_cancelled:  # The session still holds the run.
+            self._abandon()
         raise self._lost_error()
 
     def _abandon(self) -> None:
@@ -280,7 +339,9 @@ class Run(Held):
             return
         self.reason_lost = reason
         self.lost.set()
-        if self._task is not None:
+        # Work that notices the loss itself may end before a cancellation would reach it.
+        if self._task is not None and self._task is not asyncio.current_task():
+            self._has_cancelled_work = True
             self._task.cancel(f"job {self.name!r} was lost: {reason}")
 
     def _lost_error(self) -> JobLost:
@@ -294,13 +355,18 @@ class Run(Held):
     # ------------------------------------------------------------- the work
 
     async def _perform(self, work: Work) -> None:
-        """Run the work in its own task, which is cancelled if the run is lost."""
-        caller = asyncio.current_task()
+        """Run the work in the caller's task, which holds the caller's locks; a loss cancels it."""
+        caller = self._task = asyncio.current_task()
         assert caller is not None
         cancelling = caller.cancelling()
-        self._task = asyncio.ensure_future(self._call_work(work))
         try:
-            value = await self._task
+            try:
+                with enclosing_jobs.enter(self._namespace, self.name):
+                    value = await run_limited(work.start(self), self._time_limit)
+            finally:
+                self._task = None
+                if self._has_cancelled_work:
+                    caller.uncancel()
         except asyncio.CancelledError:
             if self.lost.is_set() and caller.cancelling() == cancelling:
                 raise self._lost_error() from None
@@ -310,13 +376,7 @@ class Run(Held):
                 raise self._lost_error() from error
             self._fail(error)
             raise
-        finally:
-            self._task = None
         self._succeed(value)
-
-    async def _call_work(self, work: Work) -> Any:
-        with enclosing_jobs.enter(self._namespace, self.name):
-            return await work.start(self)
 
     def __repr__(self) -> str:
         return f"<Run {self.name!r} token={self._token}>"
@@ -338,8 +398,10 @@ class Jobs(Grants[JobInfo]):
         name: str,
         work: Callable[..., Awaitable[Any]],
         *,
-        timeout: float | None = None,
-        ttl: float = DEFAULT_TTL,
+        timeout: Duration | None = None,
+        ttl: Duration = DEFAULT_TTL,
+        time_limit: Duration | None = None,
+        expire_after: Duration | None = None,
     ) -> Any:
         """Run a job in one of many processes, and return its outcome to every caller.
 
@@ -353,7 +415,7 @@ class Jobs(Grants[JobInfo]):
 
         The first caller does the work; the others wait and get its return value. Once the job is
         done it never runs again: later calls get the stored outcome at once, until it is removed
-        with `forget`. So give each version of the work its own name.
+        with `forget` or expires. So give each version of the work its own name.
 
         If the work raises, its own caller gets the exception, the waiting callers get `JobFailed`
         with its text, and the next call runs the job again. If the running process dies or is
@@ -367,6 +429,9 @@ class Jobs(Grants[JobInfo]):
             timeout: Maximum seconds to wait while another process runs the job; 0 does not wait,
                 None waits forever. It does not limit the work in this process.
             ttl: Seconds after which the cluster takes the job from an unresponsive process.
+            time_limit: Seconds after which the work in this process is cancelled and has failed.
+            expire_after: Seconds for which the outcome or error of this call's run is kept; by
+                default until `forget`.
 
         Returns:
             The work's return value after a round trip through JSON: a tuple becomes a list.
@@ -375,13 +440,14 @@ class Jobs(Grants[JobInfo]):
             JobFailed: The job failed in another process, or its outcome cannot be stored.
             AcquireTimeout: The job is still running in another process.
             JobLost: This process was disconnected while it ran the job.
+            TimeoutError: The work took longer than ``time_limit``.
             WouldDeadlock: The work asks for its own job.
             InvalidRequest: ``work`` is not a function of the right kind, or this client has used
                 the name with another function.
         """
         function = Work(work, is_async=True)
         enclosing_jobs.check_deadlock(self._namespace, name)
-        run = self._run(name, function.name, timeout, ttl)
+        run = self._run(name, function.name, timeout, ttl, time_limit, expire_after)
         await run._begin()
         if run.token:
             try:
@@ -393,14 +459,26 @@ class Jobs(Grants[JobInfo]):
             await run._leave()
         return json.loads(run._outcome)
 
-    def _run(self, name: str, work: str, timeout: float | None, ttl: float) -> Run:
+    def _run(
+        self,
+        name: str,
+        work: str,
+        timeout: Duration | None,
+        ttl: Duration,
+        time_limit: Duration | None,
+        expire_after: Duration | None,
+    ) -> Run:
         """Validate the arguments, and create a run that has not started yet.
 
         Raises:
             InvalidRequest: An argument is invalid.
         """
-        check_timeout(timeout)
-        check_ttl(ttl)
+        run = Run(self, name, work, check_timeout(timeout), check_ttl(ttl))
+        if time_limit is not None:
+            run._time_limit = check_seconds(time_limit, "time_limit")
+        if expire_after is not None:
+            seconds = check_seconds(expire_after, "expire_after")
+            run._expire_after_ms = to_milliseconds(seconds, "expire_after")
         if self._function_names.setdefault(name, work) != work:
             raise InvalidRequest(
                 f"name: job {name!r} runs {self._function_names[name]} in this program, and cannot "
@@ -409,12 +487,12 @@ class Jobs(Grants[JobInfo]):
             )
         if len(self._function_names) > NAMES_KEPT:
             del self._function_names[next(iter(self._function_names))]
-        return Run(self, name, work, timeout, ttl)
+        return run
 
     async def forget(self, name: str, *, token: int = 0) -> JobResult:
         """Remove a job's outcome, so that the next call of `once` runs it again.
 
-        The cluster keeps outcomes until they are removed.
+        The cluster keeps outcomes until they are removed or expire.
 
         Args:
             name: Name of the job.

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import weakref
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
 from ._base.arguments import (
     Bytes,
+    Duration,
     check_non_negative_int,
     check_seconds,
     to_bytes,
     to_milliseconds,
+    to_seconds,
     to_str_dict,
 )
 from ._base.unused_warnings import warn_if_unused
@@ -20,6 +24,8 @@ from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
 from ._parts.part import ClientPart
 from ._streaming.reader import Reader
+from ._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
+from ._workers.worker import Worker, grace_after
 from .errors import AnswerTimeout, ConnectFailed, ConnectionLost, NotHeld, OutcomeUnknown
 from .protocol.signals import (
     SignalSend,
@@ -99,6 +105,8 @@ class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
         super().__init__()
         self.credit: int = body.credit
         self._body = body
+        self._pass_on: Callable[[TopicQuestion, float], None] | None = None
+        """Returns a request to the cluster; set once the server is stopping."""
 
     def request(self) -> BaseRequest[Any]:
         body = self._body
@@ -107,8 +115,12 @@ class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
 
     def deliver(self, raw: Raw) -> None:
         question = TopicServe.decode_item(raw)
-        self.items.append((question, now() + question.timeout_ms / 1000))
-        self._notify()
+        deadline = now() + question.timeout_ms / 1000
+        if self._pass_on is not None:
+            self._pass_on(question, deadline)
+        else:
+            self.items.append((question, deadline))
+            self._notify()
 
 
 class Question:
@@ -134,6 +146,14 @@ class Question:
         self._name = question.question
         self._deadline = until
         self._is_answered = False
+        self._worker: Worker | None = None
+        """Set if the program reads the requests itself; it tracks the two slots below."""
+        self._reader_slot: Slot | None = None
+        """Occupied from when it is yielded until it is answered, or the next one is read."""
+        self._body_slot: Slot | None = None
+        self._time_limit: float | None = None
+        """The limit of a body that runs in a thread, and so cannot be cancelled."""
+        self._limit_timer: asyncio.TimerHandle | None = None
 
     @property
     def remaining(self) -> float:
@@ -186,21 +206,45 @@ class Question:
             except (ConnectFailed, ConnectionLost):
                 pass  # The cluster reports the broken connection to the caller.
         self._is_answered = True
+        self._end_reader_slot()
+
+    def _end_reader_slot(self) -> None:
+        if self._reader_slot is not None:
+            self._reader_slot.end()
+
+    def _end_slots(self) -> None:
+        self._end_reader_slot()
+        if self._body_slot is not None:
+            self._body_slot.end()
+        if self._limit_timer is not None:
+            self._limit_timer.cancel()
 
     async def __aenter__(self) -> Self:
+        if self._worker is not None:
+            self._end_slots()
+            self._body_slot = self._worker.begin(partial(self._abandon, None))
+        if self._time_limit is not None:
+            error = time_limit_error(self._time_limit)
+            self._limit_timer = self._link.loop.call_later(self._time_limit, self._report, error)
         return self
 
     async def __aexit__(
         self, kind: object, error: BaseException | None, trace: object = None
     ) -> None:
-        if self._is_answered:
-            return
-        if error is None:
-            await self.reply()
-        else:
-            self._abandon(error)
+        try:
+            if error is not None:
+                self._abandon(error)
+            elif not self._is_answered:
+                await self.reply()
+        finally:
+            self._end_slots()
 
     def _abandon(self, error: BaseException | None) -> None:
+        """Give the request up after its handler has failed or was stopped."""
+        self._report(error)
+        self._end_slots()
+
+    def _report(self, error: BaseException | None) -> None:
         """Report an error to the caller, without waiting for a confirmation."""
         if not self._is_answered:
             self._is_answered = True
@@ -216,12 +260,18 @@ class Question:
         return f"<Question {self.topic!r}>"
 
 
+def _pass_on(
+    link: ClusterConnection, namespace: str, question: TopicQuestion, until: float
+) -> None:
+    Question(link, namespace, question, until)._pass_on()
+
+
 class Questions(Reader[Question]):
     """An iterator over the requests for this process to answer; created by `Topics.serve`.
 
     Each request goes to one of the servers of its topic. At the end of ``async with``, unread
-    requests go to the other servers. If the body raises, the caller of the current request gets
-    that error.
+    requests go to the other servers, and those in progress may finish. If the body raises, the
+    caller of the current request gets that error.
     """
 
     _stream: QuestionStream
@@ -231,21 +281,65 @@ class Questions(Reader[Question]):
         self._namespace = body.namespace
         self._pattern = body.pattern
         self._current: Question | None = None
+        # A weak reference, because dropping the iterator must close its stream at once.
+        stop_taking = weakref.WeakMethod(self._stop_taking)
+        self._worker = Worker(link, lambda: (method := stop_taking()) and method())
+        if self._worker.is_stopping:
+            self._stop_taking()
 
     async def __anext__(self) -> Question:
-        while True:
-            question = self._question(*await self._next())
-            if question.remaining:
-                self._current = question
-                return question
+        if self._current is not None:
+            self._current._end_reader_slot()
+        await self._worker.pace()
+        try:
+            question = self._current = await self._take()
+        except StopAsyncIteration:
+            await self._worker.end_of_items()
+            raise
+        question._worker = self._worker
+        question._reader_slot = self._worker.begin(partial(question._abandon, None))
+        return question
 
-    def _question(self, question: TopicQuestion, deadline: float) -> Question:
-        return Question(self._link, self._namespace, question, deadline)
+    async def _take(self) -> Question:
+        """Wait for a request whose caller has not given up, until the server stops."""
+        stream = self._stream
+        while not self._worker.is_stopping:
+            self._begin()
+            if stream.items or stream.done():
+                question = Question(self._link, self._namespace, *await self._next())
+                if question.remaining:
+                    return question
+                continue
+            waiter = self._new_waiter()
+            try:
+                await waiter
+            finally:
+                stream.wake = None
+        raise StopAsyncIteration
+
+    def _stop_taking(self) -> None:
+        """Return unread and later requests; closing the stream would fail the running ones."""
+        stream = self._stream
+        stream._pass_on = pass_on = partial(_pass_on, self._link, self._namespace)
+        while stream.items:
+            unread = stream.items.popleft()
+            if not stream.done():
+                pass_on(*unread)
+        if stream.wake is not None:
+            stream.wake()
+        current = self._current
+        if current is not None and not current.answered and not self._link.closed:
+            # The program may have dropped it, and nobody waits for it beyond its deadline.
+            self._link.loop.call_later(current.remaining, current._end_reader_slot)
 
     async def handle(
-        self, function: Callable[[Question], Awaitable[Bytes | None]], *, workers: int = 1
+        self,
+        function: Callable[[Question], Awaitable[Bytes | None]],
+        *,
+        workers: int = 1,
+        time_limit: Duration | None = None,
     ) -> None:
-        """Answer each request with the result of a function, until this call is cancelled.
+        """Answer each request with the result of a function, until stopped or cancelled.
 
         If the function raises, the error is logged, the requester gets `AnswerFailed` with its
         text, and the next request is handled.
@@ -253,55 +347,60 @@ class Questions(Reader[Question]):
         Args:
             function: An asynchronous function that takes a `Question` and returns the answer.
             workers: Number of requests handled concurrently.
+            time_limit: Seconds after which a call of the function is cancelled and has failed.
 
         Raises:
             InvalidRequest: The function is not asynchronous.
         """
         check_workers(workers)
         check_function(function, is_async=True)
-        free = asyncio.Semaphore(workers)
-        try:
-            async with self, asyncio.TaskGroup() as group:
-                while await free.acquire():
-                    question = await anext(self, None)
-                    if question is None:
-                        return
-                    task = group.create_task(self._handle(function, question))
-                    task.add_done_callback(lambda _: free.release())
-        except ExceptionGroup as errors:
-            raise errors.exceptions[0] from None
+        limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
+        reading = asyncio.Lock()
 
-    async def _handle(
-        self, function: Callable[[Question], Awaitable[Bytes | None]], question: Question
-    ) -> None:
-        try:
-            async with question:
-                answer = await function(question)
-                if not question.answered:
-                    await question.reply(b"" if answer is None else answer)
-        except Exception as error:
-            self._log(question, error)
+        async def step() -> None:
+            async with reading:
+                question = await self._take()
+            self._worker.begin()
+            try:
+                async with question:
+                    answer = await run_limited(function(question), limit)
+                    if not question.answered:
+                        await question.reply(b"" if answer is None else answer)
+            except Exception as error:
+                self._log(question, error)
+
+        async with self:
+            await self._worker.serve(step, workers)
+        await self._worker.end_of_items()
 
     def _log(self, question: Question, error: BaseException) -> None:
         _log.warning(
             "a request in %r failed: %s", question.topic, error_text(error), exc_info=error
         )
 
-    async def close(self) -> None:
-        """Stop serving; unread requests go to the topic's other servers."""
-        unread, items = [], self._stream.items
-        while items:
-            unread.append(self._question(*items.popleft()))
-        if not (self._link.closed or self._stream.done()):
-            for question in unread:
-                question._pass_on()
-        await super().close()
+    async def close(self, *, grace: Duration | None = None) -> None:
+        """Stop serving: unread requests go to the topic's other servers, the rest are answered.
+
+        A handler that calls this is not waited for, and can still answer its request.
+
+        Args:
+            grace: Seconds that requests in progress get to finish; by default the client's.
+        """
+        seconds = to_seconds(grace, "grace")
+        try:
+            await self._worker.stop(seconds)
+        finally:
+            self._creation_site = None
+            # Closing the stream would fail the caller's own request.
+            self._worker.when_idle(partial(self._link.close_stream, self._stream))
 
     async def __aexit__(self, *exc: object) -> None:
         for error in exc:
             if isinstance(error, BaseException) and self._current is not None:
                 self._current._abandon(error)
-        await self.close()
+        if self._current is not None and self._current._reader_slot in enclosing_slots():
+            self._current._end_reader_slot()  # The body has left it unanswered.
+        await self.close(grace=grace_after(*exc))
 
     def __repr__(self) -> str:
         return f"<Questions {self._pattern!r}>"
@@ -358,7 +457,7 @@ class SignalCalls(ClientPart):
         topic: str,
         payload: Bytes = b"",
         *,
-        timeout: float = 5.0,
+        timeout: Duration = 5.0,
         headers: Mapping[str, str] | None = None,
     ) -> TopicAnswer:
         """Send a request to a server of a topic, and wait for the answer.
@@ -378,7 +477,7 @@ class SignalCalls(ClientPart):
             OutcomeUnknown: A connection broke, or the server has gone; the request may have been
                 handled.
         """
-        check_seconds(timeout, "timeout")
+        timeout = check_seconds(timeout, "timeout")
         body = TopicRequest(
             self._namespace,
             topic,

@@ -19,7 +19,6 @@ import json
 import weakref
 from datetime import datetime
 from functools import partial
-from threading import get_ident
 from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar
 
 from . import auth as _auth
@@ -73,9 +72,12 @@ from ._blocking.wrappers import (
     in_loop,
     opening,
 )
+from ._grants.callers import current_caller
 from ._grants.grants import Grant as _Grant
 from ._grants.grants import Held as _Held
 from ._streaming.key_events import Event
+from ._workers import sigterm
+from ._workers.slot import CallerMark
 from ._workers.worker import grace_after
 from .errors import ClientClosed
 from .protocol.elections import ElectionChange
@@ -189,11 +191,11 @@ class _GrantWrapper(_HeldWrapper[GrantT], EnteredWrapper[GrantT], Generic[GrantT
     position = Attribute(int)
 
     def _block(self) -> WithBlock:
-        inner, thread = self._inner, get_ident()
-        return WithBlock(self._portal.background(), partial(inner._enter, thread), inner._leave)
+        inner, caller = self._inner, current_caller()
+        return WithBlock(self._portal.background(), partial(inner._enter, caller), inner._leave)
 
-    def _acquire(self, timeout: float | None) -> Self:
-        take = partial(self._inner._acquire, timeout, get_ident())
+    def _acquire(self, timeout: Duration | None) -> Self:
+        take = partial(self._inner._acquire, timeout, current_caller())
         self._portal.run(take, self._inner._leave)
         return self
 
@@ -204,7 +206,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
     release = blocking(_locks._Acquirable.release, must_finish=True)
 
     @documented_like(_locks._Acquirable.acquire)
-    def acquire(self, timeout: float | None = None) -> Self:
+    def acquire(self, timeout: Duration | None = None) -> Self:
         """See the asynchronous method."""
         return self._acquire(timeout)
 
@@ -212,7 +214,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
     def try_acquire(self) -> bool:
         """See the asynchronous method."""
         return self._portal.run(
-            partial(self._inner._try_acquire_for, get_ident()), self._inner._leave
+            partial(self._inner._try_acquire_for, current_caller()), self._inner._leave
         )
 
     def __call__(self, function: FunctionT) -> FunctionT:
@@ -268,7 +270,7 @@ class Lock(_Acquirable[_locks.Lock], _Replaceable[_locks.Lock]):
     ) -> TxnResult:
         """See the asynchronous method."""
         txn = Txn(list(compare), list(success), list(failure))
-        return self._portal.run(partial(self._inner._run_txn, txn, get_ident()))
+        return self._portal.run(partial(self._inner._run_txn, txn, current_caller()))
 
 
 @documented_like(_locks.LockSet)
@@ -309,7 +311,7 @@ class Leadership(_Replaceable[_elections.Leadership]):
     resign = blocking(_elections.Leadership.resign, must_finish=True)
 
     @documented_like(_elections.Leadership.campaign)
-    def campaign(self, timeout: float | None = None) -> Self:
+    def campaign(self, timeout: Duration | None = None) -> Self:
         """See the asynchronous method."""
         return self._acquire(timeout)
 
@@ -380,7 +382,8 @@ class Run(_HeldWrapper[_jobs.Run], EnteredWrapper[_jobs.Run]):
     """
 
     def _block(self) -> WithBlock:
-        return WithBlock(self._portal.background(), self._inner._begin, self._inner._leave)
+        begin = partial(self._inner._begin_for_thread, CallerMark())
+        return WithBlock(self._portal.background(), begin, self._inner._leave)
 
 
 @documented_like(_limits.Used)
@@ -433,7 +436,16 @@ class ServiceWatch(SyncStream[list[Instance]]):
 class Subscription(SyncStream[TopicMessage]):
     """See `coordinator_sdk.topics.Subscription`."""
 
-    positions = Attribute(dict[str, int])
+    @property
+    def positions(self) -> dict[str, int]:
+        """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
+
+        A topic whose messages have arrived but are all unread has the sequence before the first.
+        """
+        positions: dict[str, int] = self._read("positions")
+        for message in reversed(self._undelivered.copy()):
+            positions[message.topic] = message.sequence - 1
+        return positions
 
     @property
     def gaps(self) -> list[TopicGap]:
@@ -575,30 +587,41 @@ class Jobs(SyncWrapper[_jobs.Jobs], covers=_jobs.Jobs):
         name: str,
         work: Callable[..., Any],
         *,
-        timeout: float | None = None,
-        ttl: float = DEFAULT_TTL,
+        timeout: Duration | None = None,
+        ttl: Duration = DEFAULT_TTL,
+        time_limit: Duration | None = None,
+        expire_after: Duration | None = None,
     ) -> Any:
         """Run a job in one of many processes, and return its outcome to every caller.
 
         The first caller does the work, in its own thread; the others wait and get its return value.
         Once the job is done it never runs again, until its outcome is removed with `forget`. If the
         work raises, the next call runs it again. If the run is lost meanwhile, the work continues
-        to its end, and then `JobLost` is raised.
+        to its end, and then `JobLost` is raised. Likewise the job fails as soon as ``time_limit``
+        has passed, and `TimeoutError` is raised when the work has ended.
 
         """
         function = Work(work, is_async=False)
         enclosing_jobs.check_deadlock(self._inner._namespace, name)
-        run = creating(_jobs.Jobs._run, Run)(self, name, function.name, timeout, ttl)
+        run = creating(_jobs.Jobs._run, Run)(
+            self, name, function.name, timeout, ttl, time_limit, expire_after
+        )
         inner = run._inner
         with run:
             if inner.token:
+                sigterm.update()
                 try:
                     with enclosing_jobs.enter(inner._namespace, name):
                         value = function.call(run)
                 except Exception as error:
+                    if inner._overrun is not None:
+                        raise inner._overrun from error
                     inner._fail(error)
                     raise
                 inner._succeed(value)
+        sigterm.update()
+        if inner._overrun is not None:
+            raise inner._overrun
         return json.loads(inner._outcome)
 
 

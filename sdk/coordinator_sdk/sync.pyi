@@ -5,12 +5,14 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, BinaryIO, Generic, Literal, Self, TypeVar
+from zoneinfo import ZoneInfo
 
 import grpc
 import httpx
+from msgspec import UNSET, UnsetType
 
 from ._backup.download import Progress, SnapshotInfo
-from ._base.arguments import Bytes, Guarding, Identified
+from ._base.arguments import Bytes, Duration, Guarding, Identified
 from ._base.health import Check
 from ._config.document import ConfigVersion
 from ._connection.endpoints import RetryPolicy
@@ -41,6 +43,8 @@ from .protocol.consumers import (
     ConsumerGroupSetResult,
     ConsumerPosition,
     DeadLetter,
+    InFlightMessage,
+    OldestWaiting,
 )
 from .protocol.discovery import DiscoveryInfo
 from .protocol.elections import ElectionChange, ElectionInfo, ElectionResult
@@ -107,7 +111,7 @@ class Signal:
     """An `asyncio.Event` that threads can wait for, such as the loss of a lock."""
     def is_set(self) -> bool:
         """Return whether the event is set."""
-    def wait(self, timeout: float | None = None) -> bool:
+    def wait(self, timeout: Duration | None = None) -> bool:
         """Wait at most ``timeout`` seconds for the event, and return whether it is set."""
 
 class LiveConfig(Generic[T]):
@@ -143,7 +147,7 @@ class LiveConfig(Generic[T]):
     @property
     def on_trial(self) -> bool:
         """Whether it is a trial version, which only some of the instances get."""
-    def reached(self, revision: int, *, timeout: float | None = None) -> None:
+    def reached(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Wait until a change has arrived in this process.
 
         Args:
@@ -170,31 +174,38 @@ class LiveConfig(Generic[T]):
         """The document, as an instance of the requested type; replaced as a whole on a change."""
 
 class Consumer:
-    """An iterator over the messages of one member of a consumer group; created by `Topics.consume`.
+    """An iterator over one consumer's share of a group's messages; created by `Topics.consume`.
 
     Any number of tasks may read it concurrently with ``for``. It recovers automatically from
-    a broken connection or a lost session. At the end of ``with`` it returns its unsettled
-    messages to the group.
+    a broken connection or a lost session. The end of ``with`` calls `close`.
 
     Attributes:
         group: Name of the consumer group.
-        gaps: The most recent ranges of messages that retention removed before the group had handled
-            them.
+        gaps: The most recent ranges of messages that the group has lost: retention removed them
+            before they were handled, or they were dropped from the dead letters.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> ReceivedMessage: ...
-    def close(self) -> None:
-        """Close it."""
+    def close(self, *, grace: Duration | None = None) -> None:
+        """Leave the group, after the running ``with`` bodies of messages have ended.
+
+        Messages that have not started return to the group at once. Bodies that outlast the grace
+        period are cancelled with `MessageLost`. Neither uses up a try. A body that calls this is
+        not waited for, and keeps its message until it ends.
+
+        Args:
+            grace: The grace period in seconds; by default the client's.
+        """
     @property
     def gaps(self) -> list[TopicGap]:
-        """The most recent ranges of messages that retention removed before they were handled."""
+        """The most recent ranges of messages that the group has lost without handling them."""
     @property
     def group(self) -> str:
         """Name of the consumer group."""
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:
-        """Call a function with each message, until this call is cancelled.
+        """Call a function with each message, until the consumer stops or this call is cancelled.
 
         The function runs inside the ``with`` of its message. If it raises, the error is
         logged, the message returns to the group, and the next one is handled. If a message has no
@@ -212,7 +223,7 @@ class Consumer:
         """Open it, and wait until it is ready."""
 
 class Consumers:
-    """Administer consumer groups; `Client.consumers`. Members join with `Topics.consume`."""
+    """Administer consumer groups; `Client.consumers`. Consumers join with `Topics.consume`."""
     def dead_letters(self, name: str) -> builtins.list[DeadLetter]:
         """List a group's dead letters: the messages that could not be handled, with the reasons.
 
@@ -236,7 +247,12 @@ class Consumers:
             NotFound: There is no such group.
         """
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> ConsumerGroupInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -249,13 +265,22 @@ class Consumers:
         Raises:
             NotFound: There is no such schedule, or no run of the job.
         """
+    def in_flight(self, name: str) -> builtins.list[InFlightMessage]:
+        """List the messages that a group's consumers hold, with their hosts and start times.
+
+        Args:
+            name: Name of the group.
+
+        Raises:
+            NotFound: There is no such group.
+        """
     def list(
         self,
         prefix: str = "",
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[ConsumerGroupInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -264,6 +289,15 @@ class Consumers:
             revision: Read as of this revision; 0 for the latest.
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
+        """
+    def oldest_waiting(self, name: str) -> OldestWaiting | None:
+        """Return the oldest message that is unread or awaits redelivery; None if none does.
+
+        Args:
+            name: Name of the group.
+
+        Raises:
+            NotFound: There is no such group.
         """
     def positions(self, name: str) -> builtins.list[ConsumerPosition]:
         """Read a group's progress in each topic that it has messages from.
@@ -309,7 +343,7 @@ class Consumers:
 
             client.consumers.rewind("billing", since=timedelta(hours=1))
 
-        Its members keep running, but lose the messages that they hold: others may get those
+        Its consumers keep running, but lose the messages that they hold: others may get those
         meanwhile, and the writes attached to them are refused.
 
         Args:
@@ -328,26 +362,29 @@ class Consumers:
         name: str,
         pattern: str | None = None,
         *,
-        ack_within: float | None = None,
+        ack_within: Duration | None = None,
         tries: int | None = None,
         start: Literal["earliest", "latest"] = "earliest",
         ordered_by: str | None = None,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
     ) -> ConsumerGroupSetResult:
-        """Create a group before it has members, or change its settings.
+        """Create a group before it has consumers, or change its settings.
 
         Example::
 
             client.consumers.set("billing", "orders.>", start="latest")
             client.consumers.set("billing", hold=False)
 
-        Omitted settings keep their values. Changes apply to the members at once.
+        Omitted settings keep their values. Changes apply to the consumers at once.
 
         Args:
             name: Name of the group.
-            pattern: Name or pattern of its topics; required for a new group.
+            pattern: Name or pattern of its topics; required for a new group. It replaces the
+                patterns of consumers that are no longer running.
             ack_within: See `Topics.consume`.
             tries: See `Topics.consume`.
             start: See `Topics.consume`.
@@ -355,6 +392,8 @@ class Consumers:
             since: See `Topics.consume`.
             headers: See `Topics.consume`; empty for all messages.
             hold: See `Topics.consume`.
+            backoff: See `Topics.consume`.
+            backoff_max: See `Topics.consume`.
 
         Returns:
             The settings, with a description of what changed if the group already existed.
@@ -365,11 +404,12 @@ class Consumers:
         """
 
 class ReceivedMessage:
-    """A message that this member of a consumer group holds exclusively.
+    """A message that one consumer of a group holds exclusively.
 
     Use it in ``with``: on exit the message is acknowledged, atomically with the writes
     attached by `put`, `delete` and `publish`. If the body raises, the message returns to the group
-    and is redelivered. If it is lost meanwhile, the body is cancelled and `MessageLost` is raised.
+    and is redelivered after the group's backoff. If it is lost meanwhile, the body is cancelled and
+    `MessageLost` is raised.
 
     Attributes:
         topic: The topic that it was published to.
@@ -377,9 +417,9 @@ class ReceivedMessage:
         payload: Its content.
         headers: Its metadata.
         published_ms: When it was published, by the cluster's clock.
-        tries: How often members of the group have started on it before.
+        tries: How often consumers of the group have started on it before.
         token: Its fencing token; a redelivery of the same message has a higher one.
-        lost: Set if this member loses it before it is settled.
+        lost: Set if this consumer loses it before it is settled.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -403,7 +443,7 @@ class ReceivedMessage:
         """Its metadata."""
     @property
     def lost(self) -> Signal:
-        """Set if this member loses the message before it is settled."""
+        """Set if this consumer loses the message before it is settled."""
     @property
     def payload(self) -> bytes:
         """Its content."""
@@ -415,7 +455,7 @@ class ReceivedMessage:
         headers: Mapping[str, str] | None = None,
         guard: Guarding | Guard | None = None,
         id: str = "",
-        delay: float = 0,
+        delay: Duration = 0,
         at: datetime | None = None,
     ) -> None:
         """Publish a message atomically with the acknowledgement of this one.
@@ -440,11 +480,11 @@ class ReceivedMessage:
             MessageLost: It had already returned to the group.
             InvalidRequest: The reason is longer than 1,024 bytes.
         """
-    def retry(self, *, delay: float = 0, reason: str = "") -> None:
+    def retry(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return the message to the group for redelivery; this counts as a try.
 
         Args:
-            delay: Minimum seconds before it is redelivered.
+            delay: Minimum seconds before it is redelivered; by default the group's backoff.
             reason: Explanation, shown if it becomes a dead letter.
 
         Raises:
@@ -462,7 +502,7 @@ class ReceivedMessage:
         """The topic that it was published to."""
     @property
     def tries(self) -> int:
-        """How often members of the group have started on it before."""
+        """How often consumers of the group have started on it before."""
 
 class Listener:
     """An iterator over the signals sent while it is open; created by `Topics.listen`."""
@@ -539,20 +579,32 @@ class Questions:
     """An iterator over the requests for this process to answer; created by `Topics.serve`.
 
     Each request goes to one of the servers of its topic. At the end of ``with``, unread
-    requests go to the other servers. If the body raises, the caller of the current request gets
-    that error.
+    requests go to the other servers, and those in progress may finish. If the body raises, the
+    caller of the current request gets that error.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def __iter__(self) -> Self: ...
     def __next__(self) -> Question: ...
-    def close(self) -> None:
-        """Close it."""
+    def close(self, *, grace: Duration | None = None) -> None:
+        """Stop serving: unread requests go to the topic's other servers, the rest are answered.
+
+        A handler that calls this is not waited for, and can still answer its request.
+
+        Args:
+            grace: Seconds that requests in progress get to finish; by default the client's.
+        """
     @property
     def closed(self) -> bool:
         """Whether the stream has ended."""
-    def handle(self, function: Callable[[Question], Bytes | None], *, workers: int = 1) -> None:
-        """Answer each request with the result of a function, until this call is cancelled.
+    def handle(
+        self,
+        function: Callable[[Question], Bytes | None],
+        *,
+        workers: int = 1,
+        time_limit: Duration | None = None,
+    ) -> None:
+        """Answer each request with the result of a function, until stopped or cancelled.
 
         If the function raises, the error is logged, the requester gets `AnswerFailed` with its
         text, and the next request is handled.
@@ -560,6 +612,7 @@ class Questions:
         Args:
             function: An ordinary function that takes a `Question` and returns the answer.
             workers: Number of requests handled concurrently.
+            time_limit: Seconds after which a call of the function is cancelled and has failed.
 
         Raises:
             InvalidRequest: The function is not asynchronous.
@@ -740,7 +793,7 @@ class Lock:
         """Decorate a function so that each call, in any thread, acquires and releases it."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
-    def acquire(self, timeout: float | None = None) -> Self:
+    def acquire(self, timeout: Duration | None = None) -> Self:
         """Acquire it, waiting in the queue if necessary.
 
         Args:
@@ -904,7 +957,7 @@ class Semaphore:
         """Decorate a function so that each call, in any thread, acquires and releases it."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
-    def acquire(self, timeout: float | None = None) -> Self:
+    def acquire(self, timeout: Duration | None = None) -> Self:
         """Acquire it, waiting in the queue if necessary.
 
         Args:
@@ -1002,7 +1055,7 @@ class Leadership:
         Leave the body soon; the successor then takes over in the same revision. A holder that stays
         beyond the time allowed loses it.
         """
-    def campaign(self, timeout: float | None = None) -> Self:
+    def campaign(self, timeout: Duration | None = None) -> Self:
         """Stand for election, and wait until elected.
 
         Args:
@@ -1081,7 +1134,7 @@ class GroupMember:
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
-    def barrier(self, name: str = "", *, timeout: float | None = None) -> None:
+    def barrier(self, name: str = "", *, timeout: Duration | None = None) -> None:
         """Wait until all members have reached this barrier.
 
         Example::
@@ -1095,8 +1148,8 @@ class GroupMember:
 
         Args:
             name: All members must pass the same name; this detects members that are out of step.
-            timeout: Maximum seconds to wait. A member that times out still counts as arrived, and
-                can resume waiting with the same call.
+            timeout: How long to wait; 0 asks the cluster once. A member that times out still counts
+                as arrived, and can resume waiting with the same call.
 
         Raises:
             GenerationChanged: A member joined or left before all had arrived.
@@ -1143,7 +1196,7 @@ class GroupMember:
     @property
     def reason_lost(self) -> str:
         """Why it was lost; empty until then."""
-    def regroup(self, *, timeout: float | None = None) -> None:
+    def regroup(self, *, timeout: Duration | None = None) -> None:
         """Continue with the current members, waiting until there are enough of them.
 
         Example::
@@ -1160,7 +1213,7 @@ class GroupMember:
         unchanged.
 
         Args:
-            timeout: Maximum seconds to wait.
+            timeout: How long to wait; 0 does not wait.
 
         Raises:
             AcquireTimeout: Some members are still missing.
@@ -1197,6 +1250,7 @@ class Latch:
         Raises:
             LimitDiffers: The latch was declared with another count or other parties.
             InvalidRequest: The latch has named parties, and this is not one of them.
+            UpgradeNeeded: ``expire_after`` is set, and a member runs a release without it.
         """
     @property
     def count(self) -> int:
@@ -1207,13 +1261,13 @@ class Latch:
     @property
     def parties(self) -> list[str]:
         """Their names; empty if any party counts."""
-    def wait(self, *, timeout: float | None = None) -> None:
+    def wait(self, *, timeout: Duration | None = None) -> None:
         """Wait until the latch is open; return at once if it already is.
 
         A waiter is released when the latch opens, even if it is reset right afterwards.
 
         Args:
-            timeout: Maximum seconds to wait.
+            timeout: How long to wait; 0 asks the cluster once.
 
         Raises:
             AcquireTimeout: Some parties are still missing; see ``coordctl latch show``.
@@ -1340,8 +1394,8 @@ class Used:
     def actual(self, units: int) -> None:
         """Report how many units the call really used, before the body ends.
 
-        Unused units are returned for others to use. Any excess is deducted before another task of
-        this process gets units.
+        Unused units are returned for others to use. Any excess is deducted for all clients when
+        the body ends.
 
         Raises:
             InvalidRequest: ``units`` is not a valid number of units.
@@ -1364,7 +1418,7 @@ class Budget:
     @property
     def name(self) -> str:
         """Name of the limit."""
-    def take(self, units: int = 1, *, timeout: float | None = None) -> Used:
+    def take(self, units: int = 1, *, timeout: Duration | None = None) -> Used:
         """Take units for a call, waiting until enough are available.
 
         Example::
@@ -1377,7 +1431,9 @@ class Budget:
             timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
 
         Raises:
-            InvalidRequest: ``units`` is invalid, or more than the burst.
+            InvalidRequest: ``units`` is invalid; on entry, if it is more than the burst.
+            AcquireTimeout: On entry, if the units were not free in time. Its ``retry_after`` says
+                in how many seconds they are expected to be.
         """
 
 class KeyWatch:
@@ -1495,7 +1551,10 @@ class Subscription:
         """Open it, and wait until it is ready."""
     @property
     def positions(self) -> dict[str, int]:
-        """The last sequence received, by topic."""
+        """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
+
+        A topic whose messages have arrived but are all unread has the sequence before the first.
+        """
     @property
     def resumes(self) -> int:
         """How often the stream was reopened after a broken connection."""
@@ -1516,7 +1575,7 @@ class Cache:
         """Seconds since the cluster last confirmed that the copy is up to date."""
     def close(self) -> None:
         """Close it."""
-    def get(self, key: Bytes, *, max_age: float | None = None) -> KeyValue | None:
+    def get(self, key: Bytes, *, max_age: Duration | None = None) -> KeyValue | None:
         """Read one key.
 
         Args:
@@ -1535,7 +1594,7 @@ class Cache:
         service: str,
         *,
         statuses: Sequence[str] = ("passing", "warning"),
-        max_age: float | None = None,
+        max_age: Duration | None = None,
     ) -> list[Instance]:
         """Read the instances of a service.
 
@@ -1572,7 +1631,7 @@ class Cache:
         Raises:
             InvalidRequest: The copy does not cover the service.
         """
-    def range(self, *, prefix: Bytes, max_age: float | None = None) -> list[KeyValue]:
+    def range(self, *, prefix: Bytes, max_age: Duration | None = None) -> list[KeyValue]:
         """Read all keys that start with a prefix, in key order.
 
         Args:
@@ -1583,7 +1642,7 @@ class Cache:
             Stale: The copy is older than ``max_age``.
             InvalidRequest: The copy does not cover this prefix.
         """
-    def reached(self, revision: int, *, timeout: float | None = None) -> None:
+    def reached(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Wait until the copy includes a write, from this or any other client.
 
         Args:
@@ -1653,7 +1712,12 @@ class KV:
             OutcomeUnknown: No answer came; they may have been deleted.
         """
     def get(
-        self, key: Bytes, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        key: Bytes,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> KeyValue | None:
         """Read one key.
 
@@ -1720,7 +1784,7 @@ class KV:
         min_create_revision: int = 0,
         max_create_revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
         system: bool = False,
     ) -> RangeResult:
         r"""Read a range of keys, all at one revision.
@@ -1817,7 +1881,7 @@ class KV:
 
 class Leases:
     """Leases; `Client.leases`."""
-    def grant(self, ttl: float, *, lease: int = 0, keepalive: bool = True) -> Lease:
+    def grant(self, ttl: Duration, *, lease: int = 0, keepalive: bool = True) -> Lease:
         """Create a lease.
 
         Args:
@@ -1874,7 +1938,7 @@ class Sessions:
         """
     def list(self) -> builtins.list[SessionInfo]:
         """List all sessions of the cluster."""
-    def open(self, ttl: float = 10.0, *, metadata: Mapping[str, str] | None = None) -> Session:
+    def open(self, ttl: Duration = 10.0, *, metadata: Mapping[str, str] | None = None) -> Session:
         """Open a dedicated session.
 
         Example::
@@ -1935,7 +1999,7 @@ class Services:
         statuses: Sequence[str] = (),
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[Instance]:
         """Find the instances of a service.
 
@@ -1964,7 +2028,7 @@ class Services:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[ServiceSummary]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -1980,7 +2044,7 @@ class Services:
         *,
         address: str = "",
         port: int = 0,
-        ttl: float = 10.0,
+        ttl: Duration = 10.0,
         tags: Sequence[str] = (),
         metadata: Mapping[str, str] | None = None,
         zone: str = "",
@@ -1989,7 +2053,7 @@ class Services:
         instance: str = "",
         status: str = "passing",
         check: Check | None = None,
-        every: float = 5.0,
+        every: Duration = 5.0,
         failures: int = 3,
         probe: Http | Tcp | Grpc | None = None,
     ) -> Registration:
@@ -2099,13 +2163,13 @@ class Locks:
         self,
         *names: str,
         shared: bool = False,
-        timeout: float | None = None,
-        ttl: float = 10.0,
+        timeout: Duration | None = None,
+        ttl: Duration = 10.0,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,
         check: Check | None = None,
-        every: float = 5.0,
+        every: Duration = 5.0,
         failures: int = 3,
     ) -> LockSet:
         """Create a set of locks to acquire atomically; nothing is sent until it is acquired.
@@ -2150,7 +2214,12 @@ class Locks:
             NotHeld: The lock is held, but not with this token or ticket.
         """
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> LockInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -2164,7 +2233,7 @@ class Locks:
             NotFound: There is no such schedule, or no run of the job.
         """
     def hand_over(
-        self, name: str, *, to: str = "", within: float = 30, reason: str = "", token: int = 0
+        self, name: str, *, to: str = "", within: Duration = 30, reason: str = "", token: int = 0
     ) -> HandOverResult:
         """Ask the holder to leave, and choose its successor; does not wait for it to leave.
 
@@ -2200,7 +2269,7 @@ class Locks:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[LockInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -2216,13 +2285,13 @@ class Locks:
         *,
         shared: bool = False,
         reentrant: bool = False,
-        timeout: float | None = None,
-        ttl: float = 10.0,
+        timeout: Duration | None = None,
+        ttl: Duration = 10.0,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,
         check: Check | None = None,
-        every: float = 5.0,
+        every: Duration = 5.0,
         failures: int = 3,
     ) -> Lock:
         """Create a lock object; nothing is sent until it is acquired.
@@ -2258,8 +2327,8 @@ class Locks:
         *,
         limit: int,
         permits: int = 1,
-        timeout: float | None = None,
-        ttl: float = 10.0,
+        timeout: Duration | None = None,
+        ttl: Duration = 10.0,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,
@@ -2290,7 +2359,7 @@ class Locks:
         """
 
 class Semaphores:
-    """Inspect, resize and force-release semaphores; `Client.semaphores`.
+    """Inspect, resize, remove and force-release semaphores; `Client.semaphores`.
 
     Permits are acquired with `Locks.semaphore`.
     """
@@ -2306,7 +2375,12 @@ class Semaphores:
             NotFound: The ticket neither holds permits nor waits for any.
         """
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> SemaphoreInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -2325,7 +2399,7 @@ class Semaphores:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[SemaphoreInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -2335,12 +2409,21 @@ class Semaphores:
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
+    def remove(self, name: str) -> SemaphoreResult:
+        """Remove a resized semaphore; the next request for permits sets its limit again.
+
+        Returns:
+            The result; ``changed`` is False if there was no such semaphore.
+
+        Raises:
+            Conflict: It has holders or waiters.
+        """
     def resize(self, name: str, limit: int) -> SemaphoreResult:
         """Change the number of permits of a semaphore, even while programs use it.
 
         Added permits are granted at once. A lower limit takes effect as permits are released; no
         holder loses any. From then on the ``limit`` that programs pass is ignored, and the new
-        limit stays until the next resize.
+        limit stays until the next resize, or `remove`.
 
         Args:
             name: Name of the semaphore; it need not be in use.
@@ -2353,7 +2436,12 @@ class Semaphores:
 class Elections:
     """Elections; `Client.elections`."""
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> ElectionInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -2367,7 +2455,7 @@ class Elections:
             NotFound: There is no such schedule, or no run of the job.
         """
     def hand_over(
-        self, name: str, *, to: str = "", within: float = 30, reason: str = "", token: int = 0
+        self, name: str, *, to: str = "", within: Duration = 30, reason: str = "", token: int = 0
     ) -> HandOverResult:
         """Ask the holder to leave, and choose its successor; does not wait for it to leave.
 
@@ -2402,12 +2490,12 @@ class Elections:
         name: str,
         *,
         value: Bytes = b"",
-        timeout: float | None = None,
-        ttl: float = 10.0,
+        timeout: Duration | None = None,
+        ttl: Duration = 10.0,
         owner: str | None = None,
         session: OpenSession | None = None,
         check: Check | None = None,
-        every: float = 5.0,
+        every: Duration = 5.0,
         failures: int = 3,
     ) -> Leadership:
         """Stand for election; nothing is sent until the campaign starts.
@@ -2439,7 +2527,7 @@ class Elections:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[ElectionInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -2466,7 +2554,7 @@ class Jobs:
     def forget(self, name: str, *, token: int = 0) -> JobResult:
         """Remove a job's outcome, so that the next call of `once` runs it again.
 
-        The cluster keeps outcomes until they are removed.
+        The cluster keeps outcomes until they are removed or expire.
 
         Args:
             name: Name of the job.
@@ -2477,7 +2565,12 @@ class Jobs:
             Conflict: The job is running, or has run again since.
         """
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> JobInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -2496,7 +2589,7 @@ class Jobs:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[JobInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -2511,15 +2604,18 @@ class Jobs:
         name: str,
         work: Callable[..., Any],
         *,
-        timeout: float | None = None,
-        ttl: float = 10.0,
+        timeout: Duration | None = None,
+        ttl: Duration = 10.0,
+        time_limit: Duration | None = None,
+        expire_after: Duration | None = None,
     ) -> Any:
         """Run a job in one of many processes, and return its outcome to every caller.
 
         The first caller does the work, in its own thread; the others wait and get its return value.
         Once the job is done it never runs again, until its outcome is removed with `forget`. If the
         work raises, the next call runs it again. If the run is lost meanwhile, the work continues
-        to its end, and then `JobLost` is raised.
+        to its end, and then `JobLost` is raised. Likewise the job fails as soon as ``time_limit``
+        has passed, and `TimeoutError` is raised when the work has ended.
 
         Args:
             name: Name of the job.
@@ -2528,6 +2624,9 @@ class Jobs:
             timeout: Maximum seconds to wait while another process runs the job; 0 does not wait,
                 None waits forever. It does not limit the work in this process.
             ttl: Seconds after which the cluster takes the job from an unresponsive process.
+            time_limit: Seconds after which the work in this process is cancelled and has failed.
+            expire_after: Seconds for which the outcome or error of this call's run is kept; by
+                default until `forget`.
 
         Returns:
             The work's return value after a round trip through JSON: a tuple becomes a list.
@@ -2536,6 +2635,7 @@ class Jobs:
             JobFailed: The job failed in another process, or its outcome cannot be stored.
             AcquireTimeout: The job is still running in another process.
             JobLost: This process was disconnected while it ran the job.
+            TimeoutError: The work took longer than ``time_limit``.
             WouldDeadlock: The work asks for its own job.
             InvalidRequest: ``work`` is not a function of the right kind, or this client has used
                 the name with another function.
@@ -2544,7 +2644,12 @@ class Jobs:
 class Groups:
     """Groups of processes that work together; `Client.groups`."""
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> GroupInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -2562,8 +2667,8 @@ class Groups:
         name: str,
         *,
         size: int = 0,
-        timeout: float | None = None,
-        ttl: float = 10.0,
+        timeout: Duration | None = None,
+        ttl: Duration = 10.0,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,
@@ -2582,7 +2687,8 @@ class Groups:
                 wait in reserve to replace those that leave. All programs must pass the same value,
                 or `LimitDiffers` is raised. With 0 the group has any size, and every join or leave
                 starts a new generation.
-            timeout: Maximum seconds to wait until the group is complete; None to wait forever.
+            timeout: How long to wait until the group is complete; 0 asks the cluster once, and None
+                waits forever.
             ttl: Seconds after which the cluster removes an unresponsive member.
             owner: Name of the member within the session; by default unique to this object.
             reason: Why it joins; shown to operators.
@@ -2594,7 +2700,9 @@ class Groups:
         Raises:
             InvalidRequest: ``size`` is out of range.
         """
-    def latch(self, name: str, parties: int | Iterable[str]) -> Latch:
+    def latch(
+        self, name: str, parties: int | Iterable[str], *, expire_after: Duration | None = None
+    ) -> Latch:
         """Create a latch, a gate that opens for good once all parties arrive; nothing is sent yet.
 
         Example::
@@ -2604,13 +2712,15 @@ class Groups:
             warm.wait()  # all three are
 
         Args:
-            name: Name of the latch. It stays open until `Latches.reset`, so use a new name for each
+            name: Name of the latch. It stays open until it is removed, so use a new name for each
                 occasion, such as ``warm/2026-12``.
             parties: The number of parties, or their names, so that you can see who is missing. All
                 programs must pass the same value, or `LimitDiffers` is raised.
+            expire_after: The cluster removes the latch this long after its last arrival, open or
+                not. By default it is kept until `Latches.remove`.
 
         Raises:
-            InvalidRequest: ``parties`` is invalid.
+            InvalidRequest: ``parties`` or ``expire_after`` is invalid.
         """
     def list(
         self,
@@ -2618,7 +2728,7 @@ class Groups:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[GroupInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -2639,7 +2749,7 @@ class Groups:
         Raises:
             NotFound: No member has this ticket.
         """
-    def share(self, name: str, parts: int, *, ttl: float = 10.0, reason: str = "") -> Share:
+    def share(self, name: str, parts: int, *, ttl: Duration = 10.0, reason: str = "") -> Share:
         """Divide numbered parts, such as shards, among all processes that call this.
 
         Example::
@@ -2690,16 +2800,21 @@ class Topics:
         pattern: str,
         *,
         group: str,
-        ack_within: float | None = None,
+        ack_within: Duration | None = None,
         tries: int | None = None,
         start: Literal["earliest", "latest"] = "earliest",
         ordered_by: str | None = None,
-        ttl: float = 10.0,
+        ttl: Duration = 10.0,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+        time_limit: Duration | None = None,
+        prefetch: int = 100,
+        prefetch_bytes: int = 8388608,
     ) -> Consumer:
-        """Join a consumer group, which delivers each message of its topics to one of its members.
+        """Join a consumer group, which delivers each message of its topics to one consumer.
 
         Example::
 
@@ -2709,15 +2824,15 @@ class Topics:
                         message.put(f"bills/{message.sequence}", b"...")
 
         A message is acknowledged at the end of its ``with``, in the same revision as its
-        writes. It is redelivered if the body raises, if its member is lost, or if ``ack_within``
+        writes. It is redelivered if the body raises, if its consumer is lost, or if ``ack_within``
         expires. So a handler can run more than once for a message, but what it writes with
         `ReceivedMessage.put` and the like is applied once.
 
         Args:
-            pattern: Name or pattern of the topics.
-            group: Name of the group; its first member creates it. Settings that you pass below
-                apply to all members from then on, and changes are logged. Omitted settings keep the
-                group's values.
+            pattern: Name or pattern of the topics that this consumer gets.
+            group: Name of the group; its first consumer creates it. The group's settings that you
+                pass apply to all consumers from then on, and changes are logged. Omitted settings
+                keep their values.
             ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
                 Longer work calls `ReceivedMessage.extend`.
             tries: How often a message is tried before it becomes a dead letter; 5 by default.
@@ -2725,12 +2840,19 @@ class Topics:
                 future ones.
             ordered_by: Name of a header. Messages with the same value in it are handled one after
                 another.
-            ttl: Seconds after which the messages of an unresponsive member are redelivered.
+            ttl: Seconds after which the messages of an unresponsive consumer are redelivered.
             since: Instead of ``start``: a new group begins with the messages published at this
                 time, or this long ago.
             headers: The group gets only messages with all of these headers.
             hold: Whether retention spares the messages that the group has yet to handle. If they
                 fill the topic, publishing raises `TopicFull`.
+            backoff: Seconds before a failed message is redelivered; 1 by default, 0 for no delay.
+                The delay grows fourfold with each try, and includes jitter.
+            backoff_max: The limit of that growth in seconds; 300 by default.
+            time_limit: Seconds after which this consumer cancels the handling of a message, which
+                counts as a failed try. `ReceivedMessage.extend` does not prolong it.
+            prefetch: The most messages that this consumer fetches ahead of its readers.
+            prefetch_bytes: The most bytes that it fetches at a time; one message always fits.
 
         Returns:
             An iterator of messages, which any number of tasks can share.
@@ -2742,22 +2864,30 @@ class Topics:
         self,
         topic: str,
         *,
-        max_age: float | None = None,
-        max_messages: int | None = None,
-        max_bytes: int | None = None,
+        max_age: Duration | UnsetType | None = UNSET,
+        max_messages: int | UnsetType | None = UNSET,
+        max_bytes: int | UnsetType | None = UNSET,
     ) -> TopicResult:
         """Create a topic, or change its retention. The oldest messages are removed first.
 
+        An omitted limit keeps its value, or has the default in a new topic. None resets a limit to
+        its default, and 0 removes it.
+
         Args:
             topic: Name of the topic.
-            max_age: Seconds to keep a message; 0 for no limit, None for the default of a day.
-            max_messages: Messages to keep; 0 for no limit, None for the default of 100,000.
-            max_bytes: Bytes to keep; 0 for no limit, None for the default of 256 MiB.
+            max_age: How long to keep a message; a day by default.
+            max_messages: Messages to keep; 100,000 by default.
+            max_bytes: Bytes to keep; 256 MiB by default.
         """
     def delete(self, topic: str) -> TopicResult:
         """Delete a topic and its messages."""
     def get(
-        self, topic: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        topic: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> TopicInfo:
         """Read a topic's retention settings and size.
 
@@ -2776,14 +2906,19 @@ class Topics:
         *,
         group: str,
         workers: int = 1,
-        ack_within: float | None = None,
+        ack_within: Duration | None = None,
         tries: int | None = None,
         start: Literal["earliest", "latest"] = "earliest",
         ordered_by: str | None = None,
-        ttl: float = 10.0,
+        ttl: Duration = 10.0,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+        time_limit: Duration | None = None,
+        prefetch: int = 100,
+        prefetch_bytes: int = 8388608,
     ) -> Callable[[FunctionT], FunctionT]:
         """Register a function to handle a consumer group's messages while the client is connected.
 
@@ -2802,6 +2937,11 @@ class Topics:
             since: See `Topics.consume`.
             headers: See `Topics.consume`.
             hold: See `Topics.consume`.
+            backoff: See `Topics.consume`.
+            backoff_max: See `Topics.consume`.
+            time_limit: See `Topics.consume`.
+            prefetch: See `Topics.consume`.
+            prefetch_bytes: See `Topics.consume`.
 
         Returns:
             A decorator that returns the function unchanged. The function takes
@@ -2816,7 +2956,7 @@ class Topics:
         *,
         headers: Mapping[str, str] | None = None,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[TopicMessage]:
         """Read the last message of each topic that matches a pattern.
 
@@ -2837,7 +2977,7 @@ class Topics:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[TopicInfo]:
         """List the topics that match a pattern.
 
@@ -2881,7 +3021,7 @@ class Topics:
         guard: Guarding | Guard | None = None,
         id: str = "",
         expected_sequence: int | None = None,
-        delay: float = 0,
+        delay: Duration = 0,
         at: datetime | None = None,
     ) -> TopicPublishResult:
         """Append one message, now or later.
@@ -2899,7 +3039,7 @@ class Topics:
                 message again: it is stored once, and every call returns its sequence.
             expected_sequence: Append only if this is the topic's last sequence; 0 for a topic to
                 which nothing has been published.
-            delay: Seconds after which to publish it, up to 366 days.
+            delay: How long to wait before publishing it, up to 366 days.
             at: When to publish it, as a timezone-aware time; at once if that is in the past.
 
         Returns:
@@ -2946,7 +3086,7 @@ class Topics:
         first: int = 0,
         limit: int = 100,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> TopicReadResult:
@@ -2969,7 +3109,7 @@ class Topics:
         topic: str,
         payload: Bytes = b"",
         *,
-        timeout: float = 5.0,
+        timeout: Duration = 5.0,
         headers: Mapping[str, str] | None = None,
     ) -> TopicAnswer:
         """Send a request to a server of a topic, and wait for the answer.
@@ -3055,7 +3195,8 @@ class Topics:
                 `TopicTruncated`, or ``continue`` with the oldest retained message and record the
                 gap in `Subscription.gaps`.
             name: Shown to operators.
-            credit: How many messages the server may send ahead of the reader.
+            credit: How many messages the server may send ahead of the reader. Fewer are buffered
+                if they exceed 16 MiB.
             since: Instead of ``start``: begin with the messages published at this time, or this
                 long ago.
             headers: Only messages with all of these headers; the server filters out the others.
@@ -3263,12 +3404,13 @@ class Schedules:
         every: str | float | timedelta,
         name: str,
         *,
-        zone: str = "UTC",
+        zone: str | ZoneInfo = "UTC",
         overlap: str = "skip",
-        late: float = 3600.0,
+        late: Duration = 3600.0,
         tries: int = 1,
         keep: int = 20,
-        ttl: float = 10.0,
+        ttl: Duration = 10.0,
+        time_limit: Duration | None = None,
     ) -> Callable[[FunctionT], FunctionT]:
         """Run a function at each planned time, in one process of the whole fleet.
 
@@ -3277,18 +3419,20 @@ class Schedules:
         guarded write.
 
         Args:
-            every: A cron expression of five fields, such as ``"*/15 * * * *"``, or an interval:
-                ``"30s"``, ``"1h30m"``, seconds or a ``timedelta``.
+            every: A cron expression of five fields, such as ``"*/15 * * * *"``, a macro such as
+                ``"@daily"``, or an interval: ``"30s"``, ``"1h30m"``, seconds or a ``timedelta``.
             name: Name of the schedule; the same in every process.
-            zone: Time zone of the cron expression.
+            zone: Time zone of the cron expression, and of `ScheduledRun.planned`. It does not
+                affect the times of an interval.
             overlap: What to do if the previous run is still going at a planned time: ``"skip"``
                 skips the new run, ``"wait"`` starts it afterwards.
-            late: Seconds after its planned time within which a run may still start. Of several runs
+            late: How long after its planned time a run may still start. Of several runs
                 missed during an outage, only the latest is made up.
             tries: How often a run may start. With 1 it is never restarted. With more, another
                 process takes over if the running one is lost. An exception is not retried.
             keep: Number of past runs to keep, at most 100.
-            ttl: Seconds after which the cluster takes a run from an unresponsive process.
+            ttl: How long an unresponsive process keeps its run.
+            time_limit: A run that takes longer is cancelled, and recorded as failed.
 
         Returns:
             A decorator that returns the function unchanged. The function takes
@@ -3299,7 +3443,12 @@ class Schedules:
                 only the cluster detects, such as a bad expression, are raised by `ready`.
         """
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> ScheduleInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -3318,7 +3467,7 @@ class Schedules:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[ScheduleInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -3329,7 +3478,7 @@ class Schedules:
             max_staleness: See `KV.get`.
         """
     def pause(self, name: str) -> ScheduleResult:
-        """Skip planned times until `resume`; a run in progress continues.
+        """Skip planned times, also waiting ones, until `resume`; a run in progress continues.
 
         Raises:
             NotFound: There is no such schedule.
@@ -3367,12 +3516,17 @@ class Schedules:
         """
 
 class Latches:
-    """Inspect and reset latches; `Client.latches`.
+    """Inspect, reset and remove latches; `Client.latches`.
 
     Latches are created with `Groups.latch`.
     """
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> LatchInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -3391,7 +3545,7 @@ class Latches:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[LatchInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -3401,10 +3555,14 @@ class Latches:
             serializable: See `KV.get`.
             max_staleness: See `KV.get`.
         """
+    def remove(self, name: str) -> LatchResult:
+        """Remove a latch with its arrivals; the next arrival creates it anew, as after `reset`.
+
+        Returns:
+            A result whose ``changed`` is false if there was no such latch.
+        """
     def reset(self, name: str) -> LatchResult:
         """Clear the arrivals: the latch is closed again, and can be reused with another count.
-
-        The cluster keeps a latch until it is reset.
 
         Args:
             name: Name of the latch.
@@ -3416,7 +3574,12 @@ class Latches:
 class RateLimits:
     """Rate limits that all clients share; `Client.limits`."""
     def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> LimitInfo:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 
@@ -3435,7 +3598,7 @@ class RateLimits:
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> builtins.list[LimitInfo]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -3450,7 +3613,7 @@ class RateLimits:
         name: str,
         rate: int,
         *,
-        per: float = 1.0,
+        per: Duration = 1.0,
         burst: int | None = None,
         away: str = "stop",
     ) -> Budget:
@@ -3475,13 +3638,22 @@ class RateLimits:
         Raises:
             InvalidRequest: The rate or ``away`` is invalid.
         """
+    def remove(self, name: str) -> LimitResult:
+        """Remove a limit, such as a resized one; the next request sets its rate, and finds it full.
+
+        Returns:
+            The result; ``changed`` is False if there was no such limit.
+
+        Raises:
+            Conflict: It has open batches or waiters.
+        """
     def resize(
-        self, name: str, rate: int, *, per: float = 1.0, burst: int | None = None
+        self, name: str, rate: int, *, per: Duration = 1.0, burst: int | None = None
     ) -> LimitResult:
         """Change a rate, even while programs use it.
 
         From then on the rate that programs pass is ignored, and the new rate stays until the next
-        resize.
+        resize, or `remove`.
 
         Args:
             name: Name of the limit; it need not be in use.
@@ -3837,7 +4009,7 @@ class Auth:
             InvalidRequest: The password is invalid.
         """
     def create_key(
-        self, user: str, *, role: str = "", ttl: float | None = None, label: str = ""
+        self, user: str, *, role: str = "", ttl: Duration | None = None, label: str = ""
     ) -> ApiKeyCreateResult:
         """Create an API key for a user.
 
@@ -4025,12 +4197,13 @@ class Client:
         *endpoints: str,
         tls: TLS | None = None,
         auth: Credential | None = None,
-        connect_timeout: float = 5.0,
-        timeout: float | None = 30.0,
+        connect_timeout: Duration = 5.0,
+        timeout: Duration | None = 30.0,
         namespace: str = "default",
         retry: RetryPolicy | None = None,
         on_event: Callable[[ClientEvent], object] | None = None,
         telemetry: Sequence[Telemetry] = (),
+        grace: Duration = 20.0,
     ) -> None:
         """Create a client; nothing is sent yet.
 
@@ -4054,6 +4227,8 @@ class Client:
                 ordinary function runs in its own thread, an asynchronous one in the client's event
                 loop.
             telemetry: Collectors of traces and metrics; see `coordinator_sdk.telemetry`.
+            grace: Seconds that running handlers, scheduled runs and jobs get to finish when the
+                client is closed or the process receives SIGTERM.
 
         Raises:
             InvalidRequest: An endpoint, a number or a credential is invalid.
@@ -4091,8 +4266,16 @@ class Client:
         Raises:
             InvalidRequest: An argument is invalid.
         """
-    def close(self) -> None:
-        """End the client's sessions, connections and thread; takes a second at most."""
+    def close(self, *, grace: Duration | None = None) -> None:
+        """Stop the client's workers, end its sessions and close its connections.
+
+        Workers take no more work. Running handlers, scheduled runs and jobs may finish within the
+        grace period, and can use the client meanwhile; then they are cancelled. A handler that
+        calls this is not waited for. The rest takes about a second at most.
+
+        Args:
+            grace: The grace period in seconds; by default the client's.
+        """
     @property
     def closed(self) -> bool:
         """Whether the client has been closed."""

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from ._base.arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
+from ._base.arguments import Duration, check_ttl, to_seconds, to_str_dict, to_str_list
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.work import Work
 from ._instances.registration import check_service
@@ -68,9 +68,9 @@ class coordinated:
             await orders.client.topics.publish("orders.created", order.model_dump_json())
 
     The port is registered as soon as it accepts connections, once for all workers. On SIGTERM the
-    instance is drained first, so that new requests go elsewhere; only then does the server get the
-    signal and close its port. If the cluster is unreachable, the application still serves, and is
-    registered later.
+    instance is drained first, so that new requests go elsewhere, and the client's workers finish
+    what they have begun; only then does the server get the signal and close its port. If the
+    cluster is unreachable, the application still serves, and is registered later.
 
     If there is a lifespan already, nest this one in it, after everything that requests need::
 
@@ -85,20 +85,21 @@ class coordinated:
         port: int,
         address: str = "",
         instance: str = "",
-        ttl: float = DEFAULT_TTL,
+        ttl: Duration = DEFAULT_TTL,
         tags: Sequence[str] = (),
         metadata: Mapping[str, str] | None = None,
         zone: str = "",
         version: str = "",
         weight: int = 1,
-        drain: float = DRAIN_SECONDS,
+        drain: Duration = DRAIN_SECONDS,
         once: Functions = (),
         leader_only: Functions = (),
         required: bool = False,
         client: Callable[[], Client] | None = None,
         check: Check | None = None,
-        every: float = CHECK_EVERY,
+        every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
+        grace: Duration | None = None,
     ) -> None:
         """Describe the instance; nothing happens until the application starts.
 
@@ -132,6 +133,8 @@ class coordinated:
             check: A health check of the application; see `Services.register`.
             every: Seconds between checks.
             failures: Consecutive failed checks after which the instance is ``critical``.
+            grace: Seconds that the client's running handlers, scheduled runs and jobs get to finish
+                when the application stops; by default the client's.
 
         A function that takes an argument gets its grant, which it can pass as ``guard=``.
 
@@ -146,9 +149,10 @@ class coordinated:
                 field="client",
             )
         check_port(port)
-        check_ttl(ttl)
+        ttl = check_ttl(ttl)
         health_check(check, every, failures)
-        to_milliseconds(drain, "drain")
+        drain = to_seconds(drain, "drain")
+        self._grace = to_seconds(grace, "grace")
         self._service = service
         self._options: dict[str, Any] = {
             "port": port,
@@ -199,6 +203,9 @@ class coordinated:
             self._client = client = self._new_client()
             stack.callback(self._forget)
             client._link.waits_for_cluster = False  # `_start_up` decides whether to wait.
+            workers = client._link.workers
+            if self._grace is not None:
+                workers.grace = self._grace
             await stack.enter_async_context(client)
             tasks = _Tasks()
             stack.push_async_callback(tasks.end)
@@ -215,7 +222,7 @@ class coordinated:
 
                 async def stop() -> None:
                     tasks.cancel()  # Another process may lead from now on.
-                    await served.drain(self._drain_seconds)
+                    await asyncio.gather(served.drain(self._drain_seconds), workers.drain())
                     signal.pass_on()
 
                 signal = stack.enter_context(HeldSignal(lambda: stopping.start(stop())))

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import shlex
+import signal
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import Child, loss_flags
-from coordinator.cli.command import CommandSet, Context, reads
+from coordinator.cli.command import CommandSet, Context, reads, worker_flags
 from coordinator.cli.domains import listing
 from coordinator.cli.errors import CommandError
 from coordinator.cli.values import seconds
+from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -19,6 +21,8 @@ if TYPE_CHECKING:
     from coordinator_sdk import JobInfo, Run
 
 WORK_SHOWN_MAX = 200
+TIMED_OUT = 124
+"""The exit code after ``--time-limit``, as that of ``timeout``."""
 
 
 def add(command_set: CommandSet) -> None:
@@ -34,6 +38,10 @@ def add(command_set: CommandSet) -> None:
     add_flag = parser.add_argument
     add_flag("--ttl", type=seconds, default=10.0, help="how long the job outlives this process")
     add_flag("--timeout", type=seconds, help="how long to wait for others; forever by default")
+    add_flag(
+        "--expire-after", type=seconds, help="how long to keep the outcome; forever by default"
+    )
+    worker_flags(parser)
     loss_flags(parser)
     group = command_set.group("job", "jobs: work that runs once, and its outcome")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the jobs that run or have run"))
@@ -61,7 +69,21 @@ async def once(context: Context) -> None:
     # The SDK records the function's name as the description of the job.
     work.__qualname__, work.__module__ = output.clean(shlex.join(command))[:WORK_SHOWN_MAX], ""
     async with context.client() as client:
-        await client.jobs.once(name, work, timeout=flags.timeout, ttl=flags.ttl)
+        try:
+            await client.jobs.once(
+                name,
+                work,
+                timeout=flags.timeout,
+                ttl=flags.ttl,
+                time_limit=flags.time_limit,
+                expire_after=flags.expire_after,
+            )
+        except TimeoutError as error:
+            if isinstance(error, CoordinatorError):
+                raise
+            raise CommandError(f"job {name!r} has failed: {error}", TIMED_OUT) from None
+        if has_run and context.signals.number:
+            raise asyncio.CancelledError  # The outcome is stored; now the signal takes effect.
         if not has_run:
             job = await client.jobs.get(name)
             if job.last is not None:
@@ -78,18 +100,25 @@ async def _perform(context: Context, command: list[str], run: Run) -> None:
         CommandError: It has failed.
     """
     environment = {"COORD_JOB_TOKEN": str(run.token), "COORD_JOB_NAME": run.name}
+    context.signals.catch()  # A signal during the start is for the command, too.
     child = await Child.start(command, environment)
     ending = asyncio.ensure_future(
         child.wait_while_held(
-            context, run.lost, lambda: f"job {run.name!r} was lost: {run.reason_lost}"
+            context,
+            run.lost,
+            lambda: f"job {run.name!r} was lost: {run.reason_lost}",
+            context.flags.grace,
         )
     )
     try:
         code = await asyncio.shield(ending)
     except asyncio.CancelledError:
+        if not run.lost.is_set():  # The time limit has passed.
+            await child.stop(signal.SIGTERM, context.flags.kill_after)
         await ending
         raise
-    if context.signals.number:
+    has_finished = context.signals.number == signal.SIGTERM and not (code or child.was_signalled)
+    if context.signals.number and not has_finished:
         # The signal was for this process and is no failure of the job: another process runs it.
         raise asyncio.CancelledError
     if code:
@@ -125,6 +154,8 @@ def lines(job: JobInfo) -> Iterator[str]:
             f"{last.work}"
         )
         yield f"  {last.error or output.decoded(last.outcome)}"
+        if last.expire_after_ms:
+            yield f"  expires {output.span(last.expire_after_ms / 1000)} after its end"
 
 
 ls = listing.ls("jobs", ("JOB", "STATE", "PROCESS", "SINCE", "TOOK", "WORK OR ERROR"), _row)

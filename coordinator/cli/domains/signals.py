@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.cli import output
+from coordinator.cli.command import worker_flags
 from coordinator.cli.domains import messages
 from coordinator.cli.domains.piped import header_variables, require_program, run_piped
 from coordinator.cli.values import integer, pairs, seconds
@@ -37,6 +38,7 @@ def add(group: CommandSet) -> None:
         "error. Any number of servers can run; each request goes to one of them."
     )
     serve_parser.add_argument("--workers", type=integer, default=1, help="concurrent commands")
+    worker_flags(serve_parser)
 
 
 def _message(context: Context, verb: str) -> tuple[str, bytes, dict[str, str]]:
@@ -100,5 +102,6 @@ async def serve(context: Context) -> None:
         await question.fail(note)
         return None
 
-    async with context.client() as client:
-        await client.topics.serve(pattern).handle(answer, workers=max(1, context.flags.workers))
+    workers, time_limit = max(1, context.flags.workers), context.flags.time_limit
+    async with context.worker_client() as client:
+        await client.topics.serve(pattern).handle(answer, workers=workers, time_limit=time_limit)

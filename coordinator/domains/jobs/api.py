@@ -6,6 +6,7 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING
 
+from coordinator.api.checks import TTL_MS_MAX, check_between
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_session, invalid
 from coordinator.api.reading import KeyRange, View
@@ -47,6 +48,7 @@ def _check_finish(request: JobFinish) -> None:
             f"at most {OUTCOME_BYTES_MAX} bytes; store a larger result under a key, and use the "
             "key's name as the outcome",
         )
+    check_between("expire_after_ms", request.expire_after_ms, 0, TTL_MS_MAX)
     if request.error == "":
         raise invalid("error", "must say why the run has failed; leave it out if the job is done")
     try:
@@ -110,7 +112,10 @@ API = DomainApi(
                 "Finish a run and store its outcome",
                 raises=(errors.NotHeld,),
                 example=_RUNNER | {"token": 42, "outcome": '{"tables": 7}'},
-                descriptions={"error": "Why the run failed; omit it if the job is done."},
+                descriptions={
+                    "error": "Why the run failed; omit it if the job is done.",
+                    "expire_after_ms": "Removes the outcome or error after this time.",
+                },
             ),
         ),
         JobAbandon: Change(

@@ -9,6 +9,7 @@ from coordinator.domains.jobs.model import RUNNERS, RunRecord
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound
 from coordinator_sdk.protocol.jobs import (
     DONE,
@@ -22,6 +23,7 @@ from coordinator_sdk.protocol.jobs import (
     JobStart,
     JobStartResult,
 )
+from coordinator_sdk.protocol.kv import KeyValue
 
 
 class _Claim(Struct):
@@ -72,8 +74,13 @@ def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
         application=holder.application,
         host=holder.host,
         pid=holder.pid,
+        expire_after_ms=command.expire_after_ms,
     )
     txn.put(key, model.encode(record))
+    if record.expire_after_ms:
+        txn.set_timer(key, record.expire_after_ms)
+    elif ended is not None:
+        _cancel_expiry(txn, ended)
     return JobResult(txn.revision)
 
 
@@ -108,7 +115,29 @@ def apply_forget(txn: DomainTxn, command: JobForget) -> JobResult:
     if command.token not in (0, model.decode(ended.value).token):
         raise Conflict(f"job {name!r} has run again since", name=name)
     txn.delete(key)
+    _cancel_expiry(txn, ended)
     return JobResult(txn.revision)
+
+
+def _cancel_expiry(txn: DomainTxn, ended: KeyValue) -> None:
+    if model.decode(ended.value).expire_after_ms:
+        txn.cancel_timer(ended.key)
+
+
+def on_timer(txn: DomainTxn, key: bytes) -> None:
+    """Remove the record of a run that has expired."""
+    ended = txn.get(key)
+    # A restore may have replaced the record with one that does not expire.
+    if ended is not None and model.decode(ended.value).expire_after_ms:
+        txn.delete(key)
+
+
+def on_return(txn: DomainTxn, record: KeyValue) -> None:
+    """Restart the timer of a record that a restore has brought back."""
+    if systemkey.unpack(record.key)[2] == "job":
+        expire_after_ms = model.decode(record.value).expire_after_ms
+        if expire_after_ms:
+            txn.set_timer(record.key, expire_after_ms)
 
 
 MAY_RUN = allowed("job:run", owners=RUNNERS.sessions)
@@ -126,4 +155,6 @@ DOMAIN = Domain(
         JobList: listing("job:read", "jobs"),
         JobFollow: allowed("job:run", "job:read"),
     },
+    on_timer=on_timer,
+    on_return=on_return,
 )

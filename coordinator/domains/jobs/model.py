@@ -7,7 +7,7 @@
 
 A live run is a grant (`coordinator.state.grants.queue`) without a queue: it is attached to the
 runner's session, and guards writes as a lock does. Clients that want the outcome watch the records.
-The ``job`` record has no session, and stays until somebody forgets the job.
+The ``job`` record has no session, and stays until somebody forgets the job or it expires.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from coordinator.state.domain import DomainTxn, ListableRecords, Records
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.grants.queue import ExclusiveQueue
 from coordinator.wire import systemkey
+from coordinator.wire.records import record_encoder
 from coordinator_sdk.protocol.jobs import (
     DONE,
     FAILED,
@@ -53,6 +54,7 @@ class RunRecord(Struct, array_like=True):
     application: str
     host: str
     pid: int
+    expire_after_ms: int = 0
 
 
 def end_run(txn: DomainTxn, claim: JobFinish) -> KeyValue:
@@ -67,7 +69,7 @@ def end_run(txn: DomainTxn, claim: JobFinish) -> KeyValue:
     return runner
 
 
-encode = msgspec.msgpack.Encoder().encode
+encode = record_encoder(RunRecord, 9)
 decode = msgspec.msgpack.Decoder(RunRecord).decode
 
 
@@ -122,6 +124,7 @@ def _run(record: RunRecord) -> JobRun:
         application=record.application,
         host=record.host,
         pid=record.pid,
+        expire_after_ms=record.expire_after_ms,
     )
 
 

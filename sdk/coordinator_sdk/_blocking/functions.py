@@ -8,7 +8,9 @@ from threading import Thread
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base.work import Work, check_function
+from .._workers import sigterm
 from .._workers.slot import run_in_thread
+from .unconnected import reminder
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -71,6 +73,7 @@ def run_workers(work: Callable[[], None], workers: int) -> None:
             errors.append(error)
 
     threads = [Thread(target=copy_context().run, args=(run,), daemon=True) for _ in range(workers)]
+    sigterm.update()  # The threads cannot install a signal handler.
     for thread in threads:
         thread.start()
     for thread in threads:
@@ -83,3 +86,5 @@ def _register(portal: Portal, register: Callable[[Client], object]) -> None:
     """Register a function with the asynchronous client, and remember it for forked children."""
     portal.run_now(lambda: register(portal.client))
     portal.registrations.append(register)
+    if not portal.is_connected:
+        reminder.watch(portal)

@@ -16,6 +16,7 @@ from .._connection.process import PROCESS
 from .._workers import sigterm
 from ..errors import ClientClosed
 from .background import Background, ClientThread, closed_error
+from .unconnected import reminder
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -121,8 +122,12 @@ class Portal:
         """Connect the client, in this process and in its children."""
         background = self.background()
         background.run(self.client.connect)
-        self.is_connected = True
+        self._note_connected()
         sigterm.update()
+
+    def _note_connected(self) -> None:
+        self.is_connected = True
+        reminder.forget(self)
 
     def closer(self) -> Callable[[], None]:
         """Return a function that closes the client, and does not keep this portal alive."""
@@ -142,7 +147,7 @@ class Portal:
         background = self.background()
         if not self.is_connected:
             background.run(self.client._reach)
-            self.is_connected = True
+            self._note_connected()
         # Workers are created in the client's thread, which cannot install a signal handler.
         sigterm.update()
         return background.run(work, undo, must_finish=must_finish)
@@ -180,6 +185,7 @@ class Portal:
         if background is not None and not background.is_inherited:
             background.end(_closer_of(self.client))
         self.is_closed = True
+        reminder.forget(self)
 
     def join(self, within: float) -> None:
         """Wait for the thread to end, unless that is impossible from here."""

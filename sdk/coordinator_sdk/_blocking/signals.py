@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from threading import Lock
 from typing import TYPE_CHECKING
 
 from .. import signals as _signals
+from .._base.arguments import check_seconds
 from .._base.work import check_function, check_workers
+from .._workers.slot import CallerMark
 from ..protocol.signals import TopicSignal
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncStream, WithBlock
@@ -15,7 +18,7 @@ from .wrappers import Attribute, blocking, documented_like
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .._base.arguments import Bytes
+    from .._base.arguments import Bytes, Duration
 
 
 @documented_like(_signals.Listener)
@@ -46,18 +49,27 @@ class Questions(SyncStream[Question]):
     """See `coordinator_sdk.signals.Questions`."""
 
     @documented_like(_signals.Questions.handle)
-    def handle(self, function: Callable[[Question], Bytes | None], *, workers: int = 1) -> None:
+    def handle(
+        self,
+        function: Callable[[Question], Bytes | None],
+        *,
+        workers: int = 1,
+        time_limit: Duration | None = None,
+    ) -> None:
         """See the asynchronous method."""
         check_workers(workers)
         check_function(function, is_async=False)
+        limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
         reading = Lock()
 
         def work() -> None:
             while True:
                 with reading:
                     question = next(self, None)
+                    self._inner._current = None  # The next read must not end its slot.
                 if question is None:
                     return
+                question._inner._time_limit = limit
                 self._handle(function, question)
 
         run_workers(work, workers)
@@ -71,6 +83,16 @@ class Questions(SyncStream[Question]):
         except Exception as error:
             self._inner._log(question._inner, error)
 
+    @documented_like(_signals.Questions.close)
+    def close(self, *, grace: Duration | None = None) -> None:
+        """See the asynchronous method."""
+        if not self._portal.is_closed:
+            self._portal.run(partial(self._inner.close, grace=grace), must_finish=True)
+
+    def __next__(self) -> Question:
+        self._mark = CallerMark()
+        return super().__next__()
+
     def _block(self) -> WithBlock:
         inner, block = self._inner, super()._block()
 
@@ -81,4 +103,5 @@ class Questions(SyncStream[Question]):
         return block
 
     def _wrap(self, item: _signals.Question) -> Question:
+        self._mark.adopt()
         return Question(self._portal, item)

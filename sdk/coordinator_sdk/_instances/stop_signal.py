@@ -14,7 +14,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any, Self
 
-from .._workers.sigterm import is_loop_handler
+from .._workers.sigterm import is_loop_handler, reinstall
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -47,6 +47,7 @@ class HeldSignal:
     def pass_on(self) -> None:
         """Restore the previous handler, and raise the signal again."""
         self._restore()
+        reinstall()  # Other clients may have got workers meanwhile.
         signal.raise_signal(signal.SIGTERM)
 
     def _on_sigterm(self, number: int, frame: FrameType | None) -> None:

@@ -38,7 +38,7 @@ class _State:
     """What this process knows about its workers and the signal.
 
     Attributes:
-        watched: The clients' workers. Replaced, never changed, so that a signal handler can read it.
+        watched: The clients' workers; immutable, so that a signal handler can read it.
         is_new: Whether a worker has been added since the main thread last looked.
         handler: The handler that was installed last.
         draining: The workers for which the signal is being held.
@@ -70,7 +70,12 @@ def watch(workers: Workers) -> None:
     """Drain these workers on SIGTERM."""
     with _state.lock:
         _state.watched = tuple(map(weakref.ref, {*_state.active(), workers}))
-        _state.is_new = True
+    reinstall()
+
+
+def reinstall() -> None:
+    """Wrap the current handler if there are workers, as soon as the main thread gets here."""
+    _state.is_new = True
     update()
 
 
@@ -186,7 +191,7 @@ def _wait(futures: dict[Workers, concurrent.futures.Future[None]], seconds: floa
 
 
 def wait_for_held_signal() -> None:
-    """Keep a program that reaches its end during a drain from exiting before the signal's effect."""
+    """Keep a program that ends during a drain from exiting before the signal takes effect."""
     if _state.draining:
         deadline = time.monotonic() + max(each.grace for each in _state.draining)
         with contextlib.suppress(SystemExit):  # The program is exiting already.

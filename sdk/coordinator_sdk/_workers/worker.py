@@ -45,6 +45,7 @@ class Worker:
         self._slots: set[Slot] = set()
         self._lanes: dict[asyncio.Task[None] | None, list[Slot]] = {}
         """The tasks of `serve`, each with the slots that its current step has begun."""
+        self._on_idle: Callable[[], object] | None = None
         self._turn_began: float | None = None
         self.is_stopping = self._workers.is_stopping
         self._workers.add(self)
@@ -74,6 +75,15 @@ class Worker:
     def _free(self, slot: Slot) -> None:
         self._slots.discard(slot)
         self._workers.slots.discard(slot)
+        if self._on_idle is not None:
+            self.when_idle(self._on_idle)
+
+    def when_idle(self, callback: Callable[[], object]) -> None:
+        """Call a function once no item runs that has not been cancelled; now, if none does."""
+        self._on_idle = callback
+        if all(slot.is_cancelled for slot in self._slots):
+            self._on_idle = None
+            callback()
 
     async def serve(self, step: Callable[[], Awaitable[object]], slots: int = 1) -> None:
         """Repeat a step in ``slots`` tasks, until the worker stops or this call is cancelled.
@@ -112,7 +122,7 @@ class Worker:
 
     async def pace(self) -> None:
         """Yield if handlers have kept the event loop from sending renewals and acknowledgements."""
-        while self._turn_began is not None and now() - self._turn_began > TURN_SECONDS:
+        while self._turn_began is not None and now() - self._turn_began > TURN_SECONDS:  # noqa: ASYNC110
             await asyncio.sleep(0)
         if self._turn_began is None:
             self._turn_began = now()

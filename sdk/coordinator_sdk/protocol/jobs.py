@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from msgspec import Struct
 
 from .kv import Id
@@ -32,11 +34,14 @@ class JobFinish(OwnGrant, ChangeRequest["JobResult"], tag="jobs.finish"):
     """End a run and store its outcome, in one revision. Only the current runner may.
 
     With an ``error`` the run has failed. Otherwise the job is done, and ``outcome`` is JSON of up
-    to 64 KiB.
+    to 64 KiB. The outcome or error is removed after ``expire_after_ms``; with 0 it is kept.
     """
+
+    fields_since: ClassVar = {"expire_after_ms": 6}
 
     outcome: bytes = b"null"
     error: str | None = None
+    expire_after_ms: int = 0
 
 
 class JobAbandon(NamedOwner, ChangeRequest["JobResult"], tag="jobs.abandon"):
@@ -83,7 +88,10 @@ class JobRunner(Struct, array_like=True):
 
 
 class JobRun(Struct, array_like=True):
-    """A run that has ended, with its outcome as JSON or the error that ended it."""
+    """A run that has ended, with its outcome as JSON or the error that ended it.
+
+    It is removed ``expire_after_ms`` after its end; with 0 it is kept.
+    """
 
     token: int
     state: str
@@ -95,6 +103,7 @@ class JobRun(Struct, array_like=True):
     application: str = ""
     host: str = ""
     pid: int = 0
+    expire_after_ms: int = 0
 
 
 class JobInfo(Struct, array_like=True):

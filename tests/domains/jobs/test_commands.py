@@ -165,3 +165,25 @@ def test_the_job_list_omits_outcomes(machine: FakeMachine) -> None:
     assert [
         job.name for job in whole(model.job_list(machine, JobList("default", prefix="sch")))
     ] == ["schema"]
+
+
+def test_an_outcome_expires(machine: FakeMachine) -> None:
+    """Its timer removes it, and the next caller runs the job."""
+    machine.apply(JobFinish(*JOB, 1, "me", start(machine, 1).token, expire_after_ms=500))
+    last = state(machine).last
+    assert last is not None
+    assert last.expire_after_ms == 500
+    machine.run_timer(model.job_key(*JOB))
+    assert state(machine).last is None
+    assert start(machine, 2).token
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True])
+def test_an_expiry_ends_with_its_record(machine: FakeMachine, is_forgotten: bool) -> None:
+    """The timer of a failed run does not remove the outcome of the next one."""
+    machine.apply(JobFinish(*JOB, 1, "me", start(machine, 1).token, b"null", "broken", 500))
+    assert machine.timers
+    if is_forgotten:
+        machine.apply(JobForget(*JOB))
+    machine.apply(JobFinish(*JOB, 1, "me", start(machine, 1).token))
+    assert not machine.timers

@@ -485,6 +485,7 @@ async def use_semaphores(semaphores: Semaphores) -> None:
     show(await semaphores.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(await semaphores.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(await semaphores.resize("a", 1))
+    show(await semaphores.remove("a"))
 
 
 async def use_elections(elections: Elections, session: Session) -> None:
@@ -519,13 +520,13 @@ async def use_jobs(jobs: Jobs) -> None:
     show(await jobs.forget("a", token=1))
     show(await jobs.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(await jobs.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
-    show(await jobs.once("a", work, timeout=1.5, ttl=1.5))
+    show(await jobs.once("a", work, timeout=1.5, ttl=1.5, time_limit=1.5, expire_after=1.5))
 
 
 async def use_groups(groups: Groups, session: Session) -> None:
     show(await groups.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(groups.join("a", size=1, timeout=1.5, ttl=1.5, owner="a", reason="why", session=session))
-    show(groups.latch("a", ["a", "b"]))
+    show(groups.latch("a", ["a", "b"], expire_after=1.5))
     show(await groups.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(await groups.remove("a", "a", "why"))
     show(groups.share("a", 1, ttl=1.5, reason="why"))
@@ -566,6 +567,11 @@ async def use_topics(topics: Topics, lock: Lock) -> None:
             ttl=1.5,
             headers={"a": "b"},
             hold=True,
+            backoff=1.5,
+            backoff_max=timedelta(1),
+            time_limit=1.5,
+            prefetch=1,
+            prefetch_bytes=1,
         )
     )
     show(topics.consume("a", group="a", since=timedelta(1)))
@@ -582,6 +588,11 @@ async def use_topics(topics: Topics, lock: Lock) -> None:
         since=timedelta(1),
         headers={"a": "b"},
         hold=True,
+        backoff=1.5,
+        backoff_max=timedelta(1),
+        time_limit=1.5,
+        prefetch=1,
+        prefetch_bytes=1,
     )
     async def bill(message: ReceivedMessage) -> None:
         show(message.topic)
@@ -607,11 +618,11 @@ async def use_signals(topics: Topics, listener: Listener, questions: Questions) 
 
     show(questions.closed, questions.resumes, questions.stands_still)
     show(await questions.open())
-    await questions.handle(handle, workers=1)
+    await questions.handle(handle, workers=1, time_limit=1.5)
     async for question in questions:
         async with question:
             await use_question(question)
-    await questions.close()
+    await questions.close(grace=1.5)
 
 
 async def use_question(question: Question) -> None:
@@ -630,6 +641,8 @@ async def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) ->
         "a", "a", ack_within=1.5, tries=1, start="latest", ordered_by="a", headers={"a": "b"}
     )
     show(changed.differences, await consumers.set("a", since=timedelta(1), hold=True))
+    show(await consumers.set("a", backoff=1.5, backoff_max=timedelta(1)))
+    show(await consumers.in_flight("a"), await consumers.oldest_waiting("a"))
     show(await consumers.rewind("a", start="latest"))
     show(await consumers.rewind("a", since=timedelta(1)), await consumers.remove("a"))
     show(consumer.group, consumer.gaps)
@@ -639,7 +652,7 @@ async def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) ->
 
     await consumer.open()
     await consumer.handle(handle, workers=1)
-    await consumer.close()
+    await consumer.close(grace=1.5)
     async with await anext(consumer) as message:
         show(message.topic, message.sequence, message.payload, message.headers)
         show(message.published_ms, message.tries, message.token, message.lost.is_set())
@@ -661,7 +674,15 @@ async def use_discovery(discovery: Discovery) -> None:
 
 async def use_schedules(schedules: Schedules) -> None:
     @schedules.every(
-        timedelta(hours=1), "a", zone="a", overlap="a", late=1.5, tries=1, keep=1, ttl=1.5
+        timedelta(hours=1),
+        "a",
+        zone="a",
+        overlap="a",
+        late=1.5,
+        tries=1,
+        keep=1,
+        ttl=1.5,
+        time_limit=1.5,
     )
     async def nightly(run: ScheduledRun) -> None:
         show(run.planned)
@@ -678,6 +699,7 @@ async def use_schedules(schedules: Schedules) -> None:
 async def use_latches(latches: Latches) -> None:
     show(await latches.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(await latches.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
+    show(await latches.remove("a"))
     show(await latches.reset("a"))
 
 
@@ -686,6 +708,7 @@ async def use_rate_limits(rate_limits: RateLimits) -> None:
     show(await rate_limits.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(rate_limits.rate("a", 1, per=1.5, burst=1, away="a"))
     show(await rate_limits.resize("a", 1, per=1.5, burst=1))
+    show(await rate_limits.remove("a"))
 
 
 async def use_cluster(cluster: Cluster) -> None:
@@ -752,7 +775,7 @@ async def use_client(client: Client) -> None:
         client.revision,
     )
     show(client.cache("a", "a", services=["a"], disk=Path("a")))
-    await client.close()
+    await client.close(grace=1.5)
     show(await client.connect())
 
 

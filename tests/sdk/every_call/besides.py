@@ -124,6 +124,7 @@ def make_clients(telemetry: Telemetry) -> tuple[sdk.Client, sync.Client]:
     clients = (
         sdk.Client(
             "a",
+            grace=1.5,
             tls=tls,
             auth=credentials[0],
             connect_timeout=0,
@@ -135,6 +136,7 @@ def make_clients(telemetry: Telemetry) -> tuple[sdk.Client, sync.Client]:
         ),
         sync.Client(
             "a",
+            grace=1.5,
             tls=tls,
             auth=credentials[1],
             connect_timeout=0,
@@ -251,6 +253,7 @@ def healthy() -> bool:
 async def serve(client: sdk.Client, app: object) -> None:
     orders = web.coordinated(
         service="a",
+        grace=1.5,
         port=1,
         address="a",
         instance="a",

@@ -503,6 +503,7 @@ def use_semaphores(semaphores: Semaphores) -> None:
     show(semaphores.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(semaphores.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(semaphores.resize("a", 1))
+    show(semaphores.remove("a"))
 
 
 def use_elections(elections: Elections, session: Session) -> None:
@@ -537,13 +538,13 @@ def use_jobs(jobs: Jobs) -> None:
     show(jobs.forget("a", token=1))
     show(jobs.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(jobs.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
-    show(jobs.once("a", work, timeout=1.5, ttl=1.5))
+    show(jobs.once("a", work, timeout=1.5, ttl=1.5, time_limit=1.5, expire_after=1.5))
 
 
 def use_groups(groups: Groups, session: Session) -> None:
     show(groups.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(groups.join("a", size=1, timeout=1.5, ttl=1.5, owner="a", reason="why", session=session))
-    show(groups.latch("a", ["a", "b"]))
+    show(groups.latch("a", ["a", "b"], expire_after=1.5))
     show(groups.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(groups.remove("a", "a", "why"))
     show(groups.share("a", 1, ttl=1.5, reason="why"))
@@ -625,11 +626,11 @@ def use_signals(topics: Topics, listener: Listener, questions: Questions) -> Non
 
     show(questions.closed, questions.resumes, questions.stands_still)
     show(questions.open())
-    questions.handle(handle, workers=1)
+    questions.handle(handle, workers=1, time_limit=1.5)
     for question in questions:
         with question:
             use_question(question)
-    questions.close()
+    questions.close(grace=1.5)
 
 
 def use_question(question: Question) -> None:
@@ -679,7 +680,15 @@ def use_discovery(discovery: Discovery) -> None:
 
 def use_schedules(schedules: Schedules) -> None:
     @schedules.every(
-        timedelta(hours=1), "a", zone="a", overlap="a", late=1.5, tries=1, keep=1, ttl=1.5
+        timedelta(hours=1),
+        "a",
+        zone="a",
+        overlap="a",
+        late=1.5,
+        tries=1,
+        keep=1,
+        ttl=1.5,
+        time_limit=1.5,
     )
     def nightly(run: ScheduledRun) -> None:
         show(run.planned)
@@ -696,6 +705,7 @@ def use_schedules(schedules: Schedules) -> None:
 def use_latches(latches: Latches) -> None:
     show(latches.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(latches.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
+    show(latches.remove("a"))
     show(latches.reset("a"))
 
 
@@ -704,6 +714,7 @@ def use_rate_limits(rate_limits: RateLimits) -> None:
     show(rate_limits.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
     show(rate_limits.rate("a", 1, per=1.5, burst=1, away="a"))
     show(rate_limits.resize("a", 1, per=1.5, burst=1))
+    show(rate_limits.remove("a"))
 
 
 def use_cluster(cluster: Cluster) -> None:
@@ -770,7 +781,7 @@ def use_client(client: Client) -> None:
         client.revision,
     )
     show(client.cache("a", "a", services=["a"], disk=Path("a")))
-    client.close()
+    client.close(grace=1.5)
     show(client.connect())
 
 

@@ -133,7 +133,7 @@ async def test_a_waiter_takes_over_an_abandoned_job(replicas: list[Client], end:
         with pytest.raises(asyncio.CancelledError):
             await working
     elif end == "closed":
-        await first.close()
+        await first.close(grace=0)
         with pytest.raises(JobLost):
             await working
     else:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 JOBS = ("schema", "seeds")
 TTLS_MS = (600, 1500)
+EXPIRIES_MS = (0, 0, 500)
 
 
 async def run_jobs(work: Workload, client: Client) -> None:
@@ -54,7 +55,11 @@ async def _ask(work: Workload, client: Client, session: Session) -> None:
         await _quietly(client, JobAbandon(*run))
     else:
         error = rng.choice(("", "", "it broke"))
-        await _quietly(client, JobFinish(*run, b"%d" % answer.token, error))
+        finish = (*run, b"%d" % answer.token, error)
+        try:
+            await client.change(JobFinish(*finish, EXPIRIES_MS[answer.token % len(EXPIRIES_MS)]))
+        except Refused:  # Perhaps by a cluster whose format has no expiry.
+            await _quietly(client, JobFinish(*finish))
 
 
 async def _quietly(client: Client, body: Any) -> None:

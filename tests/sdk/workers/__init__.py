@@ -1,0 +1,1 @@
+"""Tests of the life cycle that all background work shares."""

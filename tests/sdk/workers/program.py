@@ -1,0 +1,93 @@
+"""A program whose work ends when a key appears; arguments: form, handler, URL, namespace."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import sys
+import threading
+import time
+
+from coordinator_sdk import Client, sync
+
+FORM, HANDLER, URL, NAMESPACE = sys.argv[1:]
+
+
+def say(text: str) -> None:
+    os.write(1, f"{text}\n".encode())
+
+
+def exit_on_signal(*_: object) -> None:
+    say("handler")
+    sys.exit(3)
+
+
+async def run_async() -> None:
+    async def work(_: object) -> str:
+        say("begun")
+        while not client._link.workers.is_stopping:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        async with other.locks.lock("late"):
+            say("finished")
+        return "done"
+
+    stop = asyncio.Event()
+    if HANDLER.startswith("loop"):
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
+    async with (
+        Client(URL, namespace=NAMESPACE) as other,
+        Client(URL, namespace=NAMESPACE) as client,
+    ):
+        await client.locks.lock("held", ttl=600).acquire()
+        await other.topics.serve("idle").open()
+        questions = await client.topics.serve("work").open()
+        if HANDLER == "after":
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
+        say(f"ready {os.getpid()}")
+        if HANDLER in ("loop", "after"):
+            serving = asyncio.ensure_future(questions.handle(work))
+            serving.add_done_callback(lambda task: task.cancelled() or task.exception())
+            await stop.wait()
+            say("handler")
+        else:
+            await questions.handle(work)
+
+
+def run_sync() -> None:
+    def work(_: object) -> str:
+        say("begun")
+        while not client._inner._link.workers.is_stopping:
+            time.sleep(0.01)
+        with client.locks.lock("late"):
+            say("finished")
+        return "done"
+
+    client = sync.Client(URL, namespace=NAMESPACE)
+    if FORM == "fork":
+        parents = client.topics.serve("idle").open()
+        if child := os.fork():
+            _, status = os.waitpid(child, 0)
+            parents.close()
+            client.close()
+            sys.exit(os.WTERMSIG(status))
+    if FORM == "handler":
+        client.topics.handler("work", group="work")(work)
+    with client:
+        client.locks.lock("held", ttl=600).acquire()
+        questions = client.topics.serve("work").open() if FORM in ("sync", "fork") else None
+        say(f"ready {os.getpid()}")
+        if questions is not None:
+            questions.handle(work)
+        elif FORM == "job":
+            client.jobs.once("work", work)
+        else:
+            threading.Event().wait()
+
+
+if HANDLER == "before":
+    signal.signal(signal.SIGTERM, exit_on_signal)
+if FORM == "async":
+    asyncio.run(run_async())
+else:
+    run_sync()
