@@ -4,32 +4,39 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
+from zoneinfo import ZoneInfo
 
 from ._base import work as _work
-from ._base.arguments import check_ttl, to_milliseconds
+from ._base.arguments import Duration, check_seconds, check_ttl, to_milliseconds
 from ._base.work import Work, error_text
 from ._grants.grants import Grant
 from ._grants.queries import Grants
 from ._parts.part import WorkerPart
+from ._workers.slot import run_limited
+from ._workers.worker import Worker as _LifeCycle
 from .errors import (
     ClientClosed,
     CoordinatorError,
     InvalidRequest,
     JobLost,
     NotFound,
+    NotHeld,
     PermissionDenied,
     Unauthenticated,
+    UnknownOperation,
     UpgradeNeeded,
 )
 from .protocol.schedules import (
     DONE,
     FAILED,
+    RUNNING,
     SKIP,
     STOPPED,
+    ScheduleBegin,
     ScheduleCancel,
     ScheduledRunInfo,
     ScheduleFinish,
@@ -96,7 +103,14 @@ class ScheduledRun(Grant):
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> ScheduleJoin:
         return ScheduleJoin(
-            self._namespace, self.name, session, self._owner, self._ticket, timeout_ms, follow=True
+            self._namespace,
+            self.name,
+            session,
+            self._owner,
+            self._ticket,
+            timeout_ms,
+            follow=True,
+            confirms=True,
         )
 
     def _make_release(self, session: Session) -> ScheduleCancel | ScheduleFinish:
@@ -111,17 +125,30 @@ class ScheduledRun(Grant):
         if not self._joined.done():
             self._joined.set_result(None)
 
-    async def _perform(self, work: Work) -> None:
-        """Call the function, and record how it ended."""
-        schedule = await self._link.call(ScheduleGet(self._namespace, self.name))
-        run_info = next((run for run in schedule.runs if run.token == self._token), None)
-        if run_info is None:
-            return  # The run was lost meanwhile; the ticket's stream reports that.
+    async def _confirm(self) -> ScheduledRunInfo | None:
+        """Confirm the start and return the run; None if it is no longer this worker's."""
+        assert self._session is not None
+        begin = ScheduleBegin(
+            self._namespace, self.name, self._session.id, self._owner, self._token
+        )
+        try:
+            return await self._link.call(begin)
+        except NotHeld:
+            return None
+        except (UnknownOperation, UpgradeNeeded):  # In an older cluster, the grant is the start.
+            runs = (await self._link.call(ScheduleGet(self._namespace, self.name))).runs
+            return next((r for r in runs if (r.token, r.state) == (self._token, RUNNING)), None)
+
+    async def _perform(self, work: Work, time_limit: float | None) -> None:
+        """Confirm the start, call the function, and record how it ended."""
+        run_info = await self._confirm()
+        if run_info is None or not self.held:
+            return
         self.planned, self.tries = planned_of(run_info), run_info.tries
         self._has_begun = True
         task = asyncio.current_task()
         try:
-            await work.start(self)
+            await run_limited(work.start(self), time_limit)
         except (Exception, asyncio.CancelledError) as error:
             if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
                 raise  # Otherwise the cancellation came from within the function, and is a failure.
@@ -151,34 +178,48 @@ class Worker:
     work: Work
     ttl: float
     joined: asyncio.Future[None]
+    _time_limit: float | None = None
+    _is_defined: bool = field(default=False, init=False)
+    _pause: float = field(default=0.0, init=False)
 
     async def serve(self) -> None:
-        """Serve the schedule until the client is closed."""
-        name, is_defined = self.definition.name, False
-        while True:
-            try:
-                if not is_defined:
-                    await self.schedules._link.call(self.definition)
-                    is_defined = True
-                async with ScheduledRun(self.schedules, name, self.ttl, self.joined) as run:
-                    await run._perform(self.work)
-            except NotFound:
-                is_defined = False  # it was removed, or an older backup was restored
-            except (InvalidRequest, PermissionDenied, Unauthenticated, UpgradeNeeded) as error:
-                _log.error("schedule %r is not served by this process: %s", name, error)
-                if not self.joined.done():
-                    self.joined.set_exception(error)
-                    self.joined.exception()  # already logged
-                if isinstance(error, InvalidRequest):
-                    return
-                await asyncio.sleep(RETRY_DENIED_SECONDS)
-            except ClientClosed:
-                return
-            except JobLost as error:
-                _log.warning("schedule %r: %s", name, error)
-            except CoordinatorError as error:
-                _log.warning("schedule %r: trying again: %s", name, error)
-                await asyncio.sleep(RETRY_SECONDS)
+        """Serve the schedule until the client stops its workers."""
+        life_cycle = _LifeCycle(self.schedules._link)
+        try:
+            await life_cycle.serve(partial(self._serve_once, life_cycle))
+        finally:
+            life_cycle.close()
+
+    async def _serve_once(self, life_cycle: _LifeCycle) -> None:
+        """Wait for a run and perform it."""
+        # Pausing here, not after the error, keeps no slot occupied that a stop would wait for.
+        name, pause, self._pause = self.definition.name, self._pause, 0.0
+        if pause:
+            await asyncio.sleep(pause)
+        try:
+            if not self._is_defined:
+                await self.schedules._link.call(self.definition)
+                self._is_defined = True
+            async with ScheduledRun(self.schedules, name, self.ttl, self.joined) as run:
+                life_cycle.begin()
+                await run._perform(self.work, self._time_limit)
+        except NotFound:
+            self._is_defined = False  # It was removed, or an older backup was restored.
+        except (InvalidRequest, PermissionDenied, Unauthenticated, UpgradeNeeded) as error:
+            _log.error("schedule %r is not served by this process: %s", name, error)
+            if not self.joined.done():
+                self.joined.set_exception(error)
+                self.joined.exception()  # already logged
+            if isinstance(error, InvalidRequest):
+                raise StopAsyncIteration from None
+            self._pause = RETRY_DENIED_SECONDS
+        except ClientClosed:
+            raise StopAsyncIteration from None
+        except JobLost as error:
+            _log.warning("schedule %r: %s", name, error)
+        except CoordinatorError as error:
+            _log.warning("schedule %r: trying again: %s", name, error)
+            self._pause = RETRY_SECONDS
 
     def on_task_done(self, task: asyncio.Task[None]) -> None:
         """Log an unexpected error of the worker's task, and fail callers that still wait for it."""
@@ -211,12 +252,13 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         every: str | float | timedelta,
         name: str,
         *,
-        zone: str = "UTC",
+        zone: str | ZoneInfo = "UTC",
         overlap: str = SKIP,
-        late: float = 3600.0,
+        late: Duration = 3600.0,
         tries: int = 1,
         keep: int = 20,
-        ttl: float = DEFAULT_TTL,
+        ttl: Duration = DEFAULT_TTL,
+        time_limit: Duration | None = None,
     ) -> Callable[[FunctionT], FunctionT]:
         """Run a function at each planned time, in one process of the whole fleet.
 
@@ -228,21 +270,24 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
 
         Every process that registers the function is a candidate while its client is connected, and
         the one that has waited longest gets the next run. The schedule itself is stored in the
-        cluster; the process that started last determines its settings.
+        cluster; the process that started last determines its settings. When the client is closed or
+        the process gets SIGTERM, a run in progress may finish within the client's grace period.
 
         Args:
-            every: A cron expression of five fields, such as ``"*/15 * * * *"``, or an interval:
-                ``"30s"``, ``"1h30m"``, seconds or a ``timedelta``.
+            every: A cron expression of five fields, such as ``"*/15 * * * *"``, a macro such as
+                ``"@daily"``, or an interval: ``"30s"``, ``"1h30m"``, seconds or a ``timedelta``.
             name: Name of the schedule; the same in every process.
-            zone: Time zone of the cron expression.
+            zone: Time zone of the cron expression, and of `ScheduledRun.planned`. It does not
+                affect the times of an interval.
             overlap: What to do if the previous run is still going at a planned time: ``"skip"``
                 skips the new run, ``"wait"`` starts it afterwards.
-            late: Seconds after its planned time within which a run may still start. Of several runs
+            late: How long after its planned time a run may still start. Of several runs
                 missed during an outage, only the latest is made up.
             tries: How often a run may start. With 1 it is never restarted. With more, another
                 process takes over if the running one is lost. An exception is not retried.
             keep: Number of past runs to keep, at most 100.
-            ttl: Seconds after which the cluster takes a run from an unresponsive process.
+            ttl: How long an unresponsive process keeps its run.
+            time_limit: A run that takes longer is cancelled, and recorded as failed.
 
         Returns:
             A decorator that returns the function unchanged. The function is asynchronous, and takes
@@ -252,12 +297,14 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
             InvalidRequest: An argument is invalid, or the name already has a function. Errors that
                 only the cluster detects, such as a bad expression, are raised by `ready`.
         """
-        check_ttl(ttl)
+        ttl = check_ttl(ttl)
+        if time_limit is not None:
+            time_limit = check_seconds(time_limit, "time_limit")
         definition = ScheduleSet(
             namespace=self._namespace,
             name=name,
             every=interval_of(every),
-            zone=zone,
+            zone=_zone_name(zone),
             overlap=overlap,
             late_ms=to_milliseconds(late, "late"),
             tries=tries,
@@ -265,7 +312,7 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         )
 
         def serve(function: FunctionT) -> FunctionT:
-            self._register(definition, Work(function, is_async=True), ttl)
+            self._register(definition, Work(function, is_async=True), ttl, time_limit)
             return function
 
         return serve
@@ -296,7 +343,7 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         return datetime.fromtimestamp(result.planned_ms / 1000, UTC)
 
     async def pause(self, name: str) -> ScheduleResult:
-        """Skip planned times until `resume`; a run in progress continues.
+        """Skip planned times, also waiting ones, until `resume`; a run in progress continues.
 
         Raises:
             NotFound: There is no such schedule.
@@ -323,20 +370,39 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
 
     # ------------------------------------------------------------- the functions of this process
 
-    def _register(self, definition: ScheduleSet, work: Work, ttl: float) -> None:
+    def _register(
+        self, definition: ScheduleSet, work: Work, ttl: float, time_limit: float | None
+    ) -> None:
         name = definition.name
         if name in self._names:
             raise InvalidRequest(f"name: schedule {name!r} has a function already", field="name")
         self._names.add(name)
-        self._add_task(partial(self._start, definition, work, ttl))
+        self._add_task(partial(self._start, definition, work, ttl, time_limit))
 
-    def _start(self, definition: ScheduleSet, work: Work, ttl: float) -> asyncio.Task[None]:
+    def _start(
+        self, definition: ScheduleSet, work: Work, ttl: float, time_limit: float | None
+    ) -> asyncio.Task[None]:
         loop = self._link.loop
-        worker = Worker(self, definition, work, ttl, loop.create_future())
+        worker = Worker(self, definition, work, ttl, loop.create_future(), time_limit)
         task = loop.create_task(worker.serve(), name=f"schedule-{definition.name}")
         self._workers[definition.name] = worker
         task.add_done_callback(worker.on_task_done)
         return task
+
+
+def _zone_name(zone: object) -> str:
+    """Return the name of a time zone, which the cluster looks up in its own tables.
+
+    Raises:
+        InvalidRequest: It has no name.
+    """
+    name = "UTC" if zone is UTC else zone.key if isinstance(zone, ZoneInfo) else zone
+    if not isinstance(name, str):
+        raise InvalidRequest(
+            f"zone: expected a name such as 'Europe/Berlin' or a ZoneInfo, got {zone!r}",
+            field="zone",
+        )
+    return name
 
 
 def interval_of(every: Any) -> str:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output
 from coordinator.cli.command import reads
 from coordinator.cli.domains import listing
+from coordinator_sdk.protocol.schedules import RUNNING
 from coordinator_sdk.schedules import Schedules, planned_of
 
 if TYPE_CHECKING:
@@ -30,21 +31,26 @@ def add(command_set: CommandSet) -> None:
 
 
 def _row(schedule: ScheduleInfo) -> tuple[object, ...]:
-    last = _outcome(schedule.runs[0]) if schedule.runs else ""
-    plan = schedule.name, schedule.every, schedule.zone
+    # A run that outlasts its period is older than the planned times that were skipped for it.
+    runs = [run for run in schedule.runs if run.state == RUNNING] or schedule.runs
+    last = _outcome(runs[0]) if runs else ""
+    plan = schedule.name, schedule.every, _zone(schedule)
     return *plan, _next(schedule), schedule.ready, last
 
 
 def lines(schedule: ScheduleInfo) -> Iterator[str]:
     """Describe the timing of a schedule, its ready workers and its runs."""
-    yield f"{schedule.name} runs every {schedule.every} ({schedule.zone}); next: {_next(schedule)}"
-    if not schedule.ready and not any(run.state == "running" for run in schedule.runs):
+    timing = f"{schedule.every} ({_zone(schedule)})"
+    yield f"{schedule.name} runs every {timing}; next: {_next(schedule)}"
+    if schedule.missed:
+        yield f"planned times missed in all: {schedule.missed}"
+    if not schedule.ready and not any(run.state == RUNNING for run in schedule.runs):
         yield "no worker is ready: start a program that serves it"
     for worker in schedule.workers:
         yield f"  ready: {output.process(worker)}, for {output.since(worker.since_ms)}"
     rows = [
         (planned(run), run.state, run.tries, _duration(run))
-        + (output.process(run) if run.token else "", run.text)
+        + (output.process(run) if run.token else "", _reason(run))
         for run in schedule.runs
     ]
     if rows:
@@ -95,6 +101,16 @@ async def _change(
 def planned(run: ScheduledRunInfo) -> str:
     """Format the planned time of a run, in the schedule's time zone."""
     return f"{planned_of(run):%Y-%m-%d %H:%M:%S%z}"
+
+
+def _zone(schedule: ScheduleInfo) -> str:
+    """Return the zone that the planned times follow; intervals always count in UTC."""
+    first, *others = schedule.every.split()
+    return schedule.zone if others or first.startswith("@") else "UTC"
+
+
+def _reason(run: ScheduledRunInfo) -> str:
+    return run.text + (f" (also {run.times - 1} earlier times)" if run.times > 1 else "")
 
 
 def _next(schedule: ScheduleInfo) -> str:

@@ -5,9 +5,13 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
+from msgspec import structs
+
 from coordinator.api.checks import check_between, refuse_controls
+from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import check_bytes, check_choice
 from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
@@ -25,7 +29,9 @@ from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.schedules import (
     OUTCOMES,
     OVERLAPS,
+    ScheduleBegin,
     ScheduleCancel,
+    ScheduledRunInfo,
     ScheduleFinish,
     ScheduleGet,
     ScheduleInfo,
@@ -44,6 +50,7 @@ KEEP_MAX = 100
 LATE_MS_MIN = 1000
 LATE_MS_MAX = 31 * 86_400_000
 TEXT_BYTES_MAX = 4096
+EXTENDED_SYNTAX_FORMAT = 6
 
 WORKERS = GrantApi(model.WORKERS_VIEW)
 
@@ -54,6 +61,27 @@ def _check_set(request: ScheduleSet) -> None:
     check_between("late_ms", request.late_ms, LATE_MS_MIN, LATE_MS_MAX)
     check_between("tries", request.tries, 1, TRIES_MAX)
     check_between("keep", request.keep, 1, KEEP_MAX)
+
+
+def _admit_set(connection: Connection, id: int, request: ScheduleSet) -> None:
+    """Refuse an expression that an older member could not plan if it became the leader."""
+    format = connection.node.machine.format
+    if format < EXTENDED_SYNTAX_FORMAT and timetable_of(request.every, request.zone).is_extended:
+        raise errors.UpgradeNeeded(
+            f"every: {request.every!r} needs format {EXTENDED_SYNTAX_FORMAT}, the cluster has "
+            f"format {format}: upgrade the other members first",
+            format=EXTENDED_SYNTAX_FORMAT,
+        )
+
+
+def _show_begun(view: View, request: ScheduleBegin, run: ScheduledRunInfo) -> ScheduledRunInfo:
+    """Add the zone's UTC offset, which the log must not depend on."""
+    if (stored := view.get(model.schedule_key(request.namespace, request.name))) is not None:
+        schedule = model.decode(stored.value)
+        with suppress(InvalidRequest):
+            offset_s = timetable_of(schedule.every, schedule.zone).offset_s(run.planned_ms)
+            return structs.replace(run, offset_s=offset_s)
+    return run
 
 
 def _check_finish(request: ScheduleFinish) -> None:
@@ -100,13 +128,14 @@ API = DomainApi(
     {
         ScheduleSet: Change(
             _check_set,
+            admit=_admit_set,
             route=Route(
                 "PUT /schedules/{name:path}",
                 "Define a schedule, or change it",
                 example={"every": "0 3 * * *", "zone": "Europe/Berlin"},
                 descriptions={
-                    "every": "A cron expression of five fields, or an interval such as 30s or "
-                    "1h30m.",
+                    "every": "A cron expression of five fields, a macro such as @daily, or an "
+                    "interval such as 30s or 1h30m.",
                     "overlap": "What to do if the previous run is still going: skip or wait.",
                     "late_ms": "A run that cannot begin within this time is missed.",
                     "tries": "Most tries of a run; it is retried if its worker is lost or stops.",
@@ -143,7 +172,13 @@ API = DomainApi(
             )
         ),
         ScheduleJoin: WORKERS.acquire(
-            "Queue as a worker for a run", verb="join", raises=(errors.NotFound, *ACQUIRE_ERRORS)
+            "Queue as a worker for a run",
+            verb="join",
+            raises=(errors.NotFound, *ACQUIRE_ERRORS),
+            descriptions={"confirms": "Whether the worker confirms each start with `begin`."},
+        ),
+        ScheduleBegin: replace(
+            WORKERS.change("begin", "Confirm the start of a run"), show=_show_begun
         ),
         ScheduleFinish: WORKERS.release(
             "Finish a run",

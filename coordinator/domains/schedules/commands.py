@@ -7,18 +7,19 @@ record: so each planned time is handled once, whichever member leads and however
 
 from __future__ import annotations
 
-from typing import Final
+from typing import ClassVar, Final
 
 from msgspec import Struct
 
 from coordinator.domains.schedules import model
-from coordinator.domains.schedules.model import WORKERS, ScheduleRecord
+from coordinator.domains.schedules.model import ACCOUNTING_FORMAT, CONFIRMS, WORKERS, ScheduleRecord
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound
 from coordinator_sdk.protocol.kv import KeyValue
+from coordinator_sdk.protocol.requests import OVERLOOKED
 from coordinator_sdk.protocol.schedules import (
     LOST,
     MISSED,
@@ -27,6 +28,7 @@ from coordinator_sdk.protocol.schedules import (
     SKIPPED,
     STOPPED,
     WAITING,
+    ScheduleBegin,
     ScheduleCancel,
     ScheduledRunInfo,
     ScheduleFinish,
@@ -50,6 +52,16 @@ OPEN_MAX: Final = 100
 FORGOTTEN_MAX: Final = 100
 """Most past runs that are deleted when a new one is recorded."""
 
+OFFER_MS: Final = 500
+"""How long a worker has to confirm a run before it is offered to the next one.
+
+Losing an offer costs a live worker only its place in the queue, so the time can be short. Each
+lapsed offer adds this much again, so that slow workers do not pass a run around forever.
+"""
+OFFER_MS_MAX: Final = 30_000
+
+PASSED_OVER: Final = "the cluster was unavailable, and a later planned time has come"
+
 
 class ScheduleDue(Struct, array_like=True, tag="schedules.due"):
     """Proposed by the leader: a planned time has come, or the next one has been computed.
@@ -60,7 +72,11 @@ class ScheduleDue(Struct, array_like=True, tag="schedules.due"):
         run_ms: The latest planned time that has come; 0 if none has.
         is_late: Whether it came too long ago for a run.
         next_ms: The new next planned time.
+        passed: How many planned times before ``run_ms`` have not been handled.
+        passed_ms: The last of them, in ascending order; these get records of their own.
     """
+
+    fields_since: ClassVar = {"passed": OVERLOOKED, "passed_ms": OVERLOOKED}
 
     namespace: str
     name: str
@@ -69,6 +85,8 @@ class ScheduleDue(Struct, array_like=True, tag="schedules.due"):
     run_ms: int
     is_late: bool
     next_ms: int
+    passed: int = 0
+    passed_ms: list[int] = []
 
 
 class ScheduleMiss(Struct, array_like=True, tag="schedules.miss"):
@@ -94,9 +112,12 @@ class OpenSchedule:
         self.record = model.decode(stored.value)
         self._stored = stored.value
         self._due_ms = self.record.due_ms()
+        self._passed_ms: list[int] = []
+        # The worker's session may have ended; `on_lease_end` can come in a later entry.
         if self.record.is_running and self.holder() is None:
-            # The worker's session has ended; `on_lease_end` may come in a later entry.
             self.end_run(STOPPED, "the worker was lost")
+        elif self.record.is_offered and self.holder() is None:
+            self.offer_to_next()
 
     def holder(self) -> KeyValue | None:
         """Read the holder record: that of the running worker, or the cluster's between runs."""
@@ -123,15 +144,22 @@ class OpenSchedule:
             self._record_run(ScheduledRunInfo(planned_ms, SKIPPED))
             return
         if record.overlap == SKIP:
+            # An offer stays, and is now for the new run: its worker may be about to confirm.
+            give_up = self._give_up if record.is_offered else self.miss
             for waiting_ms in record.open[:]:
-                self.miss(waiting_ms)
+                give_up(waiting_ms)
         self._record_run(ScheduledRunInfo(planned_ms, WAITING))
         record.open.append(planned_ms)
-        if len(record.open) == 1:
+        if len(record.open) == 1 and not record.is_offered:
             self._open_next()
 
     def miss(self, planned_ms: int) -> None:
         """Give up a waiting run that can no longer begin in time."""
+        self._give_up(planned_ms)
+        if not self.record.open:
+            self._close("the run was missed")
+
+    def _give_up(self, planned_ms: int) -> None:
         record, run = self.record, self._run(planned_ms)
         was_tried = record.tried > 0 and planned_ms == record.open[0]
         run.state = LOST if was_tried else MISSED
@@ -140,9 +168,27 @@ class OpenSchedule:
         self._put(run)
         if was_tried:
             record.tried = 0
+        else:
+            self._count_missed(1)
         record.open.remove(planned_ms)
-        if not record.open:
-            WORKERS.close(self.txn, self.namespace, self.name)
+
+    def skip_if_paused(self) -> None:
+        """If the schedule is paused, skip its planned runs that have not begun."""
+        if self._skip_waiting() and not self.record.open:
+            self._close("the schedule was paused")
+
+    def _skip_waiting(self) -> bool:
+        record = self.record
+        if not record.is_paused or self.txn.format < ACCOUNTING_FORMAT:
+            return False
+        # Manual runs have odd times, and also run during a pause.
+        skipped = [planned_ms for planned_ms in record.not_begun if planned_ms % 2 == 0]
+        for planned_ms in skipped:
+            run = ScheduledRunInfo(planned_ms, SKIPPED, text="the schedule was paused")
+            run.ended_ms = self.txn.meta.clock_ms
+            self._put(run)
+            record.open.remove(planned_ms)
+        return bool(skipped)
 
     def record_missed(self, planned_ms: int) -> None:
         """Record a planned time that passed without a leader, too long ago for a run."""
@@ -150,13 +196,66 @@ class OpenSchedule:
         run = ScheduledRunInfo(planned_ms, MISSED, text=text)
         run.ended_ms = self.txn.meta.clock_ms
         self._record_run(run)
+        self._count_missed(1)
+
+    def record_passed(self, count: int, last_ms: list[int]) -> None:
+        """Record planned times that passed without a leader; the first record counts the rest.
+
+        They are not marked as handled: if the leader's clock was ahead, they have yet to come, and
+        their runs then replace these records.
+        """
+        times = count - len(last_ms) + 1
+        for planned_ms in last_ms:
+            self._put(ScheduledRunInfo(planned_ms, MISSED, text=PASSED_OVER, times=times))
+            times = 1
+        self._passed_ms = last_ms
+        self._count_missed(count)
+
+    def _count_missed(self, count: int) -> None:
+        if self.txn.format >= ACCOUNTING_FORMAT:
+            self.record.missed += count
+
+    # ------------------------------------------------------------- offers
+
+    def assign(self, held: KeyValue) -> None:
+        """Offer the first open run to a new holder, or begin it if that worker does not confirm."""
+        if decode_holder(held.value).value == CONFIRMS:
+            self.record.is_offered = True
+            self.start_offer_timer()
+        else:
+            self.begin_run(held)
+
+    def start_offer_timer(self) -> None:
+        """Limit the time in which the holder may confirm."""
+        duration_ms = min(OFFER_MS * (self.record.lapsed_offers + 1), OFFER_MS_MAX)
+        self.txn.set_timer(model.offer_key(self.namespace, self.name), duration_ms)
+
+    def offer_to_next(self, reason: str = "") -> None:
+        """End the offer without using a try; the holder is notified of the ``reason``, if any."""
+        self._end_offer(reason)
+        self._open_next()
+
+    def _end_offer(self, reason: str = "") -> None:
+        if not self.record.is_offered:
+            return
+        self.record.is_offered = False
+        self.txn.cancel_timer(model.offer_key(self.namespace, self.name))
+        if reason and (held := self.holder()) is not None:
+            WORKERS.dismiss(self.txn, self.namespace, self.name, held, reason)
+
+    def _close(self, reason: str = "") -> None:
+        self._end_offer(reason)
+        self.record.lapsed_offers = 0
+        WORKERS.close(self.txn, self.namespace, self.name)
 
     # ------------------------------------------------------------- runs
 
     def begin_run(self, held: KeyValue) -> None:
-        """Record that a worker has been granted the first open run."""
+        """Record that a worker starts the first open run, which counts as a try."""
         record, holder = self.record, decode_holder(held.value)
-        run = self._run(record.open[0])
+        self._end_offer()
+        record.lapsed_offers = 0
+        run = self.first_run()
         run.state, run.text, run.ended_ms = RUNNING, "", 0
         run.tries += 1
         run.token, run.started_ms = held.create_revision, self.txn.meta.clock_ms
@@ -190,14 +289,19 @@ class OpenSchedule:
         self._open_next()
 
     def _open_next(self) -> None:
+        self._skip_waiting()
         if not self.record.open:
-            WORKERS.close(self.txn, self.namespace, self.name)
+            self._close()
             return
         held = WORKERS.open(self.txn, self.namespace, self.name)
         if held is not None:
-            self.begin_run(held)
+            self.assign(held)
 
     # ------------------------------------------------------------- history
+
+    def first_run(self) -> ScheduledRunInfo:
+        """Read the first open run."""
+        return self._run(self.record.open[0])
 
     def _run(self, planned_ms: int) -> ScheduledRunInfo:
         stored = self.txn.get(model.run_key(self.namespace, self.name, planned_ms))
@@ -206,13 +310,13 @@ class OpenSchedule:
 
     def _put(self, run: ScheduledRunInfo) -> None:
         key = model.run_key(self.namespace, self.name, run.planned_ms)
-        self.txn.put(key, model.encode(run))
+        self.txn.put(key, model.encode_run(run))
 
     def _record_run(self, run: ScheduledRunInfo) -> None:
         """Record a new planned time, and delete the runs in excess of ``keep``.
 
         Deleted first are runs in the future, left by a clock that was ahead; then skipped runs;
-        then the oldest.
+        then the oldest. Those that this entry has recorded stay.
         """
         record = self.record
         kept = [*record.open, run.planned_ms]
@@ -223,7 +327,8 @@ class OpenSchedule:
         ended = [old for old in runs if old.planned_ms not in kept]
         ended.sort(key=lambda old: (old.planned_ms < run.planned_ms, old.state != SKIPPED))
         for old in ended[: max(0, len(ended) + 1 - record.keep)]:
-            self.txn.delete(model.run_key(self.namespace, self.name, old.planned_ms))
+            if old.planned_ms not in self._passed_ms:
+                self.txn.delete(model.run_key(self.namespace, self.name, old.planned_ms))
         self._put(run)
 
 
@@ -277,6 +382,7 @@ def apply_pause_or_resume(
     if changed:
         schedule.record.is_paused = is_paused
         _replan(schedule)
+        schedule.skip_if_paused()
     schedule.save()
     return ScheduleResult(txn.revision if changed else txn.revision - 1, changed)
 
@@ -287,9 +393,11 @@ def apply_remove(txn: DomainTxn, command: ScheduleRemove) -> ScheduleResult:
     stored = txn.get(model.schedule_key(namespace, name))
     if stored is None:
         raise NotFound(f"there is no schedule {name!r}", name=name)
-    due_ms = model.decode(stored.value).due_ms()
-    if due_ms is not None:
+    record = model.decode(stored.value)
+    if (due_ms := record.due_ms()) is not None:
         txn.delete(model.due_key(due_ms, namespace, name))
+    if record.is_offered:
+        txn.cancel_timer(model.offer_key(namespace, name))
     for run in txn.scan(*model.runs(namespace, name)):
         txn.delete(run.key)
     txn.delete(stored.key)
@@ -320,14 +428,42 @@ def apply_run(txn: DomainTxn, command: ScheduleRun) -> ScheduleRunResult:
 
 
 def apply_join(txn: DomainTxn, command: ScheduleJoin) -> TicketState:
-    """Queue a worker for the next run, or let it begin a run that is waiting."""
-    schedule = OpenSchedule(txn, command.namespace, command.name)
-    state = WORKERS.acquire(txn, command)
+    """Queue a worker for the next run, or give it a run that is waiting."""
+    namespace, name = command.namespace, command.name
+    schedule = OpenSchedule(txn, namespace, name)
+    schedule.skip_if_paused()  # It may have been paused under an earlier format.
+    record = schedule.record
+    is_only_offer = record.is_offered and WORKERS.first_waiter(txn, namespace, name) is None
+    confirms = command.confirms and txn.format >= ACCOUNTING_FORMAT
+    state = WORKERS.acquire(txn, command, value=CONFIRMS if confirms else b"")
     held = schedule.holder()
-    if state.state == GRANTED and held is not None and not schedule.record.is_running:
-        schedule.begin_run(held)
+    if is_only_offer:
+        schedule.start_offer_timer()  # It may have fired while nobody else could take the run.
+    elif state.state == GRANTED and held is not None:
+        if not record.is_running and not record.is_offered:
+            schedule.assign(held)
     schedule.save()
     return state
+
+
+def apply_begin(txn: DomainTxn, command: ScheduleBegin) -> ScheduledRunInfo:
+    """Start the run that a worker was offered, and return it; repeating this changes nothing.
+
+    Raises:
+        NotHeld: The offer has ended.
+    """
+    schedule = _begun(txn, command)
+    schedule.save()
+    return schedule.first_run()
+
+
+def _begun(txn: DomainTxn, claim: ScheduleBegin | ScheduleFinish) -> OpenSchedule:
+    """Open the schedule for a request of its holder, which confirms an offer."""
+    held = WORKERS.check_holder(txn, claim)
+    schedule = OpenSchedule(txn, claim.namespace, claim.name)
+    if schedule.record.is_offered:
+        schedule.begin_run(held)
+    return schedule
 
 
 def apply_finish(txn: DomainTxn, command: ScheduleFinish) -> ScheduleResult:
@@ -336,8 +472,7 @@ def apply_finish(txn: DomainTxn, command: ScheduleFinish) -> ScheduleResult:
     Raises:
         NotHeld: The run is not this worker's any more.
     """
-    WORKERS.check_holder(txn, command)
-    schedule = OpenSchedule(txn, command.namespace, command.name)
+    schedule = _begun(txn, command)
     schedule.end_run(command.state, command.text)
     schedule.save()
     return ScheduleResult(txn.revision)
@@ -350,7 +485,10 @@ def apply_cancel(txn: DomainTxn, command: ScheduleCancel) -> ScheduleResult:
         result: ScheduleResult = WORKERS.cancel(txn, command)  # type: ignore[assignment]
         return result
     schedule = OpenSchedule(txn, command.namespace, command.name)
-    schedule.end_run(STOPPED, "", has_begun=False)
+    if schedule.record.is_offered:
+        schedule.offer_to_next()
+    else:
+        schedule.end_run(STOPPED, "", has_begun=False)
     schedule.save()
     return ScheduleResult(txn.revision)
 
@@ -362,6 +500,20 @@ def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
         WORKERS.on_lease_end(txn, record)
     elif txn.get(model.schedule_key(namespace, name)) is not None:
         OpenSchedule(txn, namespace, name).save()  # Opening it stops a run without a holder.
+
+
+def on_timer(txn: DomainTxn, key: bytes) -> None:
+    """Pass an unconfirmed offer on to the next worker, if there is one; or expire a ticket."""
+    namespace, _, kind, name, *_ = map(str, systemkey.unpack(key))
+    if kind != "offer":
+        WORKERS.on_timer(txn, key)
+    elif txn.get(model.schedule_key(namespace, name)) is not None:
+        is_held = txn.get(WORKERS.holder_key(namespace, name)) is not None
+        schedule = OpenSchedule(txn, namespace, name)
+        if is_held and schedule.record.is_offered and WORKERS.first_waiter(txn, namespace, name):
+            schedule.record.lapsed_offers += 1
+            schedule.offer_to_next("the start of the run was not confirmed in time")
+        schedule.save()
 
 
 # ----------------------------------------------------------------- commands of the leader
@@ -381,6 +533,8 @@ def _handle_due(schedule: OpenSchedule, command: ScheduleDue) -> None:
     record, run_ms = schedule.record, command.run_ms
     if run_ms != command.planned_ms:
         record.begins_span = True  # The planned times in between were not handled.
+    if command.passed and schedule.txn.format >= ACCOUNTING_FORMAT:
+        schedule.record_passed(command.passed, command.passed_ms)
     if run_ms and not record.handled_until(run_ms):
         record.mark_handled(run_ms)
         if command.is_late:
@@ -419,6 +573,7 @@ DOMAIN = Domain(
             apply_set, allowed("schedule:serve"), is_consuming=True, since=2
         ),
         ScheduleJoin: DomainCommand(apply_join, _SERVE, since=2),
+        ScheduleBegin: DomainCommand(apply_begin, _SERVE, since=ACCOUNTING_FORMAT),
         ScheduleFinish: DomainCommand(apply_finish, _SERVE, since=2),
         ScheduleCancel: DomainCommand(apply_cancel, _SERVE, since=2),
         ScheduleRun: DomainCommand(apply_run, _OPERATE, is_consuming=True, since=2),
@@ -434,5 +589,5 @@ DOMAIN = Domain(
         ScheduleList: listing("schedule:read", "schedules"),
     },
     on_lease_end=on_lease_end,
-    on_timer=WORKERS.on_timer,
+    on_timer=on_timer,
 )

@@ -123,6 +123,8 @@ class DueRuns:
             bool(run_ms) and wall_ms - run_ms > schedule.late_ms,
             next_ms,
         )
+        if run_ms > planned_ms:
+            command.passed, command.passed_ms = passed_over(timetable, schedule, run_ms)
         propose(command, "schedule")
 
     def _check_next(self, now_ms: int, wall_ms: int) -> None:
@@ -160,6 +162,19 @@ def _schedule_of(view: NowView, due: KeyValue) -> tuple[str, str, ScheduleRecord
     namespace, name = map(str, systemkey.unpack(due.key)[4:])
     stored = view.get(model.schedule_key(namespace, name))
     return None if stored is None else (namespace, name, model.decode(stored.value))
+
+
+def passed_over(
+    timetable: Timetable, schedule: ScheduleRecord, run_ms: int
+) -> tuple[int, list[int]]:
+    """Count the unhandled planned times before ``run_ms``, and list those that fit the history."""
+    limit = max(1, schedule.keep - 1)
+    count, last_ms = 0, list[int]()
+    for start_ms, end_ms in schedule.unhandled(schedule.next_ms, run_ms):
+        number, times = timetable.between(start_ms, end_ms, limit)
+        count += number
+        last_ms += times
+    return count, last_ms[-limit:]
 
 
 def next_after(timetable: Timetable, schedule: ScheduleRecord, at_ms: int) -> int:

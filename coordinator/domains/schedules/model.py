@@ -6,11 +6,13 @@
 ``("", schedules, due, at, ns, name)``      index of the schedules by when they are next due,
                                             so that the leader need not read all schedules
 ``(ns, schedules, holder, name)``           the running worker; between runs, the cluster
+``(ns, schedules, offer, name)``            key of the timer of an offer; no record
 ``(ns, schedules, waiter | ticket | …)``    the waiting workers, as with a lock
 ==========================================  ====================================================
 
 A schedule is a lock that the cluster itself holds between runs. When a planned time has come, the
-cluster grants it to the worker that has waited longest, and takes it back when the run ends.
+cluster grants it to the worker that has waited longest, and takes it back when the run ends. For
+a worker that confirms its runs, the grant is an *offer*: the run starts only with the confirmation.
 """
 
 from __future__ import annotations
@@ -23,11 +25,12 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.state.domain import DomainTxn, ListableRecords, Records
-from coordinator.state.grants.grant_records import Holder
+from coordinator.state.grants.grant_records import Holder, decode_holder
 from coordinator.state.grants.grant_views import GrantView
 from coordinator.state.grants.queue import ExclusiveQueue
 from coordinator.state.grants.requests import Claim
 from coordinator.wire import systemkey
+from coordinator.wire.records import record_encoder
 from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.schedules import (
@@ -36,8 +39,14 @@ from coordinator_sdk.protocol.schedules import (
     ScheduleResult,
     ScheduleWorker,
 )
+from coordinator_sdk.protocol.tickets import RELEASED
 
 DOMAIN: Final = "schedules"
+ACCOUNTING_FORMAT: Final = 6
+"""The format from which starts are confirmed, missed times are counted, and a pause skips waiting
+runs."""
+CONFIRMS: Final = b"confirms"
+"""The value in the waiter and holder records of a worker that confirms its runs."""
 SPANS_MAX: Final = 8
 """Most spans of handled planned times; above that, the two closest are merged."""
 
@@ -55,6 +64,9 @@ class ScheduleRecord(Struct, array_like=True):
         spans: The planned times that were handled, as (first, last) of each unbroken series. If a
             leader's clock was ahead, they are not handled again once the clock is right.
         begins_span: Whether the next planned time begins a span of its own.
+        is_offered: Whether a worker holds the grant, and has yet to confirm the start.
+        lapsed_offers: How many offers in a row were not confirmed in time.
+        missed: How many planned times were missed in all.
     """
 
     every: str
@@ -71,6 +83,9 @@ class ScheduleRecord(Struct, array_like=True):
     is_running: bool = False
     spans: list[tuple[int, int]] = []
     begins_span: bool = True
+    is_offered: bool = False
+    lapsed_offers: int = 0
+    missed: int = 0
 
     @property
     def not_begun(self) -> list[int]:
@@ -88,6 +103,15 @@ class ScheduleRecord(Struct, array_like=True):
         """Return the end of the span that contains a planned time; 0 if it was not handled."""
         return max((last for first, last in self.spans if first <= planned_ms <= last), default=0)
 
+    def unhandled(self, start_ms: int, end_ms: int) -> Iterator[tuple[int, int]]:
+        """Yield the parts of a half-open range of times that no span covers, in order."""
+        for first, last in sorted(self.spans):
+            if start_ms < min(first, end_ms):
+                yield start_ms, min(first, end_ms)
+            start_ms = max(start_ms, last + 1)
+        if start_ms < end_ms:
+            yield start_ms, end_ms
+
     def mark_handled(self, planned_ms: int) -> None:
         """Add a planned time to the spans of handled times."""
         if self.begins_span or not self.spans:
@@ -104,7 +128,8 @@ class ScheduleRecord(Struct, array_like=True):
             self.spans[:-1] = former
 
 
-encode = msgspec.msgpack.Encoder().encode
+encode = record_encoder(ScheduleRecord, 14)
+encode_run = record_encoder(ScheduledRunInfo, 12)
 decode = msgspec.msgpack.Decoder(ScheduleRecord).decode
 decode_run = msgspec.msgpack.Decoder(ScheduledRunInfo).decode
 
@@ -118,7 +143,7 @@ class WorkerQueue(ExclusiveQueue):
         txn.delete(key)
         txn.put(
             key,
-            encode(
+            msgspec.msgpack.encode(
                 Holder(
                     owner="",
                     ticket="",
@@ -137,13 +162,20 @@ class WorkerQueue(ExclusiveQueue):
         txn.delete(self.holder_key(namespace, name))
         return self._grant_next_waiter(txn, namespace, name)
 
-    def check_holder(self, txn: DomainTxn, claim: Claim) -> None:
-        """Check by its fencing token that a request is from the running worker.
+    def dismiss(
+        self, txn: DomainTxn, namespace: str, name: str, held: KeyValue, reason: str
+    ) -> None:
+        """Record in a holder's ticket why it loses the grant; `open` or `close` must follow."""
+        ticket = decode_holder(held.value).ticket
+        self._end_ticket(txn, namespace, name, ticket, RELEASED, reason, held.lease)
+
+    def check_holder(self, txn: DomainTxn, claim: Claim) -> KeyValue:
+        """Check by its fencing token that a request is from the holder; return the holder record.
 
         Raises:
             NotHeld: It is not.
         """
-        self._require_holder(txn, claim)
+        return self._require_holder(txn, claim)
 
 
 WORKERS = WorkerQueue(DOMAIN, ScheduleResult)
@@ -168,6 +200,11 @@ def run_key(namespace: str, name: str, planned_ms: int) -> bytes:
 def runs(namespace: str, name: str) -> tuple[bytes, bytes]:
     """Return the range of the planned times of a schedule."""
     return systemkey.children(namespace, DOMAIN, "run", name)
+
+
+def offer_key(namespace: str, name: str) -> bytes:
+    """Return the key of the timer that ends an unconfirmed offer."""
+    return systemkey.pack(namespace, DOMAIN, "offer", name)
 
 
 def due_key(at_ms: int, namespace: str, name: str) -> bytes:
@@ -203,7 +240,7 @@ def schedule_view(records: Records, namespace: str, name: str) -> ScheduleInfo:
 def schedule_list(
     records: ListableRecords, namespace: str, prefix: str, after: str = ""
 ) -> Iterator[list[ScheduleInfo]]:
-    """Yield the schedules whose names begin with a prefix, by name, each with its last run."""
+    """Yield the schedules whose names begin with a prefix, with their last and running runs."""
     for chunk in records.chunks(*WORKERS.all_of("schedule", namespace, prefix, after)):
         yield [_summary(records, namespace, record) for record in chunk]
 
@@ -213,6 +250,11 @@ def _summary(records: Records, namespace: str, record: KeyValue) -> ScheduleInfo
     info = _view(records, namespace, name, record)
     last = records.scan(*runs(namespace, name), limit=1, reverse=True)
     info.runs = [decode_run(run.value) for run in last]
+    schedule = decode(record.value)
+    if schedule.is_running and info.runs[0].planned_ms != schedule.open[0]:
+        running = records.get(run_key(namespace, name, schedule.open[0]))
+        assert running is not None, "a run that is open is never forgotten"
+        info.runs.append(decode_run(running.value))
     return info
 
 
@@ -230,4 +272,5 @@ def _view(records: Records, namespace: str, name: str, record: KeyValue) -> Sche
         paused=schedule.is_paused,
         next_ms=schedule.next_ms,
         ready=records.count(*WORKERS.waiters(namespace, name)),
+        missed=schedule.missed,
     )

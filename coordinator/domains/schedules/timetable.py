@@ -7,19 +7,23 @@ results. Never used in ``apply``: zone tables differ between members.
 from __future__ import annotations
 
 import re
-from datetime import UTC, datetime, timedelta, tzinfo
-from functools import lru_cache
+from bisect import bisect_left
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
+from functools import cached_property, lru_cache
 from typing import Final
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSim, CronSimError
 
 from coordinator.api.field_rules import invalid
+from coordinator.domains.schedules import cron
 
 FIELDS: Final = 5
 UNITS_SECONDS: Final = {"d": 86_400, "h": 3600, "m": 60, "s": 1}
 INTERVAL: Final = re.compile(r"(?:(\d{1,9})d)?(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?")
 INTERVAL_SECONDS_MAX: Final = 366 * 86_400
+_DAY: Final = timedelta(days=1)
+_DAY_MS: Final = 86_400_000
 
 
 class Timetable:
@@ -30,19 +34,28 @@ class Timetable:
     * A minute or hour that begins with ``*`` follows elapsed time, even when the clocks change.
     * Intervals count from midnight UTC of 1 January 1970, whenever the schedule was defined.
 
+    Attributes:
+        is_extended: Whether it uses syntax that members before format 6 cannot parse.
+
     Raises:
         InvalidRequest: It names the field and the rule.
     """
 
     def __init__(self, every: str, zone: str) -> None:
         self._zone = _zone_of(zone)
-        self._interval_ms = _interval_ms(every)
+        self._interval_ms = _interval_ms(every.strip())
         self._every = " ".join(every.split())
-        if not self._interval_ms:
+        self._expanded = cron.expand(self._every)
+        if self._interval_ms:
+            self.is_extended = every != self._every
+        else:
+            self.is_extended = self._expanded != self._every
             self._check()
 
     def _check(self) -> None:
-        count = len(self._every.split())
+        if self._expanded.startswith("@"):
+            raise invalid("every", f"{self._every!r} is not one of {', '.join(cron.MACROS)}")
+        count = len(self._expanded.split())
         if count != FIELDS:
             raise invalid(
                 "every",
@@ -50,7 +63,7 @@ class Timetable:
                 "day month weekday, and an interval looks like 30s, 5m or 1h30m",
             )
         try:
-            next(CronSim(self._every, datetime(2024, 1, 1, tzinfo=UTC)))
+            next(CronSim(self._expanded, datetime(2024, 1, 1, tzinfo=UTC)))
         except CronSimError as error:
             raise invalid("every", f"{self._every!r}: {str(error).lower()}") from None
         except StopIteration:
@@ -64,7 +77,7 @@ class Timetable:
         """
         if self._interval_ms:
             return (at_ms // self._interval_ms + 1) * self._interval_ms
-        for moment in CronSim(self._every, _moment(at_ms, self._zone)):
+        for moment in CronSim(self._expanded, _moment(at_ms, self._zone)):
             planned_ms = int(moment.timestamp()) * 1000
             if planned_ms > at_ms:  # Else this local time is occurring for the second time.
                 return planned_ms
@@ -88,6 +101,49 @@ class Timetable:
                 none_since_ms = middle_ms
         return planned_ms
 
+    def between(self, start_ms: int, end_ms: int, limit: int) -> tuple[int, list[int]]:
+        """Count the planned times from ``start_ms`` up to, but not including, ``end_ms``.
+
+        The cost grows with the number of days, not with the number of planned times.
+
+        Returns:
+            Their number, and the last ``limit`` of them in ascending order.
+        """
+        if step := self._interval_ms:
+            times = range(-(-start_ms // step) * step, end_ms, step)
+            return len(times), list(times[max(0, len(times) - limit) :])
+        count, last = 0, list[int]()
+        day = _moment(end_ms, self._zone).date() + _DAY
+        next_day_ms = self._midnight_ms(day + _DAY)
+        while next_day_ms > start_ms:
+            day_ms = self._midnight_ms(day)
+            if next_day_ms - day_ms != _DAY_MS or day_ms - self._midnight_ms(day - _DAY) != _DAY_MS:
+                # A skipped time can move into the day after the change.
+                offsets = _enumerate_day(self._expanded, self._zone, day_ms, next_day_ms)
+            elif day.month in self._fields.months and self._fields.match_day(day):
+                offsets = self._offsets_ms
+            else:
+                offsets = ()
+            low, high = (bisect_left(offsets, at_ms - day_ms) for at_ms in (start_ms, end_ms))
+            count += max(0, high - low)
+            wanted = offsets[max(low, high - limit + len(last)) : high]
+            last[:0] = [day_ms + offset for offset in wanted]
+            day, next_day_ms = day - _DAY, day_ms
+        return count, last
+
+    def _midnight_ms(self, day: date) -> int:
+        return int(datetime.combine(day, time(), self._zone).timestamp()) * 1000
+
+    @cached_property
+    def _fields(self) -> CronSim:
+        return CronSim(self._expanded, datetime(2024, 1, 1, tzinfo=UTC))
+
+    @cached_property
+    def _offsets_ms(self) -> tuple[int, ...]:
+        """The planned times of a matching day without a clock change, counted from midnight."""
+        hours, minutes = sorted(self._fields.hours), sorted(self._fields.minutes)
+        return tuple((hour * 60 + minute) * 60_000 for hour in hours for minute in minutes)
+
     def offset_s(self, at_ms: int) -> int:
         """Return the zone's offset from UTC at some time, in seconds."""
         offset = _moment(at_ms, self._zone).utcoffset()
@@ -99,6 +155,19 @@ class Timetable:
 def timetable_of(every: str, zone: str) -> Timetable:
     """Return the cached `Timetable` of a cron expression or interval."""
     return Timetable(every, zone)
+
+
+@lru_cache(maxsize=256)
+def _enumerate_day(expression: str, zone: tzinfo, start_ms: int, end_ms: int) -> tuple[int, ...]:
+    """Return the planned times of a day near a clock change, counted from its start."""
+    offsets: list[int] = []
+    for moment in CronSim(expression, _moment(start_ms - 1, zone)):
+        offset = int(moment.timestamp()) * 1000 - start_ms
+        if offset >= end_ms - start_ms:
+            break
+        if offset > (offsets[-1] if offsets else -1):
+            offsets.append(offset)
+    return tuple(offsets)
 
 
 def _moment(at_ms: int, zone: tzinfo) -> datetime:

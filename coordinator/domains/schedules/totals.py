@@ -25,7 +25,8 @@ class ScheduleTally(RunTally):
         """Count a run that has ended, or was missed or skipped."""
         if after is None:
             return
-        state = model.decode_run(after.value).state
+        run = model.decode_run(after.value)
+        state = run.state
         is_over = state not in (WAITING, RUNNING)
         if is_over and (before is None or model.decode_run(before.value).state != state):
-            self.outcomes[state] = self.outcomes.get(state, 0) + 1
+            self.outcomes[state] = self.outcomes.get(state, 0) + run.times

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from msgspec import Struct
 
 from .kv import Id
-from .requests import ChangeRequest, RepeatableRequest
+from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest
 from .tickets import (
     ChangeResult,
     ListGrants,
@@ -24,7 +26,7 @@ OVERLAPS = (SKIP, WAIT)
 """What happens to a planned time that arrives while the previous run is still active."""
 
 WAITING = "waiting"
-"""No worker is ready, or the previous run is still active."""
+"""No worker has started it yet, or the previous run is still active."""
 RUNNING = "running"
 DONE = "done"
 FAILED = "failed"
@@ -33,7 +35,7 @@ LOST = "lost"
 MISSED = "missed"
 """The run could not start in time."""
 SKIPPED = "skipped"
-"""The previous run was still active."""
+"""The previous run was still active, or the schedule was paused before the run started."""
 STOPPED = "stopped"
 """Reported by a worker that has to stop: another one takes over if a try is left."""
 OUTCOMES = (DONE, FAILED, STOPPED)
@@ -60,12 +62,21 @@ class ScheduleSet(Named, ChangeRequest["ScheduleResult"], tag="schedules.set"):
 class ScheduleJoin(NamedOwner, ChangeRequest[TicketState], tag="schedules.join"):
     """Queue as a worker for the next run, which goes to the one that has waited longest.
 
-    ``ticket``, ``timeout_ms`` and ``follow`` are as in `LockAcquire`.
+    With ``confirms``, a granted ticket is only an offer, which the worker accepts with
+    `ScheduleBegin`; without it, the grant starts the run. ``ticket``, ``timeout_ms`` and ``follow``
+    are as in `LockAcquire`.
     """
+
+    fields_since: ClassVar = {"confirms": OVERLOOKED}
 
     ticket: str = ""
     timeout_ms: int | None = None
     follow: bool = False
+    confirms: bool = False
+
+
+class ScheduleBegin(OwnGrant, ChangeRequest["ScheduledRunInfo"], tag="schedules.begin"):
+    """Confirm the start of the run that was offered; only now does it count as a try."""
 
 
 class ScheduleFinish(OwnGrant, ChangeRequest["ScheduleResult"], tag="schedules.finish"):
@@ -88,7 +99,7 @@ class ScheduleRun(Named, ChangeRequest["ScheduleRunResult"], tag="schedules.run"
 
 
 class SchedulePause(Named, ChangeRequest["ScheduleResult"], tag="schedules.pause"):
-    """Let planned times pass without a run; an active run continues."""
+    """Skip planned times, also those that are waiting; a run that has started continues."""
 
 
 class ScheduleResume(Named, ChangeRequest["ScheduleResult"], tag="schedules.resume"):
@@ -119,6 +130,8 @@ class ScheduledRunInfo(Struct, array_like=True):
         ended_ms: When it ended; 0 until then.
         text: The error if it failed; otherwise the reason, if it was ended from outside.
         offset_s: How far the schedule's zone is ahead of UTC at the planned time.
+        times: How many planned times the record stands for. More than 1 after a long outage: the
+            earlier times were missed too, and have no records of their own.
     """
 
     planned_ms: int
@@ -133,6 +146,7 @@ class ScheduledRunInfo(Struct, array_like=True):
     pid: int = 0
     text: str = ""
     offset_s: int = 0
+    times: int = 1
 
 
 class ScheduleWorker(Struct, array_like=True):
@@ -153,7 +167,8 @@ class ScheduleInfo(Struct, array_like=True):
         next_ms: The next planned time; 0 while it is paused, and briefly after it is created.
         ready: How many workers are waiting.
         workers: The first of them, in the order in which they get runs; left out in a list.
-        runs: The most recent runs, newest first; only the last one in a list.
+        runs: The most recent runs, newest first; in a list only the last one, and the running one.
+        missed: How many planned times were missed in all, including those no longer in ``runs``.
     """
 
     namespace: str
@@ -169,6 +184,7 @@ class ScheduleInfo(Struct, array_like=True):
     ready: int
     workers: list[ScheduleWorker] = []
     runs: list[ScheduledRunInfo] = []
+    missed: int = 0
 
 
 class ScheduleListResult(Struct, array_like=True):

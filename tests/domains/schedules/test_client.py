@@ -9,14 +9,24 @@ import threading
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import pytest
 
 from coordinator_sdk import Client, ClientClosed, InvalidRequest, NotFound, sync
 from coordinator_sdk.errors import GuardFailed
-from coordinator_sdk.protocol.schedules import DONE, FAILED, LOST, RUNNING
+from coordinator_sdk.protocol.schedules import (
+    DONE,
+    FAILED,
+    LOST,
+    RUNNING,
+    ScheduleJoin,
+    ScheduleSet,
+)
+from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.schedules import interval_of
 from coordinator_sdk.testing import CoordinatorProcess
+from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
 
@@ -39,7 +49,7 @@ async def test_a_run_goes_to_one_worker(server: CoordinatorProcess):
     async with Client(server.url) as first, Client(server.url) as second:
         for client in (first, second):
 
-            @client.schedules.every(NIGHTLY, name, zone="Asia/Tokyo")
+            @client.schedules.every(NIGHTLY, name, zone=ZoneInfo("Asia/Tokyo"))
             async def work(run: Any, client: Client = client) -> None:
                 await client.kv.put("one", "done", guard=run)
                 ran.append((client, run.planned, run.tries, run.guard()))
@@ -75,7 +85,7 @@ async def test_an_exception_fails_the_run_and_is_recorded(server: CoordinatorPro
 async def test_a_closed_worker_hands_its_run_over(
     server: CoordinatorProcess, tries: int, states: list[str]
 ):
-    """The function of a closed client is cancelled; another worker takes over, if it may."""
+    """A function is cancelled after the grace period; another worker takes over, if it may."""
     name, begun, cancelled = f"closed-{tries}", asyncio.Event(), asyncio.Event()
     leaving = await Client(server.url).connect()
 
@@ -99,10 +109,86 @@ async def test_a_closed_worker_hands_its_run_over(
         await staying.schedules.ready()
         await staying.schedules.run(name)
         await begun.wait()
-        await leaving.close()
+        await leaving.close(grace=0)
         assert cancelled.is_set()
         last = await ended(staying, name)
         assert [*seen, last.state] == states
+
+
+async def test_a_run_passes_over_a_dead_worker(server: CoordinatorProcess):
+    """A worker whose session outlives it holds a run up only briefly, and uses no try."""
+    async with Client(server.url) as client:
+        call = client._link.call
+        await call(ScheduleSet("default", "dead", NIGHTLY))
+        session = (await call(SessionOpen(600_000))).session
+        await call(ScheduleJoin("default", "dead", session, "dead", confirms=True))
+
+        @client.schedules.every(NIGHTLY, "dead")
+        async def work() -> None: ...
+
+        await client.schedules.ready()
+        await client.schedules.run("dead")
+        last = await ended(client, "dead")
+        assert (last.state, last.tries) == (DONE, 1)
+
+
+async def test_closing_lets_a_run_finish(server: CoordinatorProcess):
+    """A closing client takes no further run, and the one in progress can still write."""
+    begun, may_end = asyncio.Event(), asyncio.Event()
+    leaving = await Client(server.url).connect()
+
+    @leaving.schedules.every("@daily", "finishes")
+    async def work(run: Any) -> None:
+        begun.set()
+        await may_end.wait()
+        await leaving.kv.put("finishes", "yes", guard=run)
+
+    await leaving.schedules.ready()
+    async with Client(server.url) as other:
+        await other.schedules.run("finishes")
+        await begun.wait()
+        closing = asyncio.create_task(leaving.close())
+        assert (await other.schedules.get("finishes")).runs[0].state == RUNNING
+        may_end.set()
+        await closing
+        schedule = await other.schedules.get("finishes")
+        assert (schedule.runs[0].state, schedule.ready) == (DONE, 0)
+
+
+async def test_a_run_fails_at_its_time_limit(server: CoordinatorProcess):
+    """A function that hangs is cancelled, and the worker serves the next run."""
+    async with Client(server.url) as client:
+
+        @client.schedules.every(NIGHTLY, "hangs", time_limit=timedelta(milliseconds=10))
+        async def work() -> None:
+            await asyncio.Event().wait()
+
+        await client.schedules.ready()
+        for _ in range(2):
+            await client.schedules.run("hangs")
+            last = await ended(client, "hangs")
+            assert (last.state, "time_limit" in last.text) == (FAILED, True)
+
+
+def test_a_thread_that_overruns_keeps_its_worker_busy(server: CoordinatorProcess):
+    """The run has failed, but the worker queues again only when the thread has ended."""
+    may_end, calls = threading.Event(), []
+    with sync.Client(server.url) as client:
+
+        @client.schedules.every(NIGHTLY, "overruns", time_limit=0.01)
+        def work() -> None:
+            calls.append(may_end.is_set())
+            may_end.wait(30)
+
+        client.schedules.ready()
+        client.schedules.run("overruns")
+        block_until("a failure", lambda: client.schedules.get("overruns").runs[0].state == FAILED)
+        client.schedules.run("overruns")
+        schedule = client.schedules.get("overruns")
+        assert (schedule.runs[0].tries, schedule.ready) == (0, 0)
+        may_end.set()
+        block_until("the next run", lambda: len(calls) == 2)
+        assert calls == [False, True]
 
 
 async def test_a_removed_schedule_cancels_its_run(server: CoordinatorProcess):

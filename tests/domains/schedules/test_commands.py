@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import pytest
 
 from coordinator.domains.schedules import model
@@ -22,6 +23,7 @@ from coordinator_sdk.protocol.schedules import (
     STOPPED,
     WAIT,
     WAITING,
+    ScheduleBegin,
     ScheduleCancel,
     ScheduleFinish,
     ScheduleJoin,
@@ -66,11 +68,18 @@ class Fleet:
         """Let a planned time come."""
         self.tell(seconds * SECOND, seconds * SECOND, (seconds + 1) * SECOND)
 
-    def join(self, session: int, ticket: str = "") -> str:
+    def join(self, session: int, ticket: str = "", *, confirms: bool = False) -> str:
         ticket = ticket or f"t{session}"
-        join = ScheduleJoin(*NAME, session, "me", ticket)
+        join = ScheduleJoin(*NAME, session, "me", ticket, confirms=confirms)
         state: str = self.machine.apply(join).state
         return state
+
+    @property
+    def holder(self) -> Any:
+        return self.machine.get(model.WORKERS.holder_key(*NAME))
+
+    def begin(self, session: int) -> Any:
+        return self.machine.apply(ScheduleBegin(*NAME, session, "me", self.holder.create_revision))
 
     def finish(self, session: int, state: str = DONE, text: str = "") -> None:
         token = next(run.token for run in self.runs() if run.state == RUNNING)
@@ -211,6 +220,79 @@ def test_a_worker_that_stops_hands_its_run_over():
     assert fleet.join(3) == GRANTED
     fleet.finish(3, STOPPED)
     assert fleet.states() == {1: LOST}
+
+
+@pytest.mark.parametrize("fate", ["dies", "stops", "is silent"])
+def test_an_unconfirmed_run_goes_to_the_next_worker_and_uses_no_try(fate: str):
+    """Only the confirmation starts a run, and a worker that has lost the offer cannot confirm."""
+    fleet = Fleet()
+    fleet.join(1, confirms=True)
+    fleet.join(2, confirms=True)
+    fleet.come(1)
+    token = fleet.holder.create_revision
+    assert [(run.state, run.tries) for run in fleet.runs()] == [(WAITING, 0)]
+    if fate == "dies":
+        fleet.machine.end_session(1)
+    elif fate == "stops":
+        fleet.machine.apply(ScheduleCancel(*NAME, "t1"))
+    else:
+        fleet.machine.run_timer(model.offer_key(*NAME))
+    with pytest.raises(NotHeld):
+        fleet.machine.apply(ScheduleBegin(*NAME, 1, "me", token))
+    assert fleet.begin(2) == fleet.begin(2) == fleet.runs()[0]
+    assert [(run.state, run.tries) for run in fleet.runs()] == [(RUNNING, 1)]
+    assert model.offer_key(*NAME) not in fleet.machine.timers
+    fleet.machine.end_session(2)
+    assert fleet.states() == {1: LOST}
+
+
+def test_the_only_worker_keeps_its_offer_until_another_one_joins():
+    """The offer outlasts its time and its planned time; each lapse gives the next one more time."""
+    fleet, key = Fleet(), model.offer_key(*NAME)
+    fleet.join(1, confirms=True)
+    fleet.come(1)
+    first_ms = fleet.machine.timers[key]
+    fleet.machine.run_timer(key)
+    fleet.come(2)
+    assert (fleet.holder.lease, fleet.states()) == (1, {1: MISSED, 2: WAITING})
+    assert fleet.join(2, confirms=True) == QUEUED
+    fleet.machine.run_timer(key)
+    assert fleet.machine.timers[key] > first_ms
+    assert fleet.begin(2).planned_ms == 2 * SECOND
+
+
+def test_format_5_keeps_its_behaviour_and_its_records():
+    """While older members remain, the grant is the start, and a pause leaves waiting runs."""
+    fleet = Fleet()
+    fleet.machine.format = 5
+    fleet.come(1)
+    fleet.come(2)
+    fleet.machine.apply(SchedulePause(*NAME))
+    assert fleet.join(1, confirms=True) == GRANTED
+    assert fleet.states() == {1: MISSED, 2: RUNNING}
+    assert len(msgspec.msgpack.decode(model.encode(fleet.record))) == 14
+    assert len(msgspec.msgpack.decode(model.encode_run(fleet.runs()[0]))) == 12
+
+
+def test_a_pause_skips_the_planned_runs_that_have_not_begun():
+    """Waiting, offered and returned runs are skipped; a running or manual one continues."""
+    fleet = Fleet(overlap=WAIT)
+    fleet.join(1)
+    for seconds in (1, 2, 3):
+        fleet.come(seconds)
+    manual = fleet.machine.apply(ScheduleRun(*NAME)).planned_ms // SECOND
+    fleet.machine.apply(SchedulePause(*NAME))
+    assert fleet.states() == {1: RUNNING, 2: SKIPPED, 3: SKIPPED, manual: WAITING}
+    fleet.machine.apply(ScheduleCancel(*NAME, "t1"))
+    fleet.join(2)
+    assert fleet.states() == {1: SKIPPED, 2: SKIPPED, 3: SKIPPED, manual: RUNNING}
+    fleet = Fleet()
+    fleet.join(1, confirms=True)
+    fleet.come(1)
+    fleet.machine.apply(SchedulePause(*NAME))
+    with pytest.raises(NotHeld):
+        fleet.begin(1)
+    assert (fleet.join(2), fleet.states(), fleet.due()) == (QUEUED, {1: SKIPPED}, [])
 
 
 def test_overlapping_runs_are_skipped_or_wait():

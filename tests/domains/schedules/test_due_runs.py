@@ -9,6 +9,9 @@ import pytest
 from coordinator.api.duties import RETRY_MS
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.due_runs import DUE_PER_TICK, DueRuns
+from coordinator.domains.schedules.totals import ScheduleTally
+from coordinator.wire import systemkey
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.schedules import (
     MISSED,
     WAITING,
@@ -27,6 +30,7 @@ class Leader(SmallLeader):
 
     def __init__(self) -> None:
         super().__init__(DueRuns)
+        self.machine.format = FORMAT
 
     def define(self, every: str, **definition: Any) -> None:
         self.execute(ScheduleSet("default", "a", every, **definition))
@@ -76,13 +80,44 @@ def test_only_the_latest_missed_time_runs(leader: Leader):
     """After an outage the latest planned time runs, unless even that is too long ago."""
     leader.tick(10 * 60_000 + 5000)
     assert [(run.planned_ms, run.state) for run in leader.schedule.runs] == [
-        (BEGIN_MS + 10 * 60_000, WAITING)
+        (BEGIN_MS + minute * 60_000, WAITING if minute == 10 else MISSED)
+        for minute in range(10, 0, -1)
     ]
     leader.define("1h", late_ms=60_000)
     leader.tick()
     leader.tick(5 * HOUR_MS)
     assert leader.schedule.runs[0].state == MISSED
     assert leader.schedule.runs[0].text == "the cluster was away"
+
+
+@pytest.mark.parametrize(("every", "period_ms"), [("1s", 1000), ("* * * * *", 60_000)])
+@pytest.mark.parametrize("keep", [1, 20])
+def test_every_time_of_a_long_outage_is_counted(
+    leader: Leader, every: str, period_ms: int, keep: int
+):
+    """After a year, one entry accounts for every planned time, in records and in the metric."""
+    leader.define(every, zone="Europe/Berlin", keep=keep)
+    leader.tick()
+    before, year_ms = leader.revision, 365 * 24 * HOUR_MS
+    leader.tick(year_ms)
+    latest, *missed = leader.schedule.runs
+    assert (leader.revision, latest.state) == (before + 1, WAITING)
+    assert len(missed) == max(1, keep - 1)
+    tally = ScheduleTally()
+    for _, event in leader.keyspace.log.events(leader.revision) or ():
+        if systemkey.unpack(event.kv.key)[2] == "run":
+            tally.change("run", event.prev_kv, event.kv)
+    counts = {sum(run.times for run in missed), leader.schedule.missed, tally.outcomes[MISSED]}
+    assert counts == {year_ms // period_ms - 1}
+
+
+def test_times_passed_over_by_a_wrong_clock_still_run(leader: Leader):
+    """A record of a time that has not really passed does not keep it from running."""
+    leader.tick(jump_ms=5 * 60_000)
+    leader.tick(jump_ms=-5 * 60_000)
+    leader.tick(60_000)
+    assert leader.schedule.runs[-1].planned_ms == BEGIN_MS + 60_000
+    assert leader.schedule.runs[-1].state == WAITING
 
 
 def test_a_run_that_finds_no_worker_is_missed(leader: Leader):

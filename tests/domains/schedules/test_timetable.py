@@ -70,6 +70,59 @@ def test_the_latest_planned_time_is_the_last_one_due(every: str, zone: str, begi
     assert first_ms <= latest_ms <= now_ms < timetable.after(latest_ms)
 
 
+@pytest.mark.parametrize(
+    ("every", "plain"),
+    [
+        ("@daily", "0 0 * * *"),
+        (" @Weekly", "0 0 * * 0"),
+        ("@hourly", "0 * * * *"),
+        ("@annually", "0 0 1 1 *"),
+        (" 5m", "5m"),
+        ("0 9 * * sat-sun", "0 9 * * 6,0"),
+        ("0 9 * * FRI-MON/2", "0 9 * * 5,0"),
+        ("0 9 * * 7-2", "0 9 * * 0-2"),
+        ("0 12,22-6/3 * * *", "0 12,22,1,4 * * *"),
+        ("58-1 0 30-2 nov-feb *", "58,59,0,1 0 30,31,1,2 11,12,1,2 *"),
+    ],
+)
+def test_macros_and_wrapping_ranges(every: str, plain: str):
+    """The extended syntax has the times of its plain form, and only it needs the newer format."""
+    assert planned(every, BERLIN, "2026-03-01", 40) == planned(plain, BERLIN, "2026-03-01", 40)
+    assert Timetable(every, BERLIN).is_extended
+    assert not Timetable(plain, BERLIN).is_extended
+
+
+@pytest.mark.parametrize(
+    ("every", "times"),
+    [
+        ("0 0 1 * MON", ["06-01 00:00", "06-08 00:00"]),
+        ("0 0 */2 * MON", ["06-01 00:00", "06-15 00:00"]),
+        ("0 0 L * *", ["05-31 00:00", "06-30 00:00"]),
+        ("0 0 LW * *", ["05-29 00:00", "06-30 00:00"]),
+        ("0 0 * * 5L", ["05-29 00:00", "06-26 00:00"]),
+        ("0 0 * * SAT#2", ["06-13 00:00", "07-11 00:00"]),
+        ("*/90 * * * *", ["05-26 01:00", "05-26 02:00"]),
+    ],
+)
+def test_the_rules_of_the_manual(every: str, times: list[str]):
+    """Day and weekday, ``L``, ``LW``, ``#`` and large steps mean what the manual says."""
+    assert planned(every, "UTC", "2026-05-26", 2) == times
+
+
+@pytest.mark.parametrize(
+    "zone", ["UTC", BERLIN, "America/Santiago", "America/Nuuk", "Australia/Lord_Howe"]
+)
+@pytest.mark.parametrize("every", ["30 0,2,23 * * *", "0 */5 * * *", "0 3 1 * SUN", "7h"])
+def test_counting_planned_times_agrees_with_listing_them(every: str, zone: str):
+    """The count and the last times are right across a year with its clock changes."""
+    timetable, end_ms = Timetable(every, zone), ms("2027-01-03T12:00")
+    times = [timetable.after(ms("2026-01-01T12:00"))]
+    while (next_ms := timetable.after(times[-1])) < end_ms:
+        times.append(next_ms)
+    assert timetable.between(times[0], end_ms, 9) == (len(times), times[-9:])
+    assert timetable.between(times[3] + 1, times[6], 9) == (2, times[4:6])
+
+
 def test_intervals_count_from_a_fixed_origin():
     """Intervals are counted from a fixed moment, and read in days, hours, minutes and seconds."""
     assert Timetable("30s", "UTC").after(61_234) == 90_000
@@ -90,7 +143,9 @@ def test_the_offset_is_that_of_the_planned_time():
         ("", "UTC", "every: '' has 0 fields"),
         ("0 3 * *", "UTC", "every: '0 3 . .' has 4 fields"),
         ("0 0 3 * * *", "UTC", "6 fields"),
-        ("@daily", "UTC", "every: '@daily' has 1 fields"),
+        ("@reboot", "UTC", "every: '@reboot' is not one of @yearly"),
+        ("0 24-3 * * *", "UTC", "bad hour"),
+        ("0 22-6/0 * * *", "UTC", "bad hour"),
         ("60 * * * *", "UTC", "bad minute"),
         ("0 0 30 2 *", "UTC", "every: "),
         ("0s", "UTC", "an interval is from 1s"),

@@ -14,7 +14,7 @@
   import Head from "../../ui/Head.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Since from "../../ui/Since.svelte";
-  import { mood, next, planned } from "./schedules";
+  import { mood, next, planned, timesZone } from "./schedules";
 
   let { name }: { name: string } = $props();
 
@@ -57,7 +57,7 @@
     {#if schedule.value}
       {@const { every, zone } = schedule.value}
       <span data-fact="schedule">
-        Every <code>{every}</code> ({zone}), next {next(schedule.value, ticking.now)}.
+        Every <code>{every}</code> ({timesZone(every, zone)}), next {next(schedule.value, ticking.now)}.
       </span>
     {:else if schedule.error}
       There is no such schedule{place.isPast ? " at this revision" : ""}.

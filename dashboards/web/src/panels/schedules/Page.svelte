@@ -1,4 +1,4 @@
-<!-- All schedules of the namespace, each with its last run. -->
+<!-- All schedules of the namespace, each with its running run, or else its last one. -->
 <script lang="ts">
   import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
@@ -13,7 +13,7 @@
   const answer = read("schedules.list");
   const schedules = $derived(answer.value?.schedules ?? []);
   const idle = $derived(
-    schedules.filter(({ ready, runs }) => !ready && runs[0]?.state !== "running").length,
+    schedules.filter(({ ready, runs }) => !ready && runs.at(-1)?.state !== "running").length,
   );
 </script>
 
@@ -48,7 +48,7 @@
       <span class="wide">Workers</span><span>Last run</span>
     {/snippet}
     {#snippet row(schedule)}
-      {@const last = schedule.runs[0]}
+      {@const last = schedule.runs.at(-1)}
       <strong class="name cut">{schedule.name}</strong>
       <span class="mono small cut wide">{schedule.every}</span>
       <span class="cut">{next(schedule, ticking.now)}</span>

@@ -18,3 +18,8 @@ export function mood(state: string): string {
   if (state === "failed" || state === "lost") return "bad";
   return state === "missed" || state === "skipped" ? "warn" : "";
 }
+
+/** The zone that the planned times follow; intervals always count in UTC. */
+export function timesZone(every: string, zone: string): string {
+  return /^\s*\w+\s*$/.test(every) ? "UTC" : zone;
+}
