@@ -97,7 +97,7 @@ def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[li
     infos = []
     for stored in chunk:
         record = records.decode(stored.value)
-        names: dict[str, None] = {}
+        names: dict[tuple[str, str], None] = {}
         keys = view.lease_keys(record.session)
         for start in range(0, len(keys), KEYS_AT_ONCE):
             if start:
@@ -116,15 +116,16 @@ def _infos(titles: Titles, view: View, chunk: Iterable[KeyValue]) -> Iterator[li
                 actor=record.actor,
                 opened_ms=record.opened_ms,
                 metadata=record.metadata,
-                holds=list(names),
+                holds=list(dict.fromkeys(held for _, held in names)),
+                namespaces=sorted({namespace for namespace, _ in names}),
             )
         )
     yield infos
 
 
-def _held(titles: Titles, keys: Iterable[bytes]) -> Iterator[str]:
-    """Name the objects that a session's records belong to, as ``domain/namespace/name``."""
+def _held(titles: Titles, keys: Iterable[bytes]) -> Iterator[tuple[str, str]]:
+    """Yield the namespace and the ``domain/namespace/name`` of each record's object."""
     for key in keys:
         namespace, domain, kind, name, *_ = map(str, systemkey.unpack(key))
         if namespace and domain != records.DOMAIN:
-            yield f"{titles.get((domain, kind), domain)}/{namespace}/{name}"
+            yield namespace, f"{titles.get((domain, kind), domain)}/{namespace}/{name}"

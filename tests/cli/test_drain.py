@@ -9,11 +9,12 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
 from coordinator.cli.cluster import drain
+from coordinator_sdk import Password
+from coordinator_sdk.protocol.sessions import SessionInfo
 from coordinator_sdk.sync import Client, Leadership, Lock
 from coordinator_sdk.testing import running
 from tests.support.ctl import Ctl
@@ -99,7 +100,7 @@ def test_drain_fails_and_names_what_it_cannot_move(ctl: Ctl, on: Hosts) -> None:
     assert (
         "host-4 cannot be stopped yet: it leads lonely, for which nobody on another" in done.stderr
     )
-    assert "it has permits of semaphore gpu; it is in group crew" in done.stderr
+    assert "it is in group crew; it has permits of semaphore gpu" in done.stderr
     assert term.held
     term.resign()
     assert json.loads(ctl.ok("drain", "host-4", "-w", "json")) == {
@@ -135,12 +136,66 @@ def test_drain_rejects_an_unknown_host_or_too_long_a_time(ctl: Ctl, on: Hosts) -
     assert [one.instance for one in client.services.discover("mail")] == [instance.instance]
 
 
-async def test_grants_of_any_other_domain_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_drain_sees_all_work_in_a_namespace_with_a_slash(
+    ctl: Ctl, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A lock, a message in flight and a run that outlasts its period all keep the host."""
+    monkeypatch.setattr(platform, "node", lambda: "host-9")
+    may_end = threading.Event()
+    with Client(url, namespace="shop/prod") as client:
+        client.schedules.every("1s", "import/all", zone="Asia/Tokyo")(lambda: may_end.wait(60))
+        client.services.register("orders", address="10.0.0.9", port=80)
+        client.topics.publish("mails", b"1")
+        with client.locks.lock("a/b"), client.topics.consume("mails", group="senders") as consumer:
+            with next(iter(consumer)):
+                client.schedules.ready()
+                block_until("a skipped time", lambda: len(client.schedules.list()[0].runs) == 2)
+                done = ctl.run("drain", "host-9", "--within", "1ms")
+        row = ctl.ok("schedule", "ls", "--namespace", "shop/prod").splitlines()[1]
+        may_end.set()
+        assert client.services.discover("orders") == []
+    assert done.returncode == 1
+    for left in ("holds lock a/b", "group senders in flight", "runs schedule import/all"):
+        assert left in done.stderr
+    assert "running, " in row
+    assert "Tokyo" not in row
+
+
+def test_drain_fails_if_it_may_not_see_all_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other users' sessions on the host are hidden without ``session:read`` on all of them."""
+    monkeypatch.setattr(platform, "node", lambda: "host-2")
+    with running(options=["--password-cost", "10"]) as server:
+        with Client(server.url) as client:
+            client.auth.add_role("team")
+            client.auth.allow("team", "session:open")
+            client.auth.allow("team", "lock:*")
+            client.auth.add_user("team", "team-password")
+            client.auth.grant_role("team", "team")
+            client.auth.init("root-password")
+        ctl, command = Ctl(server.url), ("drain", "host-2", "--user", "team:team-password")
+        with (
+            Client(server.url, auth=Password("team", "team-password")) as team,
+            Client(server.url, auth=Password("root", "root-password")) as root,
+        ):
+            team.locks.lock("opens the session").acquire().release()
+            done = ctl.run(*command)
+            assert (done.returncode, "session:read" in done.stderr) == (1, True)
+            root.auth.allow("team", "session:read")
+            assert ctl.ok(*command) == "host-2 can be stopped\n"
+        ctl.end()
+
+
+async def test_grants_of_any_other_domain_are_named() -> None:
     """A host that holds something in a domain that `drain` has no code for is not drained."""
-    monkeypatch.setattr(drain, "GRANT_DOMAINS", (*drain.GRANT_DOMAINS, "seats"))  # type: ignore[attr-defined]
-    nothing = SimpleNamespace(list=AsyncMock(return_value=[]))
-    parts = dict.fromkeys(("semaphores", "groups", "jobs", "schedules"), nothing)
-    draining: Any = SimpleNamespace(_client=SimpleNamespace(namespace="shop", **parts), _host="a")
-    holds = {"seats/shop/front/1", "seats/other/2", "locks/shop/3", "services/shop/4"}
-    left = [line async for line in drain._Drain._unmovable(draining, holds)]
-    assert left == ["it holds or awaits front/1 of seats"]
+    draining: Any = SimpleNamespace(_client=None, _host="a")
+    left = await drain._Drain._describe(draining, "seats", "front/1")
+    assert left == "it holds or awaits front/1 of seats"
+
+
+def test_holds_of_an_older_member_are_split_at_every_slash() -> None:
+    """Without the list of namespaces, each possible one is inspected."""
+    session = SessionInfo(1, 1000, holds=["locks/shop/prod/a"])
+    both = {"shop": {("locks", "prod/a")}, "shop/prod": {("locks", "a")}}
+    assert drain._holds_by_namespace([session]) == both
+    session.namespaces = ["shop"]
+    assert list(drain._holds_by_namespace([session])) == ["shop"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import defaultdict
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -11,13 +12,14 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import seconds
+from coordinator.state.permissions.rights import Rights
 from coordinator_sdk.errors import NotFound, NotHeld, PermissionDenied
-from coordinator_sdk.protocol.jobs import RUNNING
+from coordinator_sdk.protocol.auth import ROOT
+from coordinator_sdk.protocol.schedules import RUNNING
 from coordinator_sdk.protocol.services import DRAINING, PASSING, WARNING
-from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import Iterable, Sequence
 
     from coordinator.cli.command import CommandSet, Context, Parser
     from coordinator_sdk import Client, Instance
@@ -25,14 +27,18 @@ if TYPE_CHECKING:
     from coordinator_sdk.locks import Locks
     from coordinator_sdk.protocol.elections import ElectionCandidate, ElectionLeader
     from coordinator_sdk.protocol.locks import LockHolder, LockWaiter
+    from coordinator_sdk.protocol.sessions import SessionInfo
 
-_HANDLED_DOMAINS = ("locks", "elections", "semaphores", "groups", "jobs", "schedules")
-"""Domains with code of their own here; grants of any other are only named."""
+_Holds = set[tuple[str, str]]
+"""The domain and name of everything that a host holds or awaits in one namespace."""
+_MOVED_DOMAINS = ("services", "locks", "elections")
+_PARTLY_SEEN = (
+    "only your own sessions are certain to be visible without the permission session:read"
+)
 REASON = "host is drained"
 """The status reason of drained instances, by which `drain --off` finds them again."""
 WITHIN_MAX = 3600
 """The longest time that a holder can be given to leave, in seconds."""
-DRAINED_DOMAINS = ("services", *GRANT_DOMAINS)
 POLL_SECONDS = 0.25
 GRACE_SECONDS = 2.0
 """How long the command keeps waiting after the holders' deadline, for their replacement."""
@@ -48,8 +54,9 @@ def add(command_set: CommandSet) -> None:
     parser = command_set.command("drain", drain, "<host>", summary)
     parser.epilog = (
         "Hosts are named as in `coordctl session ls`. Locks and leaderships without a waiter on "
-        "another host cannot be moved, nor can permits, group memberships and runs: the command "
-        "lists what is left, and fails."
+        "another host cannot be moved, nor can permits, group memberships, runs and messages in "
+        "flight: the command lists what is left, and fails. It also fails if you may not see "
+        "everything on the host."
     )
     _add_flags(parser)
     parser.add_argument("--off", action="store_true", help="send traffic to its services again")
@@ -95,32 +102,56 @@ async def drain(context: Context) -> None:
                 )
             ids = {session.session for session in sessions}
             left = []
-            # Each hold is "domain/namespace/name".
-            holds = {held for session in sessions for held in session.holds}
-            for name in sorted({held.split("/")[1] for held in holds}):
+            for name, holds in sorted(_holds_by_namespace(sessions).items()):
                 if name not in drains:
                     namespaced = replace(context, namespace=name).client()
                     drains[name] = _Drain(
                         context, host, await stack.enter_async_context(namespaced)
                     )
                 left += await drains[name].step(ids, holds, deadline - time.monotonic())
-            if not left and not context.flags.off:
-                for held in sorted(holds):
-                    left += await drains[held.split("/")[1]].hidden(held)
             return left
 
+        sees_all = await _may_see_all_sessions(client)
         within = context.flags.within
         deadline = time.monotonic() + within
         left = await poll()
         if context.flags.off:
-            output.answer(context, {"host": host, "drained": False}, f"{shown} has traffic again")
+            line = f"{shown} has traffic again" + ("" if sees_all else f"; {_PARTLY_SEEN}")
+            output.answer(context, {"host": host, "drained": False}, line)
             return
         while left and time.monotonic() < deadline + GRACE_SECONDS:
             await asyncio.sleep(POLL_SECONDS)
             left = await poll()
+    if not sees_all:
+        left.append(_PARTLY_SEEN)
     if left:
-        raise CommandError(f"{shown} cannot be stopped yet: {'; '.join(left)}")
+        raise CommandError(output.clean(f"{host} cannot be stopped yet: {'; '.join(left)}"))
     output.answer(context, {"host": host, "drained": True}, f"{shown} can be stopped")
+
+
+async def _may_see_all_sessions(client: Client) -> bool:
+    """Return whether the list of sessions hides nothing from this user."""
+    identity = await client.auth.whoami()
+    rights = Rights(domains=identity.domains, is_root=ROOT in identity.roles)
+    return not identity.enabled or rights.may_all("session:read", "", "")
+
+
+def _holds_by_namespace(sessions: Iterable[SessionInfo]) -> dict[str, _Holds]:
+    """Split each ``domain/namespace/name``, of which the last two may contain slashes.
+
+    A text that can be split in several ways is listed under each of them. That is the case for
+    every slash if the member is of an older release, which does not report the namespaces.
+    """
+    holds: dict[str, _Holds] = defaultdict(set)
+    for session in sessions:
+        for held in session.holds:
+            domain, *parts = held.split("/")
+            for at in range(1, len(parts)):
+                namespace, name = "/".join(parts[:at]), "/".join(parts[at:])
+                is_possible = namespace in session.namespaces or not session.namespaces
+                if namespace and name and is_possible:
+                    holds[namespace].add((domain, name))
+    return holds
 
 
 class _Drain:
@@ -129,6 +160,7 @@ class _Drain:
     def __init__(self, context: Context, host: str, client: Client) -> None:
         self._host = host
         self._client = client
+        self._sessions: set[int] = set()
         self._is_undoing = context.flags.off
         self._is_json = context.is_json
         self._asked_holders: set[tuple[object, str, int]] = set()
@@ -140,52 +172,53 @@ class _Drain:
         if not self._is_json:
             output.say(output.clean(line))
 
-    async def step(self, sessions: set[int], holds: set[str], seconds_left: float) -> list[str]:
+    async def step(self, sessions: set[int], holds: _Holds, seconds_left: float) -> list[str]:
         """Move what can be moved; return descriptions of what the host still has.
 
         Args:
             sessions: The ids of the host's sessions.
-            holds: What those sessions hold, as in `SessionInfo.holds`.
+            holds: What those sessions hold or await in this namespace.
             seconds_left: How long holders have to leave.
         """
+        self._sessions = sessions
+        domains, left = {domain for domain, _ in holds}, []
         if self._is_undoing:
-            await self._set_status(sessions, [DRAINING], PASSING, "")
+            if "services" in domains:
+                await self._set_status([DRAINING], PASSING, "")
             return []
-        await self._set_status(sessions, [PASSING, WARNING], DRAINING, self._reason)
-        return [
-            *await self._hand_over(seconds_left),
-            *[left async for left in self._unmovable(holds)],
-        ]
+        if "services" in domains:
+            await self._set_status([PASSING, WARNING], DRAINING, self._reason)
+        if "locks" in domains:
+            left += await self._hand_over_locks(seconds_left)
+        if "elections" in domains:
+            left += await self._hand_over_leaderships(seconds_left)
+        for domain, name in sorted(holds):
+            if domain not in _MOVED_DOMAINS:
+                left += await self._inspect(domain, name)
+        if not left:  # These reads are many, and matter only for the final answer.
+            for domain, name in sorted(holds):
+                if domain in _MOVED_DOMAINS:
+                    left += await self._inspect(domain, name)
+        return left
 
-    async def hidden(self, held: str) -> list[str]:
-        """Report a hold of the host that the user has no permission to see.
-
-        Listings omit it, so the host may still hold it.
-        """
-        domain, _, name = held.split("/", 2)
-        if domain not in DRAINED_DOMAINS:
-            return []
+    async def _inspect(self, domain: str, name: str) -> list[str]:
+        """Describe what the host has of one object, or that the user may not see it."""
         try:
-            if domain == "services":
-                await self._client.services.discover(name)
-            else:
-                await getattr(self._client, domain).get(name)
+            found = await self._describe(domain, name)
         except PermissionDenied:
             return [f"you lack permission to see what it holds in {domain} {name}"]
         except NotFound:
-            pass
-        return []
+            return []
+        return [found] if found else []
 
-    async def _set_status(
-        self, sessions: set[int], statuses: list[str], status: str, reason: str
-    ) -> None:
+    async def _set_status(self, statuses: list[str], status: str, reason: str) -> None:
         services = self._client.services
         for summary in await services.list():
             if not any(summary.statuses.get(status) for status in statuses):
                 continue
             instances = await services.discover(summary.service, statuses=statuses)
             for instance in instances:
-                if instance.session in sessions and self._may_change(instance):
+                if instance.session in self._sessions and self._may_change(instance):
                     with suppress(NotFound):
                         await services.set_status(
                             instance.service, instance.instance, status, reason
@@ -196,9 +229,9 @@ class _Drain:
         """Return False for an instance that is draining for another reason."""
         return instance.status != DRAINING or instance.status_reason.startswith(REASON)
 
-    async def _hand_over(self, seconds_left: float) -> list[str]:
+    async def _hand_over_locks(self, seconds_left: float) -> list[str]:
         """Ask the holders on the host to leave, each once; return what they still hold."""
-        locks, elections, left = self._client.locks, self._client.elections, []
+        locks, left = self._client.locks, []
         for lock in await locks.list():
             if lock.shared:
                 if any(map(self._is_here, lock.holders)):
@@ -209,6 +242,11 @@ class _Drain:
                 await self._ask_to_leave(locks, lock.name, lock.holder, queue, seconds_left)
             elif lock.waiting and lock.holder is not None and lock.holder.asked_to_leave:
                 left += self._as_successor(f"lock {lock.name}", (await locks.get(lock.name)).queue)
+        return left
+
+    async def _hand_over_leaderships(self, seconds_left: float) -> list[str]:
+        """Ask the leaders on the host to leave, each once; return what they still lead."""
+        elections, left = self._client.elections, []
         for election in await elections.list():
             if self._is_here(election.leader):
                 name = election.name
@@ -260,25 +298,40 @@ class _Drain:
             self._asked_holders.add(request)
             self._say(f"{name}: {hosts[0]} will take over")
 
-    async def _unmovable(self, holds: set[str]) -> AsyncIterator[str]:
-        """Yield what only the process itself can end: permits, group memberships and runs."""
+    async def _describe(self, domain: str, name: str) -> str:
+        """Describe what the host has of one object; empty if it only waits for it.
+
+        Listings silently omit what the user may not see, so each object is read by its name.
+        """
         client, host = self._client, self._host
-        for semaphore in await client.semaphores.list():
-            if f"semaphores/{client.namespace}/{semaphore.name}" not in holds:
-                continue  # Otherwise each poll would fetch every semaphore of the cluster.
-            holders = (await client.semaphores.get(semaphore.name)).holders
-            if any(holder.host == host for holder in holders):
-                yield f"it has permits of semaphore {semaphore.name}"
-        for group in await client.groups.list():
-            if f"groups/{client.namespace}/{group.name}" in holds:
-                yield f"it is in group {group.name}"
-        for job in await client.jobs.list():
-            if job.runner is not None and job.runner.host == host:
-                yield f"it runs job {job.name}"
-        for schedule in await client.schedules.list():
-            if any(run.state == RUNNING and run.host == host for run in schedule.runs):
-                yield f"it runs schedule {schedule.name}"
-        for hold in sorted(holds):
-            domain, _, name = hold.partition(f"/{client.namespace}/")
-            if domain in GRANT_DOMAINS and domain not in _HANDLED_DOMAINS:
-                yield f"it holds or awaits {name} of {domain}"
+        match domain:
+            case "services":
+                instances = await client.services.discover(name, statuses=[PASSING, WARNING])
+                is_serving = any(instance.session in self._sessions for instance in instances)
+                return f"it serves {name}" if is_serving else ""
+            case "locks":
+                holders = (await client.locks.get(name)).holders
+                return f"it holds lock {name}" if any(map(self._is_here, holders)) else ""
+            case "elections":
+                leader = (await client.elections.get(name)).leader
+                return f"it leads {name}" if self._is_here(leader) else ""
+            case "semaphores":
+                semaphore = await client.semaphores.get(name)
+                if any(holder.host == host for holder in semaphore.holders):
+                    return f"it has permits of semaphore {name}"
+                if sum(holder.permits for holder in semaphore.holders) < semaphore.taken:
+                    return f"it has or awaits permits of semaphore {name}"  # Not all are listed.
+                return ""
+            case "jobs":
+                runner = (await client.jobs.get(name)).runner
+                return f"it runs job {name}" if runner is not None and runner.host == host else ""
+            case "schedules":
+                runs = (await client.schedules.get(name)).runs
+                is_running = any(run.state == RUNNING and run.host == host for run in runs)
+                return f"it runs schedule {name}" if is_running else ""
+            case "groups":
+                return f"it is in group {name}"
+            case "consumers":
+                return f"it has messages of consumer group {name} in flight"
+            case _:
+                return f"it holds or awaits {name} of {domain}"

@@ -52,6 +52,8 @@ class SessionInfo(Struct, array_like=True):
     metadata: dict[str, str] = {}
     holds: list[str] = []
     """What is attached to it, as ``domain/namespace/name`` strings."""
+    namespaces: list[str] = []
+    """The namespaces in ``holds``, which is ambiguous if a namespace or name contains a slash."""
 
 
 class SessionOpenResult(Struct, array_like=True):
