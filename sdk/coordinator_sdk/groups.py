@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ._base.arguments import Duration, check_timeout, check_ttl
 from ._base.unused_warnings import warn_if_unused
 from ._grants.member import GroupMember
 from ._grants.queries import Grants
@@ -41,8 +42,8 @@ class Groups(Grants[GroupInfo]):
         name: str,
         *,
         size: int = 0,
-        timeout: float | None = None,
-        ttl: float = DEFAULT_TTL,
+        timeout: Duration | None = None,
+        ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,
@@ -61,7 +62,8 @@ class Groups(Grants[GroupInfo]):
                 wait in reserve to replace those that leave. All programs must pass the same value,
                 or `LimitDiffers` is raised. With 0 the group has any size, and every join or leave
                 starts a new generation.
-            timeout: Maximum seconds to wait until the group is complete; None to wait forever.
+            timeout: How long to wait until the group is complete; 0 asks the cluster once, and None
+                waits forever.
             ttl: Seconds after which the cluster removes an unresponsive member.
             owner: Name of the member within the session; by default unique to this object.
             reason: Why it joins; shown to operators.
@@ -74,11 +76,13 @@ class Groups(Grants[GroupInfo]):
             InvalidRequest: ``size`` is out of range.
         """
         check_size(size)
-        member = GroupMember(self, name, timeout, ttl, owner, session)
+        member = GroupMember(self, name, check_timeout(timeout), check_ttl(ttl), owner, session)
         member._wanted_size, member._reason = size, reason
         return warn_if_unused(member)
 
-    def share(self, name: str, parts: int, *, ttl: float = DEFAULT_TTL, reason: str = "") -> Share:
+    def share(
+        self, name: str, parts: int, *, ttl: Duration = DEFAULT_TTL, reason: str = ""
+    ) -> Share:
         """Divide numbered parts, such as shards, among all processes that call this.
 
         Example::
@@ -108,9 +112,11 @@ class Groups(Grants[GroupInfo]):
             InvalidRequest: ``parts`` is out of range.
         """
         check_parts(parts or -1)  # The protocol allows 0, for a group without parts.
-        return warn_if_unused(Share(self, name, parts, ttl, reason))
+        return warn_if_unused(Share(self, name, parts, check_ttl(ttl), reason))
 
-    def latch(self, name: str, parties: int | Iterable[str]) -> Latch:
+    def latch(
+        self, name: str, parties: int | Iterable[str], *, expire_after: Duration | None = None
+    ) -> Latch:
         """Create a latch, a gate that opens for good once all parties arrive; nothing is sent yet.
 
         Example::
@@ -120,15 +126,17 @@ class Groups(Grants[GroupInfo]):
             await warm.wait()  # all three are
 
         Args:
-            name: Name of the latch. It stays open until `Latches.reset`, so use a new name for each
+            name: Name of the latch. It stays open until it is removed, so use a new name for each
                 occasion, such as ``warm/2026-12``.
             parties: The number of parties, or their names, so that you can see who is missing. All
                 programs must pass the same value, or `LimitDiffers` is raised.
+            expire_after: The cluster removes the latch this long after its last arrival, open or
+                not. By default it is kept until `Latches.remove`.
 
         Raises:
-            InvalidRequest: ``parties`` is invalid.
+            InvalidRequest: ``parties`` or ``expire_after`` is invalid.
         """
-        return Latch(self, name, parties)
+        return Latch(self, name, parties, expire_after)
 
     async def remove(self, name: str, ticket: str, reason: str) -> GroupResult:
         """Remove a member, such as one that hangs, from its group; it is notified at once.

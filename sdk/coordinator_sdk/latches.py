@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from ._base.arguments import check_timeout, to_str_list
+from ._base.arguments import Duration, check_seconds, check_timeout, to_milliseconds, to_str_list
 from ._connection.process import process_facts
 from ._grants.queries import Grants
-from ._parts.timeouts import NO_TIMEOUT
+from ._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ._streaming.callback_stream import wait_for_item
-from .errors import AcquireTimeout
+from .errors import AcquireTimeout, UpgradeNeeded
 from .protocol.latches import (
+    EXPIRING_LATCHES,
     LatchArrive,
     LatchArriveResult,
     LatchFollow,
@@ -48,7 +49,13 @@ class Latch:
     count: int
     parties: list[str]
 
-    def __init__(self, part: ClientPart, name: str, parties: int | Iterable[str]) -> None:
+    def __init__(
+        self,
+        part: ClientPart,
+        name: str,
+        parties: int | Iterable[str],
+        expire_after: Duration | None = None,
+    ) -> None:
         if isinstance(parties, int) and not isinstance(parties, bool):
             self.count, self.parties = parties, list[str]()
         else:
@@ -57,6 +64,10 @@ class Latch:
         check_latch(self.count, self.parties)
         self.name = name
         self._part = part
+        self._expire_after_ms = 0
+        if expire_after is not None:
+            seconds = check_seconds(expire_after, "expire_after")
+            self._expire_after_ms = to_milliseconds(seconds, "expire_after")
 
     async def arrive(self, party: str | None = None) -> LatchArriveResult:
         """Report that this process is ready. A party that arrives twice counts once.
@@ -71,40 +82,60 @@ class Latch:
         Raises:
             LimitDiffers: The latch was declared with another count or other parties.
             InvalidRequest: The latch has named parties, and this is not one of them.
+            UpgradeNeeded: ``expire_after`` is set, and a member runs a release without it.
         """
+        hello = self._part._link.hello
+        if self._expire_after_ms and hello is not None and EXPIRING_LATCHES not in hello.features:
+            raise UpgradeNeeded(  # It would keep the latch forever.
+                f"expire_after: member {hello.member_name} has to be upgraded first",
+                members=[hello.member_name],
+            )
         if party is None:
             _, host, pid = process_facts()
             party = f"{host}#{pid}"
         namespace = self._part._namespace
-        request = LatchArrive(namespace, self.name, party, self.count, self.parties)
+        request = LatchArrive(
+            namespace, self.name, party, self.count, self.parties, self._expire_after_ms
+        )
         return await self._part._link.call(request)
 
-    async def wait(self, *, timeout: float | None = None) -> None:
+    async def wait(self, *, timeout: Duration | None = None) -> None:
         """Wait until the latch is open; return at once if it already is.
 
         A waiter is released when the latch opens, even if it is reset right afterwards.
 
         Args:
-            timeout: Maximum seconds to wait.
+            timeout: How long to wait; 0 asks the cluster once.
 
         Raises:
             AcquireTimeout: Some parties are still missing; see ``coordctl latch show``.
             LimitDiffers: The latch was declared with another count or other parties.
         """
-        check_timeout(timeout)
+        timeout = check_timeout(timeout)
+        deadline = deadline_after(timeout)
         self._part._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
         request = LatchFollow(self._part._namespace, self.name, self.count, self.parties)
         first: LatchState | None = None
 
         def has_opened(state: LatchState) -> bool:
             nonlocal first
-            first = first or state
+            if first is None:
+                first = state
+                left = seconds_until(deadline)
+                if left is not None and not state.is_open and not limit.expired():
+                    limit.reschedule(self._part._link.loop.time() + left)
             return state.is_open or state.opened > first.opened  # or it opened, and was reset
 
         try:
-            async with asyncio.timeout(timeout):
+            # The timeout applies only once the cluster has answered that the latch is closed.
+            async with asyncio.timeout(
+                timeout if timeout is None else timeout + GRACE_SECONDS
+            ) as limit:
                 await wait_for_item(self._part._link, request, has_opened)
         except TimeoutError:
+            if first is None:
+                message = f"latch {self.name!r}: no answer came from the cluster"
+                raise AcquireTimeout(message, name=self.name) from None
             raise AcquireTimeout(
                 f"latch {self.name!r}: not all {self.count} have arrived within {timeout:g} s; "
                 f"`coordctl latch show {self.name}` lists the arrivals",
@@ -116,7 +147,7 @@ class Latch:
 
 
 class Latches(Grants[LatchInfo]):
-    """Inspect and reset latches; `Client.latches`.
+    """Inspect, reset and remove latches; `Client.latches`.
 
     Latches are created with `Groups.latch`.
     """
@@ -128,8 +159,6 @@ class Latches(Grants[LatchInfo]):
     async def reset(self, name: str) -> LatchResult:
         """Clear the arrivals: the latch is closed again, and can be reused with another count.
 
-        The cluster keeps a latch until it is reset.
-
         Args:
             name: Name of the latch.
 
@@ -137,6 +166,14 @@ class Latches(Grants[LatchInfo]):
             A result whose ``changed`` is false if no party had arrived.
         """
         return await self._link.call(LatchReset(self._namespace, name))
+
+    async def remove(self, name: str) -> LatchResult:
+        """Remove a latch with its arrivals; the next arrival creates it anew, as after `reset`.
+
+        Returns:
+            A result whose ``changed`` is false if there was no such latch.
+        """
+        return await self.reset(name)
 
 
 # Names of earlier releases, which programs may still use.

@@ -27,9 +27,13 @@ def add(command_set: CommandSet) -> None:
         "arrive", arrive, f"{usage} [party]", "record that a party has arrived"
     )
     arriving.epilog = "The party is this host by default. A party that arrives twice counts once."
+    arriving.add_argument(
+        "--expire-after", type=seconds, help="remove the latch this long after its last arrival"
+    )
     waiting = group.command("wait", wait, usage, "wait until all have arrived")
     waiting.add_argument("--timeout", type=seconds, help="how long to wait; forever by default")
     group.command("reset", reset, "<name>", "clear the arrivals, which closes the latch")
+    group.command("rm", remove, "<name>", "remove a latch with its arrivals")
 
 
 def _row(info: LatchInfo) -> tuple[object, ...]:
@@ -62,7 +66,8 @@ async def arrive(context: Context) -> None:
     usage = "latch arrive takes a name, a count or party names, and optionally the party"
     name, parties, *party = context.arguments(2, 3, usage)
     async with context.client() as client:
-        latch = client.groups.latch(name, _parties(parties))
+        expire_after = context.flags.expire_after
+        latch = client.groups.latch(name, _parties(parties), expire_after=expire_after)
         result = await latch.arrive(party[0] if party else process_facts()[1])  # The host.
     line = f"{output.clean(name)}: {result.arrived} of {result.count} have arrived"
     output.answer(context, result, line)
@@ -82,4 +87,13 @@ async def reset(context: Context) -> None:
     async with context.client() as client:
         result = await client.latches.reset(name)
     line = "closed again" if result.changed else "nobody had arrived"
+    output.answer(context, result, f"{output.clean(name)}: {line}")
+
+
+async def remove(context: Context) -> None:
+    """Remove a latch."""
+    [name] = context.arguments(1, 1, "latch rm takes the name of a latch")
+    async with context.client() as client:
+        result = await client.latches.remove(name)
+    line = "removed" if result.changed else "nobody had arrived"
     output.answer(context, result, f"{output.clean(name)}: {line}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.api.checks import check_name
+from coordinator.api.checks import TTL_MS_MAX, check_between, check_name
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
 from coordinator.api.reading import KeyRange, NowView, View
@@ -34,6 +34,7 @@ def _check_arrive(request: LatchArrive) -> None:
     for number, party in enumerate(request.parties):
         check_name(f"parties[{number}]", party)
     check_name("party", request.party)
+    check_between("expire_after_ms", request.expire_after_ms, 0, TTL_MS_MAX)
     if request.parties and request.party not in request.parties:
         raise invalid(
             "party",
@@ -85,6 +86,7 @@ API = DomainApi(
                 descriptions={
                     "count": "Number of arrivals that open the latch; all callers must agree.",
                     "parties": "Names of the parties that must arrive; any name counts if omitted.",
+                    "expire_after_ms": "Removes the latch this long after its last arrival.",
                 },
             ),
         ),

@@ -13,6 +13,7 @@ from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.permissions.rules import allowed, listing
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.latches import (
+    COUNT_MAX,
     LatchArrive,
     LatchArriveResult,
     LatchFollow,
@@ -48,8 +49,13 @@ def apply_arrive(txn: DomainTxn, command: LatchArrive) -> LatchArriveResult:
     txn.put(model.count_key(namespace, name), model.encode(arrived))
     if arrived == latch.count:
         latch.is_open, latch.opened = True, txn.revision
-    if arrived in (1, latch.count):  # Waiters watch this record: write it only twice.
-        txn.put(model.latch_key(namespace, name), model.encode(latch))
+    has_new_expiry = command.expire_after_ms not in (0, latch.expire_after_ms)
+    if has_new_expiry:
+        latch.expire_after_ms = command.expire_after_ms
+    if arrived in (1, latch.count) or has_new_expiry:  # Waiters watch it: write it rarely.
+        txn.put(model.latch_key(namespace, name), model.encode_latch(latch))
+    if latch.expire_after_ms:
+        txn.set_timer(model.latch_key(namespace, name), latch.expire_after_ms)
     return LatchArriveResult(txn.revision, arrived, latch.count)
 
 
@@ -63,22 +69,29 @@ def apply_reset(txn: DomainTxn, command: LatchReset) -> LatchResult:
         txn.delete(record.key)
     txn.delete(model.count_key(namespace, name))
     key = model.latch_key(namespace, name)
-    txn.put(key, model.encode(latch.after_reset()))
+    txn.put(key, model.encode_latch(latch.after_reset()))
     txn.set_timer(key, OPENING_KEPT_MS)
     return LatchResult(txn.revision)
 
 
 def on_timer(txn: DomainTxn, key: bytes) -> None:
-    """Delete the record of a latch that was reset, unless it is in use again."""
+    """Reset a latch that has expired, or delete the record that a reset has left."""
     record = txn.get(key)
-    if record is not None and not model.decode_latch(record.value).count:
+    if record is None:
+        return
+    latch = model.decode_latch(record.value)
+    if not latch.count:
         txn.delete(key)
+    elif latch.expire_after_ms:
+        namespace, _, _, name = map(str, systemkey.unpack(key))
+        apply_reset(txn, LatchReset(namespace, name))
 
 
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
-    """Restart the deletion timer of a latch that a restore has brought back."""
+    """Restart the timer of a latch that a restore has brought back."""
     if systemkey.unpack(record.key)[2] == "latch":
-        txn.set_timer(record.key, OPENING_KEPT_MS)
+        expire_after_ms = model.decode_latch(record.value).expire_after_ms
+        txn.set_timer(record.key, expire_after_ms or OPENING_KEPT_MS)
 
 
 DOMAIN = Domain(
@@ -96,4 +109,5 @@ DOMAIN = Domain(
     },
     on_timer=on_timer,
     on_return=on_return,
+    timer_work={"latch": COUNT_MAX},
 )

@@ -18,6 +18,7 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.wire import systemkey
+from coordinator.wire.records import record_encoder
 from coordinator_sdk.errors import LimitDiffers
 from coordinator_sdk.protocol.latches import LatchArrival, LatchInfo, LatchList, LatchState
 
@@ -37,12 +38,14 @@ class LatchRecord(Struct, array_like=True):
         parties: The names of those that have to arrive, sorted; empty if anybody may.
         is_open: Whether all have arrived.
         opened: The revision at which it last opened, even if it was reset since.
+        expire_after_ms: How long it is kept after its last arrival; 0 for no limit.
     """
 
     count: int = 0
     parties: list[str] = []
     is_open: bool = False
     opened: int = 0
+    expire_after_ms: int = 0
 
     def after_reset(self) -> LatchRecord:
         """Return the record that is left after a reset."""
@@ -56,6 +59,7 @@ class Arrival(Struct, array_like=True):
 
 
 encode = msgspec.msgpack.Encoder().encode
+encode_latch = record_encoder(LatchRecord, 4)
 decode_latch = msgspec.msgpack.Decoder(LatchRecord).decode
 decode_count = msgspec.msgpack.Decoder(int).decode
 decode_arrival = msgspec.msgpack.Decoder(Arrival).decode
@@ -169,4 +173,6 @@ def latch_list(records: ListableRecords, request: LatchList) -> Iterator[list[La
 
 def _summary(records: Records, namespace: str, name: str, latch: LatchRecord) -> LatchInfo:
     opened = latch.opened if latch.is_open else 0
-    return LatchInfo(namespace, name, latch.count, arrived(records, namespace, name), opened)
+    info = LatchInfo(namespace, name, latch.count, arrived(records, namespace, name), opened)
+    info.expire_after_ms = latch.expire_after_ms
+    return info

@@ -34,9 +34,10 @@ from coordinator_sdk.protocol.cluster import (
     Hello,
     HelloResult,
 )
+from coordinator_sdk.protocol.latches import EXPIRING_LATCHES
 from coordinator_sdk.protocol.locks import SHARED_LOCKS
 from coordinator_sdk.protocol.services import ONE_INSTANCE, PROBING, PROGRESS
-from coordinator_sdk.protocol.topics import SELECTING
+from coordinator_sdk.protocol.topics import RESUMING, SELECTING
 
 if TYPE_CHECKING:
     from websockets.server import ServerProtocol
@@ -51,7 +52,8 @@ NO_SPACE_RETRY_SECONDS = 1.0
 """Delay before a registration that failed for lack of space is retried."""
 FEATURES = [
     *("batch", "credit", "guard", "ticket"),
-    *(ONE_INSTANCE, PROBING, PROGRESS, SELECTING, SHARED_LOCKS),
+    *(ONE_INSTANCE, PROBING, PROGRESS, RESUMING, SELECTING, SHARED_LOCKS),
+    EXPIRING_LATCHES,
     *CLIENT_FEATURES,
 ]
 """The features that this member announces to clients."""

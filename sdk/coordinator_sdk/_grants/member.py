@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from .._base.arguments import check_timeout
-from .._parts.timeouts import NO_TIMEOUT, deadline_after, seconds_until
+from .._base.arguments import Duration, check_timeout
+from .._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from .._streaming.callback_stream import CallbackStream
 from ..errors import (
     AcquireTimeout,
@@ -83,6 +83,7 @@ class GroupMember(Grant):
         self._stream_error: Exception | None = None
         self._arrival: GroupArrive | None = None
         self._arrival_error: BaseException | None = None
+        self._is_arrival_answered = False
         self._waiters: list[asyncio.Future[None]] = []
 
     def check(self) -> None:
@@ -97,7 +98,7 @@ class GroupMember(Grant):
         if self.changed.is_set():
             raise self._changed_error()
 
-    async def barrier(self, name: str = "", *, timeout: float | None = None) -> None:
+    async def barrier(self, name: str = "", *, timeout: Duration | None = None) -> None:
         """Wait until all members have reached this barrier.
 
         Example::
@@ -111,8 +112,8 @@ class GroupMember(Grant):
 
         Args:
             name: All members must pass the same name; this detects members that are out of step.
-            timeout: Maximum seconds to wait. A member that times out still counts as arrived, and
-                can resume waiting with the same call.
+            timeout: How long to wait; 0 asks the cluster once. A member that times out still counts
+                as arrived, and can resume waiting with the same call.
 
         Raises:
             GenerationChanged: A member joined or left before all had arrived.
@@ -120,7 +121,7 @@ class GroupMember(Grant):
             Conflict: The others wait at a barrier with another name.
             WouldDeadlock: Another task is already waiting at a barrier with this member.
         """
-        check_timeout(timeout)
+        timeout = check_timeout(timeout)
         if not self.held or self._session is None:
             super().check()
         if self._is_at_barrier:
@@ -129,8 +130,7 @@ class GroupMember(Grant):
             )
         self._is_at_barrier = True
         try:
-            async with asyncio.timeout(timeout):
-                await self._pass_barrier(name)
+            await self._pass_barrier(name, deadline_after(timeout))
         except TimeoutError:
             raise AcquireTimeout(
                 f"barrier {name!r} of group {self.name!r}: not all {self.size} members arrived "
@@ -140,7 +140,7 @@ class GroupMember(Grant):
         finally:
             self._is_at_barrier = False
 
-    async def regroup(self, *, timeout: float | None = None) -> None:
+    async def regroup(self, *, timeout: Duration | None = None) -> None:
         """Continue with the current members, waiting until there are enough of them.
 
         Example::
@@ -157,12 +157,12 @@ class GroupMember(Grant):
         unchanged.
 
         Args:
-            timeout: Maximum seconds to wait.
+            timeout: How long to wait; 0 does not wait.
 
         Raises:
             AcquireTimeout: Some members are still missing.
         """
-        check_timeout(timeout)
+        timeout = check_timeout(timeout)
         super().check()
         try:
             async with asyncio.timeout(timeout):
@@ -192,9 +192,9 @@ class GroupMember(Grant):
     def _is_blocked_by(self, held: list[Grant]) -> bool:
         return False
 
-    async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
+    async def _acquire(self, timeout: Duration | None = None, caller: object = None) -> None:
         """Join, and wait until the group is complete."""
-        timeout = self._timeout if timeout is None else timeout
+        timeout = check_timeout(self._timeout if timeout is None else timeout)
         deadline = deadline_after(timeout)
         await super()._acquire(timeout, caller)
         self._group_state, self._stream_error = GroupState(0), None
@@ -202,6 +202,7 @@ class GroupMember(Grant):
         self._state_stream = CallbackStream(follow, self._on_state, self._on_stream_error)
         self._link.open(self._state_stream, NO_TIMEOUT)
         try:
+            await self._wait_for_answer(lambda: self._group_state.revision > 0, deadline)
             async with asyncio.timeout(seconds_until(deadline)):
                 await self._wait_for_rank()
         except BaseException as error:
@@ -234,7 +235,7 @@ class GroupMember(Grant):
 
     # ------------------------------------------------------------- the barrier
 
-    async def _pass_barrier(self, name: str) -> None:
+    async def _pass_barrier(self, name: str, deadline: float | None) -> None:
         session, generation, number = self._session, self.generation, self._barriers_passed + 1
         assert session is not None
         previous = self._arrival
@@ -249,7 +250,7 @@ class GroupMember(Grant):
                 name=self.name,
                 barrier=previous.barrier,
             )
-        self._arrival_error = None
+        self._arrival_error, self._is_arrival_answered = None, False
         self._arrival = GroupArrive(
             self._namespace, self.name, session.id, self._owner, generation, number, name
         )
@@ -259,13 +260,13 @@ class GroupMember(Grant):
             state = self._group_state
             return state.passed_generation == generation and state.passed >= number
 
-        await self._wait_until(
-            lambda: (
-                has_passed()
-                or self._group_state.generation != generation
-                or bool(self._arrival_error)
-            )
-        )
+        def is_decided() -> bool:
+            has_changed = self._group_state.generation != generation
+            return has_passed() or has_changed or bool(self._arrival_error)
+
+        await self._wait_for_answer(lambda: self._is_arrival_answered or is_decided(), deadline)
+        async with asyncio.timeout(seconds_until(deadline)):
+            await self._wait_until(is_decided)
         if has_passed():
             self._barriers_passed = number
         elif self._arrival_error is not None:
@@ -279,7 +280,9 @@ class GroupMember(Grant):
         def answered(answer: asyncio.Future[GroupState]) -> None:
             error = None if answer.cancelled() else answer.exception()
             if error is None:
+                self._is_arrival_answered |= self._arrival is arrival
                 self._on_state(answer.result())
+                self._wake()
             elif self._arrival is not arrival or isinstance(error, GenerationChanged):
                 return  # the stream reports the change
             elif isinstance(error, OutcomeUnknown) and self.held:
@@ -315,6 +318,12 @@ class GroupMember(Grant):
         else:
             self._stream_error = error
             self._wake()
+
+    async def _wait_for_answer(self, has_come: Callable[[], bool], deadline: float | None) -> None:
+        """Wait for the cluster's first answer even beyond the deadline, so that 0 tries once."""
+        left = seconds_until(deadline)
+        async with asyncio.timeout(None if left is None else left + GRACE_SECONDS):
+            await self._wait_until(has_come)
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until a condition holds, checking it after every update of the group.

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from msgspec import Struct
 
 from ..errors import InvalidRequest
@@ -10,6 +12,8 @@ from .tickets import ChangeResult, ListGrants, Named, ReadGrant
 
 COUNT_MAX = 1000
 """The most arrivals that a latch can wait for."""
+EXPIRING_LATCHES = "expiring-latches"
+"""The feature of a member that does not ignore ``expire_after_ms``."""
 
 
 def check_latch(count: int, parties: list[str]) -> None:
@@ -35,11 +39,16 @@ class LatchArrive(Named, ChangeRequest["LatchArriveResult"], tag="latches.arrive
         party: The name of the party that arrives.
         count: How many parties must arrive.
         parties: Their names; empty for any.
+        expire_after_ms: The latch is removed this long after its last arrival. 0 leaves the setting
+            unchanged; a new latch is then kept until it is removed.
     """
+
+    fields_since: ClassVar = {"expire_after_ms": 6}
 
     party: str
     count: int
     parties: list[str] = []
+    expire_after_ms: int = 0
 
 
 class LatchReset(Named, ChangeRequest["LatchResult"], tag="latches.reset"):
@@ -94,6 +103,7 @@ class LatchInfo(Struct, array_like=True):
         opened: The revision at which it opened; 0 while it is closed.
         arrivals: The arrivals, sorted by name; left out in a list of latches.
         missing: The named parties that have not arrived; left out in a list.
+        expire_after_ms: How long it is kept after its last arrival; 0 until it is removed.
     """
 
     namespace: str
@@ -103,6 +113,7 @@ class LatchInfo(Struct, array_like=True):
     opened: int = 0
     arrivals: list[LatchArrival] = []
     missing: list[str] = []
+    expire_after_ms: int = 0
 
 
 class LatchArriveResult(Struct, array_like=True):

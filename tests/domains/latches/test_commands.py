@@ -59,6 +59,21 @@ def test_a_different_party_count_is_rejected(machine: FakeMachine) -> None:
         model.state(machine, *LATCH, 2, [])
 
 
+def test_a_latch_expires_after_its_last_arrival(machine: FakeMachine) -> None:
+    """An arrival without the setting keeps it, and a latch that is created anew does not."""
+    key = model.latch_key(*LATCH)
+    machine.apply(LatchArrive(*LATCH, "a", 2, expire_after_ms=5000))
+    machine.cancel_timer(key)
+    arrive(machine, "b")
+    opened = machine.published
+    assert (machine.timers, model.show(machine, *LATCH).expire_after_ms) == ({key: 5000}, 5000)
+    machine.run_timer(key)
+    assert model.state(machine, *LATCH, 2, []) == LatchState(False, opened)
+    arrive(machine, "a")
+    machine.run_timer(key)
+    assert model.show(machine, *LATCH).arrived == 1
+
+
 def test_a_reset_clears_the_latch(machine: FakeMachine) -> None:
     """A reset clears the count and arrivals, but remembers for a while that the latch had
     opened."""
