@@ -47,6 +47,7 @@ semaphore ls
 semaphore show downloads
 semaphore why downloads
 semaphore resize downloads 5
+semaphore rm downloads
 semaphore force-release downloads 3883 --reason 'its host hangs'
 run orders --port 8001 -- uvicorn orders:app --port 8001
 service ls
@@ -76,6 +77,7 @@ consumer set billing 'orders.>' --start latest
 consumer set billing --within 2m --no-hold
 consumer ls
 consumer show billing
+consumer in-flight billing
 consumer dead billing
 consumer rewind billing --since 1h
 consumer replay billing
@@ -111,6 +113,7 @@ limit ls
 limit show mails
 limit take mails 1 --rate 100 --per 60s
 limit set mails 200 --per 60s
+limit rm mails
 config ls
 config get shop
 config put shop shop.toml --reason 'more retries'

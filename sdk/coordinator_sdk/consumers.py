@@ -14,7 +14,7 @@ from ._topics.received import ReceivedMessage
 from ._topics.settings import ACK_WITHIN_MS as ACK_WITHIN_MS
 from ._topics.settings import TRIES as TRIES
 from ._topics.settings import group_settings as group_settings
-from ._topics.settings import start_position
+from ._topics.settings import set_group, start_position
 from .protocol.consumers import (
     ConsumerGroupGet,
     ConsumerGroupInfo,
@@ -29,11 +29,17 @@ from .protocol.consumers import (
     DeadLetterDrop,
     DeadLetterList,
     DeadLetterReplay,
+    InFlightList,
+    InFlightMessage,
+    OldestWaiting,
+    OldestWaitingGet,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from datetime import datetime, timedelta
+
+    from ._base.arguments import Duration
 
 
 __all__ = ["Consumers", "Consumer", "ReceivedMessage"]
@@ -42,7 +48,7 @@ LETTERS_PER_REQUEST = 100
 
 
 class Consumers(Grants[ConsumerGroupInfo]):
-    """Administer consumer groups; `Client.consumers`. Members join with `Topics.consume`."""
+    """Administer consumer groups; `Client.consumers`. Consumers join with `Topics.consume`."""
 
     _kind = "groups"
     _get_request = ConsumerGroupGet
@@ -53,26 +59,29 @@ class Consumers(Grants[ConsumerGroupInfo]):
         name: str,
         pattern: str | None = None,
         *,
-        ack_within: float | None = None,
+        ack_within: Duration | None = None,
         tries: int | None = None,
         start: Literal["earliest", "latest"] = "earliest",
         ordered_by: str | None = None,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
     ) -> ConsumerGroupSetResult:
-        """Create a group before it has members, or change its settings.
+        """Create a group before it has consumers, or change its settings.
 
         Example::
 
             await client.consumers.set("billing", "orders.>", start="latest")
             await client.consumers.set("billing", hold=False)
 
-        Omitted settings keep their values. Changes apply to the members at once.
+        Omitted settings keep their values. Changes apply to the consumers at once.
 
         Args:
             name: Name of the group.
-            pattern: Name or pattern of its topics; required for a new group.
+            pattern: Name or pattern of its topics; required for a new group. It replaces the
+                patterns of consumers that are no longer running.
             ack_within: See `Topics.consume`.
             tries: See `Topics.consume`.
             start: See `Topics.consume`.
@@ -80,6 +89,8 @@ class Consumers(Grants[ConsumerGroupInfo]):
             since: See `Topics.consume`.
             headers: See `Topics.consume`; empty for all messages.
             hold: See `Topics.consume`.
+            backoff: See `Topics.consume`.
+            backoff_max: See `Topics.consume`.
 
         Returns:
             The settings, with a description of what changed if the group already existed.
@@ -99,8 +110,10 @@ class Consumers(Grants[ConsumerGroupInfo]):
             since=since,
             headers=headers,
             hold=hold,
+            backoff=backoff,
+            backoff_max=backoff_max,
         )
-        return await self._link.call(settings)
+        return await set_group(self._link, settings)
 
     async def positions(self, name: str) -> list[ConsumerPosition]:
         """Read a group's progress in each topic that it has messages from.
@@ -113,6 +126,30 @@ class Consumers(Grants[ConsumerGroupInfo]):
         """
         request = ConsumerPositionList(self._namespace, name)
         return await fetch_all_pages(self._link, request, "positions")
+
+    async def in_flight(self, name: str) -> list[InFlightMessage]:
+        """List the messages that a group's consumers hold, with their hosts and start times.
+
+        Args:
+            name: Name of the group.
+
+        Raises:
+            NotFound: There is no such group.
+        """
+        request = InFlightList(self._namespace, name)
+        return await fetch_all_pages(self._link, request, "messages")
+
+    async def oldest_waiting(self, name: str) -> OldestWaiting | None:
+        """Return the oldest message that is unread or awaits redelivery; None if none does.
+
+        Args:
+            name: Name of the group.
+
+        Raises:
+            NotFound: There is no such group.
+        """
+        oldest = await self._link.call(OldestWaitingGet(self._namespace, name))
+        return oldest if oldest.topic else None
 
     async def dead_letters(self, name: str) -> list[DeadLetter]:
         """List a group's dead letters: the messages that could not be handled, with the reasons.
@@ -183,7 +220,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
 
             await client.consumers.rewind("billing", since=timedelta(hours=1))
 
-        Its members keep running, but lose the messages that they hold: others may get those
+        Its consumers keep running, but lose the messages that they hold: others may get those
         meanwhile, and the writes attached to them are refused.
 
         Args:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
+from functools import partial
 from typing import TYPE_CHECKING, Literal
+
+from msgspec import UNSET, UnsetType
 
 from ._base.arguments import (
     Bytes,
+    Duration,
     Guarding,
     check_non_negative_int,
     since_ms,
@@ -19,12 +23,14 @@ from ._base.unused_warnings import warn_if_unused
 from ._connection.client_stream import CREDIT_ITEMS
 from ._grants.queries import Grants
 from ._parts.pages import fetch_all_pages
+from ._parts.timeouts import NO_TIMEOUT
+from ._streaming.messages import MessageStream
 from ._streaming.reader import Reader
-from ._streaming.streams import MessageStream
 from ._topics.handlers import HandlerCalls
 from ._topics.publishing import to_draft, to_drafts
+from ._topics.settings import DEFAULT_PREFETCH, DEFAULT_PREFETCH_BYTES, consumer_options
 from .consumers import Consumer, group_settings
-from .errors import InvalidRequest, UnknownOperation, UpgradeNeeded
+from .errors import InvalidRequest, NotFound, UnknownOperation, UpgradeNeeded
 from .protocol.publishing import (
     MessageDraft,
     PlannedMessage,
@@ -86,12 +92,29 @@ class Subscription(Reader[TopicMessage]):
         self.gaps: deque[TopicGap] = deque(maxlen=GAPS_KEPT)
         stream = MessageStream(body, gaps_allowed, credit, self.gaps.append)
         super().__init__(link, stream)
-        self._positions = stream.positions
+        self._messages = stream
+        stream.member_features = lambda: () if link.hello is None else link.hello.features
+        stream.reopen = partial(_reopen, link, stream)
 
     @property
     def positions(self) -> dict[str, int]:
-        """The last sequence received, by topic."""
-        return dict(self._positions)
+        """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
+
+        A topic whose messages have arrived but are all unread has the sequence before the first.
+        """
+        stream = self._messages
+        positions = dict(stream.positions)
+        if stream.fatal_gap is not None and not self._has_raised:
+            positions[stream.fatal_gap.topic] = stream.fatal_gap.after_sequence
+        for message in reversed(stream.items):
+            positions[message.topic] = message.sequence - 1
+        return positions
+
+
+def _reopen(link: ClusterConnection, stream: MessageStream) -> None:
+    link.close_stream(stream)
+    stream.closed = False
+    link.open(stream, NO_TIMEOUT)
 
 
 class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
@@ -114,7 +137,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         guard: Guarding | Guard | None = None,
         id: str = "",
         expected_sequence: int | None = None,
-        delay: float = 0,
+        delay: Duration = 0,
         at: datetime | None = None,
     ) -> TopicPublishResult:
         """Append one message, now or later.
@@ -132,7 +155,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 message again: it is stored once, and every call returns its sequence.
             expected_sequence: Append only if this is the topic's last sequence; 0 for a topic to
                 which nothing has been published.
-            delay: Seconds after which to publish it, up to 366 days.
+            delay: How long to wait before publishing it, up to 366 days.
             at: When to publish it, as a timezone-aware time; at once if that is in the past.
 
         Returns:
@@ -222,26 +245,47 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         self,
         topic: str,
         *,
-        max_age: float | None = None,
-        max_messages: int | None = None,
-        max_bytes: int | None = None,
+        max_age: Duration | UnsetType | None = UNSET,
+        max_messages: int | UnsetType | None = UNSET,
+        max_bytes: int | UnsetType | None = UNSET,
     ) -> TopicResult:
         """Create a topic, or change its retention. The oldest messages are removed first.
 
+        An omitted limit keeps its value, or has the default in a new topic. None resets a limit to
+        its default, and 0 removes it.
+
         Args:
             topic: Name of the topic.
-            max_age: Seconds to keep a message; 0 for no limit, None for the default of a day.
-            max_messages: Messages to keep; 0 for no limit, None for the default of 100,000.
-            max_bytes: Bytes to keep; 0 for no limit, None for the default of 256 MiB.
+            max_age: How long to keep a message; a day by default.
+            max_messages: Messages to keep; 100,000 by default.
+            max_bytes: Bytes to keep; 256 MiB by default.
         """
+        max_age_ms: int | UnsetType | None
+        if max_age is None or max_age is UNSET:
+            max_age_ms = max_age
+        else:
+            max_age_ms = to_milliseconds(max_age, "max_age")
+        limits = {"max_age_ms": max_age_ms, "max_messages": max_messages, "max_bytes": max_bytes}
+        keep = [name for name, value in limits.items() if value is UNSET]
+        if len(keep) == len(limits):
+            return await self._link.call(TopicCreate(self._namespace, topic))
         retention = Retention()
-        if max_age is not None:
-            retention.max_age_ms = to_milliseconds(max_age, "max_age")
-        if max_messages is not None:
-            retention.max_messages = max_messages
-        if max_bytes is not None:
-            retention.max_bytes = max_bytes
-        return await self._link.call(TopicCreate(self._namespace, topic, retention))
+        # Older members ignore or refuse `keep`, so the request also carries the current values.
+        current = await self._current_retention(topic) if keep else retention
+        for name, value in limits.items():
+            if value is not None:
+                setattr(retention, name, getattr(current, name) if value is UNSET else value)
+        try:
+            return await self._link.call(TopicCreate(self._namespace, topic, retention, keep))
+        except UpgradeNeeded:
+            return await self._link.call(TopicCreate(self._namespace, topic, retention))
+
+    async def _current_retention(self, topic: str) -> Retention:
+        """Return the retention of a topic, or the defaults if it does not exist."""
+        try:
+            return (await self.get(topic)).retention
+        except NotFound:
+            return Retention()
 
     async def delete(self, topic: str) -> TopicResult:
         """Delete a topic and its messages."""
@@ -279,7 +323,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 `TopicTruncated`, or ``continue`` with the oldest retained message and record the
                 gap in `Subscription.gaps`.
             name: Shown to operators.
-            credit: How many messages the server may send ahead of the reader.
+            credit: How many messages the server may send ahead of the reader. Fewer are buffered
+                if they exceed 16 MiB.
             since: Instead of ``start``: begin with the messages published at this time, or this
                 long ago.
             headers: Only messages with all of these headers; the server filters out the others.
@@ -313,16 +358,21 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         pattern: str,
         *,
         group: str,
-        ack_within: float | None = None,
+        ack_within: Duration | None = None,
         tries: int | None = None,
         start: Literal["earliest", "latest"] = "earliest",
         ordered_by: str | None = None,
-        ttl: float = DEFAULT_TTL,
+        ttl: Duration = DEFAULT_TTL,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+        time_limit: Duration | None = None,
+        prefetch: int = DEFAULT_PREFETCH,
+        prefetch_bytes: int = DEFAULT_PREFETCH_BYTES,
     ) -> Consumer:
-        """Join a consumer group, which delivers each message of its topics to one of its members.
+        """Join a consumer group, which delivers each message of its topics to one consumer.
 
         Example::
 
@@ -332,15 +382,15 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                         message.put(f"bills/{message.sequence}", b"...")
 
         A message is acknowledged at the end of its ``async with``, in the same revision as its
-        writes. It is redelivered if the body raises, if its member is lost, or if ``ack_within``
+        writes. It is redelivered if the body raises, if its consumer is lost, or if ``ack_within``
         expires. So a handler can run more than once for a message, but what it writes with
         `ReceivedMessage.put` and the like is applied once.
 
         Args:
-            pattern: Name or pattern of the topics.
-            group: Name of the group; its first member creates it. Settings that you pass below
-                apply to all members from then on, and changes are logged. Omitted settings keep the
-                group's values.
+            pattern: Name or pattern of the topics that this consumer gets.
+            group: Name of the group; its first consumer creates it. The group's settings that you
+                pass apply to all consumers from then on, and changes are logged. Omitted settings
+                keep their values.
             ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
                 Longer work calls `ReceivedMessage.extend`.
             tries: How often a message is tried before it becomes a dead letter; 5 by default.
@@ -348,12 +398,19 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 future ones.
             ordered_by: Name of a header. Messages with the same value in it are handled one after
                 another.
-            ttl: Seconds after which the messages of an unresponsive member are redelivered.
+            ttl: Seconds after which the messages of an unresponsive consumer are redelivered.
             since: Instead of ``start``: a new group begins with the messages published at this
                 time, or this long ago.
             headers: The group gets only messages with all of these headers.
             hold: Whether retention spares the messages that the group has yet to handle. If they
                 fill the topic, publishing raises `TopicFull`.
+            backoff: Seconds before a failed message is redelivered; 1 by default, 0 for no delay.
+                The delay grows fourfold with each try, and includes jitter.
+            backoff_max: The limit of that growth in seconds; 300 by default.
+            time_limit: Seconds after which this consumer cancels the handling of a message, which
+                counts as a failed try. `ReceivedMessage.extend` does not prolong it.
+            prefetch: The most messages that this consumer fetches ahead of its readers.
+            prefetch_bytes: The most bytes that it fetches at a time; one message always fits.
 
         Returns:
             An asynchronous iterator of messages, which any number of tasks can share.
@@ -369,15 +426,22 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             tries=tries,
             start=start,
             ordered_by=ordered_by,
-            ttl=ttl,
             since=since,
             headers=headers,
             hold=hold,
+            backoff=backoff,
+            backoff_max=backoff_max,
         )
-        return warn_if_unused(Consumer(self._link, self._sessions, settings, ttl))
+        options = consumer_options(ttl, time_limit, prefetch, prefetch_bytes)
+        return warn_if_unused(self._new_consumer(settings, options))
 
     async def get(
-        self, topic: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        topic: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> TopicInfo:
         """Read a topic's retention settings and size.
 
@@ -401,7 +465,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         first: int = 0,
         limit: int = 100,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> TopicReadResult:
@@ -461,7 +525,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         *,
         headers: Mapping[str, str] | None = None,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> list[TopicMessage]:
         """Read the last message of each topic that matches a pattern.
 
@@ -497,7 +561,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> list[TopicInfo]:
         """List the topics that match a pattern.
 

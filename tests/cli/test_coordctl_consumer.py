@@ -1,6 +1,7 @@
 """coordctl consumer against a real coordinator."""
 
 import json
+import signal
 from pathlib import Path
 
 import pytest
@@ -31,16 +32,16 @@ def test_a_command_consumes_messages_and_leaves_dead_letters(
     assert titles.split()[:2] == ["GROUP", "TOPICS"]
     assert row.split() == ["sales", "sold.>", "0", "0", "0", "1"]
     shown = ctl.ok("consumer", "show", "sales")
-    assert "sold.books: none to come" in shown
-    assert "busy members: 0" in shown  # those that wait for messages are not counted
+    assert "sold.books: none unread" in shown
+    assert "busy consumers: 0" in shown  # those that wait for messages are not counted
     (letter,) = json.loads(ctl.ok("consumer", "dead", "sales", "-w", "json"))
     assert letter["reason"] == "exit status 1"
-    assert ctl.ok("consumer", "replay", "sales", letter["id"]) == "1 dead letters come again\n"
+    assert ctl.ok("consumer", "replay", "sales", letter["id"]) == "1 dead letters are replayed\n"
     assert ctl.run(*run[:-1], "--count=1", "--", "false").returncode == 0
-    assert ctl.ok("consumer", "drop", "sales") == "1 dead letters are forgotten\n"
+    assert ctl.ok("consumer", "drop", "sales") == "1 dead letters are dropped\n"
     again = ctl.ok("consumer", "rewind", "sales", "--since=1h")
-    assert again == "consumer group sales begins anew\n"
-    assert "sold.books: 3 to come" in ctl.ok("consumer", "show", "sales")
+    assert again == "consumer group sales is rewound\n"
+    assert "sold.books: 3 unread" in ctl.ok("consumer", "show", "sales")
     assert ctl.ok("consumer", "rm", "sales") == "consumer group sales is removed\n"
     assert ctl.ok("consumer", "ls").splitlines()[1:] == []
     ctl.end()
@@ -79,12 +80,12 @@ def test_a_group_filters_by_header_and_holds_retention(server: CoordinatorProces
     script = 'cat; echo " from $COORD_HEADER_REGION"'
     assert ctl.ok(*run, "--count=1", "--", "sh", "-c", script) == "eu from eu\n"
     shown = ctl.ok("consumer", "show", "audit")
-    assert "only those with region=eu" in shown
-    assert "retention leaves what it has still to handle" in shown
+    assert "only messages with region=eu" in shown
+    assert "retention keeps its unhandled messages" in shown
     assert ctl.ok("consumer", "set", "audit", "--no-hold") == "hold is False and was True\n"
     assert ctl.ok("consumer", "set", "audit", "--no-hold") == "consumer group audit is unchanged\n"
     ctl.ok("consumer", "rm", "audit")
-    assert ctl.ok("consumer", "set", "audit", "audited") == "consumer group audit is there\n"
+    assert ctl.ok("consumer", "set", "audit", "audited") == "consumer group audit is created\n"
     ctl.ok("consumer", "rm", "audit")
     assert ctl.ok("topic", "rm", "audited") == "topic audited is deleted\n"
     assert ctl.run("topic", "rm", "audited").stderr == "Error: there is no topic 'audited'\n"
@@ -106,4 +107,33 @@ def test_a_slow_command_is_stopped_and_a_missing_one_reported(server: Coordinato
         assert late.returncode == 0
         assert "took longer than ack_within=1 s" in late.stderr
         assert client.consumers.remove("slow").changed
+    ctl.end()
+
+
+def test_sigterm_lets_the_command_finish(server: CoordinatorProcess, tmp_path: Path) -> None:
+    """A running command is listed as in flight. After SIGTERM it finishes, its message is
+    acknowledged, and no other one is started."""
+    ctl, gate = Ctl(f"127.0.0.1:{server.port}"), tmp_path / "gate"
+    with Client(server.url) as client:
+        client.topics.publish_many([("deployed", "")] * 2)
+        script = f"echo begun; until test -e {gate}; do sleep 0.02; done; echo finished"
+        run = ("consumer", "run", "deployed", "deployed", "--backoff=2s", "--backoff-max=1m")
+        worker = ctl.start(*run, "--prefetch=0", "--", "sh", "-c", script)
+        worker.shows("begun")
+        worker.send(signal.SIGTERM)
+        shown = json.loads(ctl.ok("consumer", "show", "deployed", "-w", "json"))
+        [held] = shown["in_flight"]
+        assert (held["sequence"], shown["oldest_waiting"]["sequence"]) == (1, 2)
+        assert (shown["backoff_ms"], shown["backoff_max_ms"]) == (2000, 60_000)
+        assert "oldest waiting message: deployed 2, age " in ctl.ok("consumer", "show", "deployed")
+        _, row = ctl.ok("consumer", "in-flight", "deployed").splitlines()
+        assert f"(pid {held['pid']})" in row
+        assert held["host"] in row
+        gate.touch()
+        worker.ends()
+        assert worker.stdout == "begun\nfinished\n"
+        group = client.consumers.get("deployed")
+        assert (group.under_way, group.waiting) == (0, 0)
+        assert client.consumers.positions("deployed")[0].behind == 1
+        client.consumers.remove("deployed")
     ctl.end()

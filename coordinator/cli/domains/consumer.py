@@ -7,17 +7,21 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
-from coordinator.cli.command import CommandSet, Context, reads
+from coordinator.cli.command import CommandSet, Context, reads, worker_flags
 from coordinator.cli.domains import listing, messages
 from coordinator.cli.domains.piped import header_variables, require_program, run_piped
 from coordinator.cli.values import integer, pairs, seconds
-from coordinator_sdk.errors import CoordinatorError, MessageLost
+from coordinator_sdk._topics.settings import DEFAULT_PREFETCH, DEFAULT_PREFETCH_BYTES
+from coordinator_sdk.errors import CoordinatorError, MessageLost, UnknownOperation
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from coordinator.cli.command import Parser
-    from coordinator_sdk.protocol.consumers import ConsumerGroupInfo, DeadLetter
+    from coordinator_sdk.protocol.consumers import ConsumerGroupInfo, DeadLetter, InFlightMessage
+
+IN_FLIGHT_SHOWN = 10
+"""The most messages in flight that ``consumer show`` prints as text."""
 
 
 def add(command_set: CommandSet) -> None:
@@ -31,15 +35,25 @@ def add(command_set: CommandSet) -> None:
         "The command gets the payload on standard input, and COORD_TOPIC, COORD_SEQUENCE, "
         "COORD_TRIES, the fencing token COORD_MESSAGE_TOKEN, and a header such as customer-id in "
         "COORD_HEADER_CUSTOMER_ID. Exit code 0 acknowledges the message; otherwise it is "
-        "redelivered, and after --tries it becomes a dead letter. Any number of workers can run."
+        "redelivered after a growing delay, and after --tries it becomes a dead letter. Any number "
+        "of workers can run. After SIGTERM, running commands may finish within --grace."
     )
     parser.add_argument("--workers", type=integer, default=1, help="concurrent commands")
     parser.add_argument("--count", type=integer, default=0, help="exit after this many messages")
+    worker_flags(parser)
+    summary = f"most messages to fetch ahead [{DEFAULT_PREFETCH}]"
+    parser.add_argument("--prefetch", type=integer, default=DEFAULT_PREFETCH, help=summary)
+    summary = f"most bytes to fetch at a time [{DEFAULT_PREFETCH_BYTES}]"
+    parser.add_argument(
+        "--prefetch-bytes", type=integer, default=DEFAULT_PREFETCH_BYTES, help=summary
+    )
     _add_settings(parser)
     summary = "create a group without workers, or change its settings"
     _add_settings(group.command("set", change, "<group> [pattern]", summary))
     listing.tabular(group.command("ls", ls, "[prefix]", "list the consumer groups"))
     reads(group.command("show", show, "<group>", "show the state and the backlog of a group"))
+    summary = "list the messages that consumers hold, with host and age"
+    listing.tabular(group.command("in-flight", in_flight, "<group>", summary))
     listing.tabular(
         group.command("dead", dead, "<group>", "list the messages that nobody could handle")
     )
@@ -57,7 +71,9 @@ def _add_settings(parser: Parser) -> None:
     """Add the flags for the settings of a group; omitted ones keep their current value."""
     add_flag = parser.add_argument
     add_flag("--tries", type=integer, help="attempts per message [5]")
-    add_flag("--within", type=seconds, help="time limit of each attempt [30s]")
+    add_flag("--within", type=seconds, help="redeliver a message not acknowledged by then [30s]")
+    add_flag("--backoff", type=seconds, help="delay before the first retry; 0 for none [1s]")
+    add_flag("--backoff-max", type=seconds, help="limit of the growing delay [5m]")
     _add_start(parser)
     add_flag("--ordered-by", metavar="HEADER", help="messages with the same value run in order")
     summary = "protect unhandled messages from retention"
@@ -84,6 +100,8 @@ def _settings(context: Context) -> dict[str, Any]:
         "since": flags.since,
         "headers": pairs(flags.header) or None,
         "hold": flags.hold,
+        "backoff": flags.backoff,
+        "backoff_max": flags.backoff_max,
     }
 
 
@@ -100,8 +118,15 @@ async def run(context: Context) -> None:
     require_program(command[0])
     left = context.flags.count or -1  # Below 0 it never reaches 0: no limit.
 
-    async with context.client() as client:
-        consumer = client.topics.consume(pattern, group=name, **_settings(context))
+    async with context.worker_client() as client:
+        consumer = client.topics.consume(
+            pattern,
+            group=name,
+            time_limit=context.flags.time_limit,
+            prefetch=context.flags.prefetch,
+            prefetch_bytes=context.flags.prefetch_bytes,
+            **_settings(context),
+        )
 
         async def work() -> None:
             nonlocal left
@@ -147,7 +172,7 @@ async def change(context: Context) -> None:
     if not result.changed:
         lines = [f"consumer group {name} is unchanged"]
     else:
-        lines = result.differences or [f"consumer group {name} is there"]
+        lines = result.differences or [f"consumer group {name} is created"]
     output.answer(context, {"name": name, **output.plain(result)}, *map(output.clean, lines))
 
 
@@ -159,7 +184,7 @@ def _row(group: ConsumerGroupInfo) -> tuple[object, ...]:
 
 
 ls = listing.ls(
-    "consumers", ("GROUP", "TOPICS", "UNDER WAY", "BUSY MEMBERS", "COME AGAIN", "DEAD"), _row
+    "consumers", ("GROUP", "TOPICS", "IN FLIGHT", "BUSY CONSUMERS", "WAITING", "DEAD"), _row
 )
 
 
@@ -169,24 +194,63 @@ async def show(context: Context) -> None:
     async with context.client() as client:
         group = await client.consumers.get(name, **context.reading)
         positions = await client.consumers.positions(name)
-    value = {**output.plain(group), "positions": output.plain(positions)}
+        try:
+            held = await client.consumers.in_flight(name)
+            oldest = await client.consumers.oldest_waiting(name)
+            details = {"in_flight": output.plain(held), "oldest_waiting": output.plain(oldest)}
+        except UnknownOperation:  # The server is of an earlier release.
+            held, oldest, details = [], None, {}
+    value = {**output.plain(group), "positions": output.plain(positions), **details}
 
     def lines() -> Iterator[str]:
-        yield f"{group.name} has the messages of {group.pattern}"
+        yield f"{group.name} consumes {', '.join(group.patterns) or group.pattern}"
         for header, value in group.headers.items():
-            yield f"  only those with {header}={value}"
+            yield f"  only messages with {header}={value}"
         if group.hold:
-            yield "  retention leaves what it has still to handle"
-        yield f"  {group.under_way} under way, {group.waiting} come again"
-        yield f"  busy members: {group.members}"
+            yield "  retention keeps its unhandled messages"
+        if group.is_stopped:
+            yield "  stopped: replay or drop dead letters to get new messages"
+        yield f"  {group.under_way} in flight, {group.waiting} awaiting redelivery"
+        yield f"  busy consumers: {group.members}"
+        for message in held[:IN_FLIGHT_SHOWN]:
+            place = f"{message.topic} {message.sequence}"
+            yield f"    {place}: {_consumer(message)} on {message.host}, {_age(message)}"
+        if len(held) > IN_FLIGHT_SHOWN:
+            yield f"    all {len(held)}: coordctl consumer in-flight {group.name}"
+        if oldest is not None:
+            age = output.since(oldest.published_ms)
+            yield f"  oldest waiting message: {oldest.topic} {oldest.sequence}, age {age}"
         if group.dead:
             yield f"  {group.dead} dead letters: coordctl consumer dead {group.name}"
+        if group.dropped:
+            yield f"  {group.dropped} dead letters were dropped because there were too many"
         qualifier = "up to " if group.headers else ""
+        if group.missed:
+            yield f"  {qualifier}{group.missed} messages were removed before they were handled"
         for position in positions:
             count = f"{qualifier}{position.behind}" if position.behind else "none"
-            yield f"  {position.topic}: {count} to come"
+            yield f"  {position.topic}: {count} unread"
 
     output.answer(context, value, *map(output.clean, lines()))
+
+
+def _consumer(message: InFlightMessage) -> str:
+    return f"{message.application} (pid {message.pid})".lstrip()
+
+
+def _age(message: InFlightMessage) -> str:
+    if message.started_ms:
+        return output.since(message.started_ms)
+    return "started" if message.is_started else "prefetched"
+
+
+async def in_flight(context: Context) -> None:
+    """List the messages that consumers have taken and not settled."""
+    [name] = context.arguments(1, 1, "consumer in-flight takes the name of a group")
+    async with context.client() as client:
+        held = await client.consumers.in_flight(name)
+    rows = [(m.topic, m.sequence, m.tries, _consumer(m), m.host, _age(m)) for m in held]
+    tables.show(context, ("TOPIC", "SEQUENCE", "TRIES", "CONSUMER", "HOST", "AGE"), rows, held)
 
 
 async def dead(context: Context) -> None:
@@ -211,17 +275,17 @@ async def rewind(context: Context) -> None:
     async with context.client() as client:
         result = await client.consumers.rewind(name, start=flags.start, since=flags.since)
     value = {"name": name, "revision": result.revision}
-    output.answer(context, value, f"consumer group {output.clean(name)} begins anew")
+    output.answer(context, value, f"consumer group {output.clean(name)} is rewound")
 
 
 async def replay(context: Context) -> None:
     """Redeliver dead letters."""
-    await _change_dead_letters(context, "replay", "come again")
+    await _change_dead_letters(context, "replay", "are replayed")
 
 
 async def drop(context: Context) -> None:
     """Delete dead letters."""
-    await _change_dead_letters(context, "drop", "are forgotten")
+    await _change_dead_letters(context, "drop", "are dropped")
 
 
 async def _change_dead_letters(context: Context, verb: str, words: str) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from .. import consumers as _consumers
 from .._base.work import check_function, check_workers
+from .._workers.worker import grace_after
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
 from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, documented_like, in_loop
@@ -13,6 +15,7 @@ from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, documen
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from .._base.arguments import Duration
     from ..protocol.topics import TopicGap
 
 
@@ -48,8 +51,32 @@ class Consumer(SyncIterator[ReceivedMessage]):
 
     @property
     def gaps(self) -> list[TopicGap]:
-        """The most recent ranges of messages that retention removed before they were handled."""
+        """The most recent ranges of messages that the group has lost without handling them."""
         return list(self._read("gaps"))
+
+    @documented_like(_consumers.Consumer.close)
+    def close(self, *, grace: Duration | None = None) -> None:
+        """See the asynchronous method."""
+        inner = self._inner
+        if not self._portal.is_closed:
+            self._portal.run(partial(inner.close, grace=grace), must_finish=True)
+
+    def _block(self) -> WithBlock:
+        inner = self._inner
+
+        async def enter() -> None:
+            try:
+                await inner.open()
+            except BaseException:
+                await inner.close(grace=0)
+                raise
+
+        async def leave() -> None:
+            # Only an exception from a signal handler keeps `__exit__` from running.
+            await inner.close(grace=grace_after(block.error) if block.has_exited else 0)
+
+        block = WithBlock(self._portal.background(), enter, leave)
+        return block
 
     @documented_like(_consumers.Consumer.handle)
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:

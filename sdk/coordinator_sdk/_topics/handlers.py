@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
@@ -14,13 +15,17 @@ from .._parts.part import WorkerPart
 from ..errors import CoordinatorError
 from ..sessions import DEFAULT_TTL
 from .consumer import Consumer
-from .settings import group_settings
+from .settings import DEFAULT_PREFETCH, DEFAULT_PREFETCH_BYTES, consumer_options, group_settings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from datetime import datetime, timedelta
 
+    from .._base.arguments import Duration
+    from .._connection.connection import ClusterConnection
     from ..protocol.consumers import ConsumerGroupSet
+    from ..sessions import Sessions
+    from .settings import ConsumerOptions
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")
@@ -33,7 +38,29 @@ def _log_crash(group: str, task: asyncio.Task[None]) -> None:
 
 
 class HandlerCalls(WorkerPart):
-    """Provides ``handler`` for `Client.topics`."""
+    """Provides ``handler`` for `Client.topics`, and stops its consumers with the client."""
+
+    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        super().__init__(link, sessions, namespace)
+        self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
+
+    def _new_consumer(self, settings: ConsumerGroupSet, options: ConsumerOptions) -> Consumer:
+        consumer = Consumer(self._link, self._sessions, settings, options)
+        self._consumers.add(consumer)
+        return consumer
+
+    async def _stop_workers(self, within: float) -> None:
+        """Report the last outcomes first: the end of a session uses up a try of its messages."""
+        loop = asyncio.get_running_loop()
+        leaving = [
+            consumer._leave(within)
+            for consumer in self._consumers
+            if (consumer._batches or consumer._pending) and consumer._link.own_loop is loop
+        ]
+        deadline = loop.time() + within
+        if leaving:
+            await asyncio.gather(*leaving)
+        await super()._stop_workers(max(0.0, deadline - loop.time()))
 
     def handler(
         self,
@@ -41,14 +68,19 @@ class HandlerCalls(WorkerPart):
         *,
         group: str,
         workers: int = 1,
-        ack_within: float | None = None,
+        ack_within: Duration | None = None,
         tries: int | None = None,
         start: Literal["earliest", "latest"] = "earliest",
         ordered_by: str | None = None,
-        ttl: float = DEFAULT_TTL,
+        ttl: Duration = DEFAULT_TTL,
         since: datetime | timedelta | None = None,
         headers: Mapping[str, str] | None = None,
         hold: bool | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+        time_limit: Duration | None = None,
+        prefetch: int = DEFAULT_PREFETCH,
+        prefetch_bytes: int = DEFAULT_PREFETCH_BYTES,
     ) -> Callable[[FunctionT], FunctionT]:
         """Register a function to handle a consumer group's messages while the client is connected.
 
@@ -73,6 +105,11 @@ class HandlerCalls(WorkerPart):
             since: See `Topics.consume`.
             headers: See `Topics.consume`.
             hold: See `Topics.consume`.
+            backoff: See `Topics.consume`.
+            backoff_max: See `Topics.consume`.
+            time_limit: See `Topics.consume`.
+            prefetch: See `Topics.consume`.
+            prefetch_bytes: See `Topics.consume`.
 
         Returns:
             A decorator that returns the function unchanged. The function is asynchronous, and takes
@@ -90,15 +127,17 @@ class HandlerCalls(WorkerPart):
             tries=tries,
             start=start,
             ordered_by=ordered_by,
-            ttl=ttl,
             since=since,
             headers=headers,
             hold=hold,
+            backoff=backoff,
+            backoff_max=backoff_max,
         )
+        options = consumer_options(ttl, time_limit, prefetch, prefetch_bytes)
 
         def register(function: FunctionT) -> FunctionT:
             def start_task() -> asyncio.Task[None]:
-                handling = self._run_handler(function, workers, settings, ttl)
+                handling = self._run_handler(function, workers, settings, options)
                 task = self._link.loop.create_task(handling, name=f"handler-{group}")
                 task.add_done_callback(partial(_log_crash, group))
                 return task
@@ -110,16 +149,18 @@ class HandlerCalls(WorkerPart):
         return register
 
     async def _run_handler(
-        self, function: Any, workers: int, settings: ConsumerGroupSet, ttl: float
+        self, function: Any, workers: int, settings: ConsumerGroupSet, options: ConsumerOptions
     ) -> None:
-        """Handle messages until cancelled, or until the cluster refuses the consumer for good."""
+        """Handle messages until the client stops, or the cluster refuses the consumer for good."""
         link, attempt = self._link, 0
-        while not link.closing:
+        while not (link.closing or link.workers.is_stopping):
             try:
-                async with Consumer(link, self._sessions, settings, ttl) as consumer:
+                async with self._new_consumer(settings, options) as consumer:
                     attempt = 0
                     await consumer.handle(function, workers=workers)
             except CoordinatorError as error:
+                if link.workers.is_stopping:
+                    return
                 if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     name = settings.name
                     _log.error("consumer group %r: its handler has stopped: %s", name, error)

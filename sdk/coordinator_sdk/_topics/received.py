@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+import math
 from typing import TYPE_CHECKING, Any, Self
 
 from .._base.arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
 from .._base.work import error_text
 from ..errors import (
-    ClientClosed,
     CoordinatorError,
     Exhausted,
     InvalidRequest,
@@ -18,25 +17,27 @@ from ..errors import (
     NotHeld,
 )
 from ..protocol.consumers import (
-    ConsumerGroupResult,
     Delivery,
     GivenBack,
     MessageComplete,
-    MessageSettle,
 )
 from ..protocol.kv import Delete, Put
 from ..protocol.topics import TopicPublish
+from .batch import TIMED_OUT
+from .isolation import ISOLATION
 from .publishing import to_draft
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Mapping
+    from collections.abc import Mapping, Sequence
     from datetime import datetime
 
+    from .._base.arguments import Duration
+    from .._workers.slot import Slot
     from ..protocol.kv import Guard
-    from ..sessions import Session
+    from .batch import ReceivedBatch
     from .consumer import Consumer
 
-__all__ = ["ReceivedBatch", "ReceivedMessage"]
+__all__ = ["ReceivedMessage"]
 
 NO_ROOM_DELAY_MS = 1000
 """Redelivery delay of a message whose writes were refused for lack of room."""
@@ -59,11 +60,12 @@ def check_reason(reason: str) -> None:
 
 
 class ReceivedMessage:
-    """A message that this member of a consumer group holds exclusively.
+    """A message that one consumer of a group holds exclusively.
 
     Use it in ``async with``: on exit the message is acknowledged, atomically with the writes
     attached by `put`, `delete` and `publish`. If the body raises, the message returns to the group
-    and is redelivered. If it is lost meanwhile, the body is cancelled and `MessageLost` is raised.
+    and is redelivered after the group's backoff. If it is lost meanwhile, the body is cancelled and
+    `MessageLost` is raised.
 
     Attributes:
         topic: The topic that it was published to.
@@ -71,9 +73,9 @@ class ReceivedMessage:
         payload: Its content.
         headers: Its metadata.
         published_ms: When it was published, by the cluster's clock.
-        tries: How often members of the group have started on it before.
+        tries: How often consumers of the group have started on it before.
         token: Its fencing token; a redelivery of the same message has a higher one.
-        lost: Set if this member loses it before it is settled.
+        lost: Set if this consumer loses it before it is settled.
     """
 
     def __init__(self, consumer: Consumer, batch: ReceivedBatch, delivery: Delivery) -> None:
@@ -92,6 +94,10 @@ class ReceivedMessage:
         self._is_lost = False
         self._reason_lost = ""
         self._is_begun = False  # Whether the cluster is told that work on it has started.
+        self._is_started = False  # Whether a reader has got it.
+        self._expires_at = self._limit_at = math.inf
+        """When its ``ack_within`` and its ``time_limit`` end, in the time of the event loop."""
+        self._slot: Slot | None = None
         self._is_settled = False
         self._is_ack_awaited = True
         """Whether the body's end waits for the acknowledgement even without attached writes."""
@@ -105,7 +111,7 @@ class ReceivedMessage:
 
     @property
     def lost(self) -> asyncio.Event:
-        """Set if this member loses the message before it is settled."""
+        """Set if this consumer loses the message before it is settled."""
         if self._lost is None:  # Created lazily, as few callers use it.
             self._lost = asyncio.Event()
             if self._is_lost:
@@ -135,7 +141,7 @@ class ReceivedMessage:
         headers: Mapping[str, str] | None = None,
         guard: Guarding | Guard | None = None,
         id: str = "",
-        delay: float = 0,
+        delay: Duration = 0,
         at: datetime | None = None,
     ) -> None:
         """Publish a message atomically with the acknowledgement of this one.
@@ -167,18 +173,18 @@ class ReceivedMessage:
             GuardFailed: The guard of one of its writes is no longer held.
         """
         self._check_unsettled()
+        if not (self._writes or self._publishes):
+            self._is_settled = True
+            await self._await_report(self._batch.report(done=[self._number]))
+            return
         try:
-            if self._writes or self._publishes:
-                await self._complete()
-            else:
-                self._is_settled = True
-                await self._batch.settle(done=[self._number])
+            await self._complete()
         except (NotHeld, NotFound) as error:
             self._lose(str(error))
             raise self._lost_error() from error
 
     async def _complete(self) -> None:
-        """Acknowledge it with its writes; if they are refused, this member keeps the message."""
+        """Acknowledge it with its writes; if they are refused, this consumer keeps the message."""
         batch = self._batch
         body = MessageComplete(
             self._consumer._namespace,
@@ -189,10 +195,11 @@ class ReceivedMessage:
             [write for write in self._writes.values() if isinstance(write, Put)],
             [write for write in self._writes.values() if isinstance(write, Delete)],
             self._publishes,
+            extend=[],
         )
         self._is_settled = True
         try:
-            await asyncio.shield(batch.complete(self, body))
+            await asyncio.shield(batch.complete(body))
         except asyncio.CancelledError:
             # If the request is refused, no caller is left to return the message.
             back = GivenBack(self._number, is_unused=True)
@@ -205,21 +212,22 @@ class ReceivedMessage:
             batch.keep(self)
             raise
 
-    async def retry(self, *, delay: float = 0, reason: str = "") -> None:
+    async def retry(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return the message to the group for redelivery; this counts as a try.
 
         Args:
-            delay: Minimum seconds before it is redelivered.
+            delay: Minimum seconds before it is redelivered; by default the group's backoff.
             reason: Explanation, shown if it becomes a dead letter.
 
         Raises:
             MessageLost: It had already returned to the group.
             InvalidRequest: The delay is longer than 31 days, or the reason than 1,024 bytes.
         """
-        delay_ms = to_milliseconds(delay, "delay")
+        delay_ms = 0 if delay is None else to_milliseconds(delay, "delay")
         if delay_ms > DELAY_MS_MAX:
             raise InvalidRequest("delay: at most 31 days", field="delay")
-        await self._give_back(GivenBack(self._number, reason, delay_ms))
+        at_once = delay is not None and not delay_ms
+        await self._give_back(GivenBack(self._number, reason, delay_ms), at_once=at_once)
 
     async def reject(self, reason: str) -> None:
         """Make the message a dead letter; it is not tried again unless it is replayed.
@@ -240,20 +248,24 @@ class ReceivedMessage:
             MessageLost: It had already returned to the group.
         """
         self._check_unsettled()
-        await self._await_settle(self._batch.settle())
+        await self._await_report(self._batch.extend(self))
 
-    async def _give_back(self, back: GivenBack) -> None:
+    async def _give_back(self, back: GivenBack, *, at_once: bool = False) -> None:
         self._check_unsettled()
         check_reason(back.reason)
         self._is_settled = True
-        await self._await_settle(self._batch.settle(back=[back]))
+        await self._await_report(self._batch.report(back=[back], at_once=at_once))
 
-    async def _await_settle(self, answer: Awaitable[None]) -> None:
+    async def _await_report(self, answer: asyncio.Future[Sequence[int]]) -> None:
+        """Wait for the answer to a report, which is sent even if the caller is cancelled."""
         try:
-            await answer
+            missing = await asyncio.shield(answer)
         except (NotHeld, NotFound) as error:
             self._lose(str(error))
             raise self._lost_error() from error
+        if self._number in missing:
+            self._lose(TIMED_OUT)
+            raise self._lost_error()
 
     def _check_unsettled(self) -> None:
         if self._is_lost:
@@ -267,6 +279,8 @@ class ReceivedMessage:
         self._check_unsettled()
         self._task = asyncio.current_task()
         self._cancelling = 0 if self._task is None else self._task.cancelling()
+        if self._slot is None:
+            self._slot = self._consumer._worker.begin(self._interrupt)
         return self
 
     async def __aexit__(
@@ -275,25 +289,34 @@ class ReceivedMessage:
         task, self._task = self._task, None
         was_cancelled_here, self._has_cancelled_body = self._has_cancelled_body, False
         is_by_loss = was_cancelled_here and task is not None and task.uncancel() <= self._cancelling
-        if self._is_lost:
-            if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
-                raise self._lost_error() from error
-            return
-        if self._is_settled:
-            return
-        if error is not None:
-            self._abandon(error, has_failed=self._has_failed(error, task))
-            return
-        if not (self._is_ack_awaited or self._writes or self._publishes):
-            self._is_settled = True
-            answer = self._batch.report(done=[self._number])
-            answer.add_done_callback(partial(self._consumer._log_failed_ack, self))
-            return
+        try:
+            if self._is_lost:
+                if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
+                    raise self._lost_error() from error
+            elif self._is_settled:
+                pass
+            elif error is not None:
+                self._abandon(error, has_failed=self._has_failed(error, task))
+            elif self._is_ack_awaited or self._writes or self._publishes:
+                await self._ack_or_abandon()
+            else:
+                self._is_settled = True
+                self._batch.report(done=(self._number,))
+                self._batch.unawaited.append(self)
+        finally:
+            self._end_slot()
+
+    async def _ack_or_abandon(self) -> None:
         try:
             await self.ack()
         except CoordinatorError as refusal:
             self._abandon(refusal, has_failed=True)
             raise
+
+    def _end_slot(self) -> None:
+        if self._slot is not None:
+            slot, self._slot = self._slot, None
+            slot.end()
 
     def _has_failed(self, error: BaseException, task: asyncio.Task[Any] | None) -> bool:
         """Return whether the body failed, as opposed to being stopped from outside."""
@@ -303,6 +326,9 @@ class ReceivedMessage:
 
     def _abandon(self, error: BaseException | None, *, has_failed: bool = False) -> None:
         """Return it to the group after its body failed or was stopped; does not wait."""
+        if self._slot is not None and self._slot.threads:
+            ISOLATION.add_overrun(self, self._slot)
+        self._end_slot()
         if self._is_settled or self._is_lost:
             return
         self._is_settled = True
@@ -316,10 +342,26 @@ class ReceivedMessage:
             self._is_dead_letter = 0 < self._consumer._tries <= self.tries + 1
         self._batch.report(back=[back])
 
+    def _time_out(self, reason: str) -> None:
+        """Cancel its body, and return it to the group as a failed try."""
+        self._is_dead_letter = 0 < self._consumer._tries <= self.tries + 1
+        self._lose(reason)
+        self._batch.report(back=[GivenBack(self._number, reason)])
+
+    def _interrupt(self) -> None:
+        """Cancel its body, and return it without using a try, because its consumer is closed."""
+        if not (self._is_settled or self._is_lost):
+            self._lose("its consumer was closed")
+            self._batch.report(back=[GivenBack(self._number, is_unused=True)])
+        elif self._is_settled and not self._is_ack_awaited and self._task is not None:
+            self._task.cancel()  # A function of `Consumer.handle` has settled it, and still runs.
+
     def _lose(self, reason: str) -> None:
         if self._is_lost:
             return
         self._is_lost, self._reason_lost = True, reason
+        if self._slot is not None:
+            ISOLATION.add_overrun(self, self._slot)
         if self._lost is not None:
             self._lost.set()
         if self._task is not None and not self._is_settled:
@@ -340,160 +382,3 @@ class ReceivedMessage:
 
     def __repr__(self) -> str:
         return f"<ReceivedMessage {self.topic!r} sequence={self.sequence}>"
-
-
-class ReceivedBatch:
-    """Messages fetched together; outcomes from the same turn of the loop share one request."""
-
-    def __init__(self, consumer: Consumer, session: Session) -> None:
-        self.consumer = consumer
-        self.session = session
-        self.token = 0
-        self.messages: dict[int, ReceivedMessage] = {}
-        """The unsettled messages, by number."""
-        self.is_lost: bool = False
-        self.reason_lost: str = ""
-        self._next_request: MessageSettle | None = None
-        self._awaited = 0
-        """How many messages in the next request have a caller waiting for the answer."""
-        self._answer: asyncio.Future[None]
-        self._timer: asyncio.TimerHandle | None = None
-        self._ack_within_s = 0.0
-        """The duration of the running timer."""
-
-    def start_timer(self) -> None:
-        """Start or restart the ``ack_within`` timer, as the cluster does on each request."""
-        if self._timer is not None:
-            self._timer.cancel()
-        self._ack_within_s = self.consumer._ack_within
-        self._timer = self.consumer._link.loop.call_later(self._ack_within_s, self._expire)
-
-    def update_ack_within(self, ack_within_ms: int) -> None:
-        """Adopt the cluster's ``ack_within``, which another member may have changed."""
-        within, timer = ack_within_ms / 1000, self._timer
-        if not within or within == self._ack_within_s:
-            return
-        self.consumer._ack_within = within
-        if timer is not None and not timer.cancelled():
-            timer.cancel()
-            expires_at = timer.when() - self._ack_within_s + within
-            self._ack_within_s = within
-            self._timer = self.consumer._link.loop.call_at(expires_at, self._expire)
-
-    def _expire(self) -> None:
-        self.lose(
-            f"it took longer than ack_within={self._ack_within_s:g} s; long work calls `extend`"
-        )
-
-    def settle(
-        self, *, done: list[int] | None = None, back: list[GivenBack] | None = None
-    ) -> asyncio.Future[None]:
-        """Like `report`, for a caller that waits; the request survives its cancellation."""
-        self._awaited += len(done or ()) + len(back or ())
-        return asyncio.shield(self.report(done=done, back=back))
-
-    def report(
-        self,
-        *,
-        begun: list[int] | None = None,
-        done: list[int] | None = None,
-        back: list[GivenBack] | None = None,
-    ) -> asyncio.Future[None]:
-        """Add outcomes to this turn's request, and return the future of its shared answer."""
-        if self._next_request is None:
-            consumer, loop = self.consumer, self.consumer._link.loop
-            self._next_request = MessageSettle(
-                consumer._namespace, consumer.group, self.session.id, self.token, [], [], []
-            )
-            self._answer = consumer._track_request(loop.create_future())
-            loop.call_soon(self._flush)
-        body = self._next_request
-        body.begun += begun or ()
-        body.done += done or ()
-        body.back += back or ()
-        for number in (*(done or ()), *(each.number for each in back or ())):
-            if (message := self.messages.get(number)) is not None:
-                self.forget(message)
-        return self._answer
-
-    def forget(self, message: ReceivedMessage) -> None:
-        """Remove a message that is settled, or whose settlement is in flight."""
-        if self.messages.pop(message._number, None) is not None:
-            self.consumer._handled += 1
-        if not self.messages:
-            self.stop_timer()
-            self.consumer._forget(self)
-
-    def stop_timer(self) -> None:
-        """Stop the ``ack_within`` timer."""
-        if self._timer is not None:
-            self._timer.cancel()
-
-    def complete(self, message: ReceivedMessage, body: MessageComplete) -> asyncio.Future[Any]:
-        """Acknowledge a message together with writes."""
-        consumer = self.consumer
-        answer = consumer._link.call_uncancellable(body, consumer._ack_within)
-        self.forget(message)
-        if self.messages:
-            self.start_timer()
-            answer.add_done_callback(self._on_ack_within)
-        return consumer._track_request(answer)
-
-    def _on_ack_within(self, call: asyncio.Future[ConsumerGroupResult]) -> None:
-        if not call.cancelled() and call.exception() is None:
-            self.update_ack_within(call.result().ack_within_ms)
-
-    def keep(self, message: ReceivedMessage) -> None:
-        """Put back a message whose acknowledgement was refused, unless the batch is lost by now."""
-        if self.is_lost:
-            message._lose(self.reason_lost)
-            return
-        self.messages[message._number] = message
-        self.consumer._batches[self] = None
-        self.start_timer()
-
-    def leave(self, reason: str, spared: asyncio.Task[Any] | None) -> None:
-        """Return all unsettled messages and cancel their bodies, except those of ``spared``."""
-        back = []
-        for message in list(self.messages.values()):
-            if message._task is None or message._task is not spared:
-                message._lose(reason)
-                back.append(GivenBack(message._number, is_unused=True))
-        if back:
-            self.report(back=back)
-
-    def _flush(self) -> None:
-        assert self._next_request is not None
-        body, self._next_request, answer = self._next_request, None, self._answer
-        awaited, self._awaited = self._awaited, 0
-        body.begun = [number for number in body.begun if number in self.messages]
-        body.begun += self.consumer._begin_ahead(self, awaited)
-        if self.messages:
-            self.start_timer()
-        try:
-            call = self.consumer._link.call_uncancellable(body, self.consumer._ack_within)
-        except ClientClosed as error:  # closed in this turn of the loop
-            answer.set_exception(error)
-            return
-        call.add_done_callback(partial(self._on_answer, answer))
-
-    def _on_answer(self, answer: asyncio.Future[None], call: asyncio.Future[Any]) -> None:
-        error = None if call.cancelled() else call.exception()
-        if isinstance(error, (NotHeld, NotFound)):
-            self.lose(str(error))
-        self._on_ack_within(call)
-        if answer.done():
-            return
-        if error is not None:
-            answer.set_exception(error)
-        else:
-            answer.set_result(None)
-
-    def lose(self, reason: str) -> None:
-        """Mark the batch and all its unsettled messages as lost."""
-        self.is_lost, self.reason_lost = True, reason
-        self.stop_timer()
-        messages, self.messages = list(self.messages.values()), {}
-        for message in messages:
-            message._lose(reason)
-        self.consumer._on_batch_lost(self)

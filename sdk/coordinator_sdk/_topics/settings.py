@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from .._base.arguments import (
     check_non_negative_int,
+    check_seconds,
     check_ttl,
     since_ms,
     to_milliseconds,
     to_str_dict,
 )
-from ..errors import InvalidRequest
-from ..protocol.consumers import ConsumerGroupSet
+from ..errors import InvalidRequest, PermissionDenied, UpgradeNeeded
+from ..protocol.consumers import TAKE_MAX, ConsumerGroupGet, ConsumerGroupSet
 from ..protocol.topics import EARLIEST, LATEST, TIME
 from ..sessions import DEFAULT_TTL
 
@@ -20,9 +22,42 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime, timedelta
 
+    from .._base.arguments import Duration
+    from .._connection.connection import ClusterConnection
+    from ..protocol.consumers import ConsumerGroupSetResult
+
 ACK_WITHIN_MS = (1000, 86_400_000)
 TRIES = (1, 1000)
 """The ranges that the cluster accepts, inclusive."""
+BACKOFF_MS_MAX = 31 * 86_400_000
+DEFAULT_PREFETCH = TAKE_MAX
+DEFAULT_PREFETCH_BYTES = 8 * 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class ConsumerOptions:
+    """The settings that belong to one consumer, not to its group; see `Topics.consume`."""
+
+    ttl: float
+    time_limit: float | None
+    prefetch: int
+    prefetch_bytes: int
+
+
+def consumer_options(
+    ttl: Duration, time_limit: Duration | None, prefetch: int, prefetch_bytes: int
+) -> ConsumerOptions:
+    """Validate the settings of one consumer.
+
+    Raises:
+        InvalidRequest: An argument is invalid; the error names it.
+    """
+    check_non_negative_int(prefetch, "prefetch")
+    check_non_negative_int(prefetch_bytes, "prefetch_bytes")
+    if not prefetch_bytes:
+        raise InvalidRequest("prefetch_bytes: at least 1", field="prefetch_bytes")
+    limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
+    return ConsumerOptions(check_ttl(ttl), limit, prefetch, prefetch_bytes)
 
 
 def start_position(start: str, since: datetime | timedelta | None) -> tuple[str, int]:
@@ -45,14 +80,16 @@ def group_settings(
     pattern: str | None,
     group: object,
     *,
-    ack_within: float | None,
+    ack_within: Duration | None,
     tries: int | None,
     start: str,
     ordered_by: str | None,
     since: datetime | timedelta | None,
     headers: Mapping[str, str] | None,
     hold: bool | None,
-    ttl: float = DEFAULT_TTL,
+    ttl: Duration = DEFAULT_TTL,
+    backoff: Duration | None = None,
+    backoff_max: Duration | None = None,
 ) -> ConsumerGroupSet:
     """Validate the settings of a consumer group, and build the request that sets them.
 
@@ -77,4 +114,44 @@ def group_settings(
     settings.start, settings.since_ms = start_position(start, since)
     settings.headers = None if headers is None else to_str_dict(headers, "headers")
     settings.hold = None if hold is None else bool(hold)
+    settings.backoff_ms = _backoff_ms(backoff, "backoff")
+    settings.backoff_max_ms = _backoff_ms(backoff_max, "backoff_max")
     return settings
+
+
+def _backoff_ms(value: Duration | None, name: str) -> int | None:
+    if value is None:
+        return None
+    milliseconds = to_milliseconds(value, name)
+    if milliseconds > BACKOFF_MS_MAX:
+        raise InvalidRequest(f"{name}: at most 31 days", field=name)
+    return milliseconds
+
+
+async def set_group(link: ClusterConnection, settings: ConsumerGroupSet) -> ConsumerGroupSetResult:
+    """Create a group or change its settings.
+
+    Raises:
+        UpgradeNeeded: The settings include a backoff, which the cluster does not have yet.
+    """
+    result = await link.call(settings)
+    if settings.backoff_ms or settings.backoff_max_ms:
+        # A server of an earlier release ignores these fields instead of refusing them.
+        try:
+            group = await link.call(ConsumerGroupGet(settings.namespace, settings.name))
+        except PermissionDenied:
+            return result
+        if not (group.backoff_ms or group.backoff_max_ms):
+            name = "backoff" if settings.backoff_ms else "backoff_max"
+            raise UpgradeNeeded(f"{name}: needs cluster format 6; upgrade all members", field=name)
+    return result
+
+
+def matches(pattern: str, topic: str) -> bool:
+    """Return whether a topic matches: ``*`` is one token, ``>`` at the end one or more."""
+    wanted, tokens = pattern.split("."), topic.split(".")
+    if wanted[-1] == ">" and len(tokens) > len(wanted):
+        del tokens[len(wanted) :]
+    return len(wanted) == len(tokens) and all(
+        want in ("*", ">", token) for want, token in zip(wanted, tokens, strict=True)
+    )

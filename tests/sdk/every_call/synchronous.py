@@ -585,6 +585,11 @@ def use_topics(topics: Topics, lock: Lock) -> None:
             ttl=1.5,
             headers={"a": "b"},
             hold=True,
+            backoff=1.5,
+            backoff_max=timedelta(1),
+            time_limit=1.5,
+            prefetch=1,
+            prefetch_bytes=1,
         )
     )
     show(topics.consume("a", group="a", since=timedelta(1)))
@@ -601,6 +606,11 @@ def use_topics(topics: Topics, lock: Lock) -> None:
         since=timedelta(1),
         headers={"a": "b"},
         hold=True,
+        backoff=1.5,
+        backoff_max=timedelta(1),
+        time_limit=1.5,
+        prefetch=1,
+        prefetch_bytes=1,
     )
     def bill(message: ReceivedMessage) -> None:
         show(message.topic)
@@ -649,6 +659,8 @@ def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) -> None:
         "a", "a", ack_within=1.5, tries=1, start="latest", ordered_by="a", headers={"a": "b"}
     )
     show(changed.differences, consumers.set("a", since=timedelta(1), hold=True))
+    show(consumers.set("a", backoff=1.5, backoff_max=timedelta(1)))
+    show(consumers.in_flight("a"), consumers.oldest_waiting("a"))
     show(consumers.rewind("a", start="latest"))
     show(consumers.rewind("a", since=timedelta(1)), consumers.remove("a"))
     show(consumer.group, consumer.gaps)
@@ -658,7 +670,7 @@ def use_consumers(consumers: Consumers, consumer: Consumer, lock: Lock) -> None:
 
     consumer.open()
     consumer.handle(handle, workers=1)
-    consumer.close()
+    consumer.close(grace=1.5)
     with next(consumer) as message:
         show(message.topic, message.sequence, message.payload, message.headers)
         show(message.published_ms, message.tries, message.token, message.lost.is_set())

@@ -132,18 +132,18 @@ async def test_a_message_whose_writes_are_refused_is_redelivered(workers: list[C
     await client.kv.delete("bill/last")
 
 
-async def test_a_backlog_does_not_starve_other_topics(workers: list[Client]) -> None:
-    """A backlog in one topic does not starve the messages of another."""
-    client = workers[0]
-    await publish(client, 1000, "orders.a")
+async def test_topics_are_delivered_in_publish_order(workers: list[Client]) -> None:
+    """A message waits for the earlier ones of other topics, and for no later ones."""
+    client, topics = workers[0], list[str]()
+    await publish(client, 100, "orders.a")
     async with client.topics.consume("orders.>", group="billing") as consumer:
-        for number in range(1000):
+        for number in range(201):
             async with await anext(consumer) as message:
-                if message.topic == "orders.b":
-                    break
+                topics.append(message.topic)
             if not number:
                 await publish(client, 1, "orders.b")
-        assert message.topic == "orders.b"
+                await publish(client, 100, "orders.a")
+    assert topics.index("orders.b") == 100
 
 
 async def test_a_message_whose_body_raises_is_redelivered(workers: list[Client]) -> None:
@@ -151,7 +151,7 @@ async def test_a_message_whose_body_raises_is_redelivered(workers: list[Client])
     letter with the reason, and can be replayed."""
     client, token = workers[0], 0
     await publish(client, 1)
-    async with client.topics.consume("orders.new", group="billing", tries=2) as consumer:
+    async with client.topics.consume("orders.new", group="billing", tries=2, backoff=0) as consumer:
         for tries in range(2):
             message = await anext(consumer)
             assert (message.tries, message.token > token) == (tries, True)
@@ -238,7 +238,7 @@ async def test_a_message_removed_before_redelivery_is_reported(
     async with client.topics.consume("orders.new", group="billing") as consumer:
         async with await anext(consumer) as message:
             await client.topics.publish("orders.new", "next")
-            await message.retry()
+            await message.retry(delay=0)
         async with await anext(consumer) as message:
             assert message.payload == b"next"
         assert list(consumer.gaps) == [TopicGap("orders.new", 2, 0)]
@@ -337,7 +337,9 @@ async def test_giving_up_on_a_message_is_logged(
     client = workers[0]
     await publish(client, 1)
     with caplog.at_level(logging.WARNING, "coordinator_sdk"):
-        async with client.topics.consume("orders.new", group="billing", tries=2) as consumer:
+        async with client.topics.consume(
+            "orders.new", group="billing", tries=2, backoff=0
+        ) as consumer:
             task = asyncio.create_task(consumer.handle(fail))
             while not (await client.consumers.get("billing")).dead:  # noqa: ASYNC110
                 await asyncio.sleep(0)
@@ -489,8 +491,8 @@ async def test_tasks_share_a_lazily_opened_consumer(workers: list[Client]) -> No
 async def test_closing_a_consumer_cancels_running_bodies(
     workers: list[Client],
 ) -> None:
-    """Closing cancels running bodies, which write nothing; only the closing task keeps its
-    message."""
+    """Bodies that outlast the grace period are cancelled, and write nothing; only the closing task
+    keeps its message."""
     client, other = workers
     await publish(client, 2)
     consumer, is_begun = client.topics.consume("orders.new", group="billing"), asyncio.Event()
@@ -505,7 +507,7 @@ async def test_closing_a_consumer_cancels_running_bodies(
     await is_begun.wait()
     async with await anext(consumer) as own:
         assert own.payload == b"1"
-        await consumer.close()
+        await consumer.close(grace=0.01)
     with pytest.raises(MessageLost, match="its consumer was closed"):
         await task
     assert await client.kv.get("bill/closed") is None
@@ -776,4 +778,4 @@ async def test_all_members_adopt_a_changed_ack_within(workers: list[Client]) -> 
         async with second.topics.consume(**usual, ack_within=60):
             message = await anext(early)
             await message.extend()
-            assert message._batch._ack_within_s == 60
+            assert message._batch.ack_within == 60

@@ -28,7 +28,7 @@ async def test_a_function_handles_messages_while_its_client_is_connected(
 ) -> None:
     """A handler may be registered before or after connecting; its unsettled messages are
     redelivered after the client closes."""
-    first, second = Client(member.url), Client(member.url)
+    first, second = Client(member.url, grace=0), Client(member.url)
     begun = asyncio.Queue[tuple[str, int]]()
 
     @first.topics.handler("orders.>", group="billing")
