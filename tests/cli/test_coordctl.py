@@ -500,8 +500,8 @@ def test_a_command_that_fails_runs_again(ctl: Ctl) -> None:
 
 
 def test_a_command_that_is_stopped_is_run_by_another(ctl: Ctl) -> None:
-    """A signal is forwarded to the command and ends it; a waiter runs the job instead."""
-    first = ctl.start("once", "long", "--", *PYTHON, _UP)
+    """After the grace period SIGTERM ends the command; a waiter runs the job instead."""
+    first = ctl.start("once", "long", "--grace=10ms", "--", *PYTHON, _UP)
     first.shows("up")
     second = ctl.start("once", "long", "--", "echo", "taken over")
     assert first.interrupt(signal.SIGTERM) == -signal.SIGTERM
@@ -540,6 +540,9 @@ def test_topic_commands(ctl: Ctl) -> None:
     """topic creates, publishes, lists and subscribes."""
     created = ctl.ok("topic", "create", "news.a", "--max-messages", "10", "--max-age", "1h")
     assert created == "topic news.a created\n"
+    assert ctl.ok("topic", "create", "news.a", "--max-age", "default") == "topic news.a changed\n"
+    assert ctl.ok("topic", "create", "news.a") == "topic news.a is unchanged\n"
+    assert ", 10 messages, " in ctl.ok("topic", "ls", "news.a")
     assert ctl.ok("topic", "publish", "news.a", "one") == "1\n"
     assert ctl.ok("topic", "publish", "news.a", stdin="two") == "2\n"
     assert ctl.ok("topic", "subscribe", "news.>", "--start=earliest", "--count=2") == (

@@ -106,6 +106,7 @@ def test_22_messages_are_kept_for_their_maximum_age(member: AnyMembers):
     """Whatever wall clocks say, a message is removed no earlier than the maximum age of its topic,
     and no later than an eighth of that, or a second, afterwards."""
     rng, age_ms = random.Random(3), 16_000
+    member.upgrade()
     member.execute(TopicCreate("default", "t", Retention(max_age_ms=age_ms)))
     published: dict[bytes, int] = {}
 
@@ -114,7 +115,7 @@ def test_22_messages_are_kept_for_their_maximum_age(member: AnyMembers):
         return {key for key in published if any(key in record.value for record in records)}
 
     number = 0
-    while number < 20 or published:
+    for _ in range(20 + 3 * age_ms // 500):
         if number < 20:
             payload = b"payload-%02d-" % number
             member.execute(TopicPublish("default", "t", payload))
@@ -128,8 +129,9 @@ def test_22_messages_are_kept_for_their_maximum_age(member: AnyMembers):
         late_ms = age_ms + max(age_ms // AGE_TICKS, AGE_TICK_MIN_MS) + 500
         newest = max(published.values(), default=0)
         assert all(member.now_ms - at <= late_ms for at in published.values() if at != newest)
-        if len(published) == 1 and number == 20:
-            break  # The newest one always stays.
+    assert list(published) == [b"payload-19-"], "the newest message stays"
+    member.execute(TopicPublish("default", "t", b"successor"))
+    assert not kept(), "an expired message is deleted once it is not the newest"
 
 
 async def test_23_streams_outlive_the_loss_of_the_leader(tmp_path: Path):

@@ -41,6 +41,9 @@ ENUMS: dict[tuple[str, str], type[Any]] = {
 }
 """Integer fields that are words in JSON, by struct and field name."""
 
+RESETTABLE = frozenset({"Retention"})
+"""Structs in whose request bodies null stands for a field's default."""
+
 _MAIN_BYTES = ("value", "payload")
 """Bytes fields whose encoding is in ``encoding``; the others use ``<field>_encoding``."""
 
@@ -296,6 +299,8 @@ def _struct(plan: _Plan, body: Any, rest: dict[str, Any] | None = None) -> Any:
         if part.name not in carried:
             continue
         value = getattr(body, part.name)
+        if value is None and plan.kind.__name__ in RESETTABLE:
+            continue
         if part.encoding:
             encoding = getattr(body, part.encoding)
             if isinstance(value, list):

@@ -14,7 +14,15 @@ from msgspec import Struct, inspect
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, WithJsonSchema, create_model
 
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.conversion import ENUMS, FieldPlan, bytes_of, is_id, is_part, plan_of
+from coordinator.api.http.conversion import (
+    ENUMS,
+    RESETTABLE,
+    FieldPlan,
+    bytes_of,
+    is_id,
+    is_part,
+    plan_of,
+)
 
 INT64_MAX = (1 << 63) - 1
 
@@ -174,6 +182,8 @@ def _add_field(
         fields[part.name] = (annotation, Field(description=description))
     else:
         default = _shown_default(part)
+        if kind.__name__ in RESETTABLE:
+            annotation |= None
         fields[part.name] = (annotation, Field(default_factory=default, description=description))
     if part.encoding:
         note = f"Encoding of `{part.name}`."

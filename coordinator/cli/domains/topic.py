@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output
 from coordinator.cli.domains import listing, messages, publishing, signals
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import integer, pairs, seconds
+from coordinator_sdk.errors import NotFound
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import TopicInfo, TopicMessage
     from coordinator_sdk.protocol.topics import TopicGap
@@ -18,12 +22,14 @@ if TYPE_CHECKING:
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("topic", "topics: durable publish and subscribe")
-    create_flag = group.command(
-        "create", create, "<topic>", "create a topic, or change its retention"
-    ).add_argument
-    create_flag("--max-age", type=seconds, help="how long to keep messages, e.g. 24h; 0: no limit")
-    create_flag("--max-messages", type=integer, help="how many to keep; 0: no limit")
-    create_flag("--max-bytes", type=integer, help="how much to keep; 0: no limit")
+    summary = "create a topic, or change the limits that are given"
+    create_flag = group.command("create", create, "<topic>", summary).add_argument
+    for flag, parse, about in (
+        ("--max-age", seconds, "how long to keep messages, e.g. 24h"),
+        ("--max-messages", integer, "how many messages to keep"),
+        ("--max-bytes", integer, "how many bytes to keep"),
+    ):
+        create_flag(flag, type=_or_default(parse), help=f"{about}; 0 for no limit, or 'default'")
     publishing.add(group)
     summary = "print messages of the topics that match, as they come"
     parser = group.command("subscribe", subscribe, "<pattern>", summary)
@@ -51,18 +57,32 @@ def add(command_set: CommandSet) -> None:
     signals.add(group)
 
 
+def _or_default(parse: Callable[[str], float]) -> Callable[[str], float | str]:
+    """Extend the parser of a limit to accept the word ``default``."""
+
+    @wraps(parse)
+    def parse_limit(text: str) -> float | str:
+        return text if text == "default" else parse(text)
+
+    return parse_limit
+
+
 async def create(context: Context) -> None:
-    """Create a topic."""
-    flags = context.flags
+    """Create a topic, or change the limits that are given."""
     [topic] = context.arguments(1, 1, "topic create takes a topic name")
+    limits: dict[str, Any] = {
+        name: None if value == "default" else value
+        for name in ("max_age", "max_messages", "max_bytes")
+        if (value := getattr(context.flags, name)) is not None
+    }
     async with context.client() as client:
-        result = await client.topics.create(
-            topic,
-            max_age=flags.max_age,
-            max_messages=flags.max_messages,
-            max_bytes=flags.max_bytes,
-        )
-        word = "created" if result.changed else "is unchanged"
+        try:
+            await client.topics.get(topic)
+            change = "changed"
+        except NotFound:
+            change = "created"
+        result = await client.topics.create(topic, **limits)
+        word = change if result.changed else "is unchanged"
         output.answer(context, result, f"topic {output.clean(topic)} {word}")
 
 

@@ -16,6 +16,7 @@ from coordinator.domains.topics.commands import AGE_TICK_MIN_MS, DOMAIN
 from coordinator.domains.topics.consumers.commands import KINDS as CONSUMER_KINDS
 from coordinator.domains.topics.consumers.operations import OPERATIONS as CONSUMERS
 from coordinator.domains.topics.consumers.totals import ConsumerTally
+from coordinator.domains.topics.create_route import serve_create
 from coordinator.domains.topics.events import EVENTS
 from coordinator.domains.topics.patterns import check_pattern, check_topic
 from coordinator.domains.topics.planned.due_messages import DueMessages
@@ -35,6 +36,7 @@ from coordinator_sdk.protocol.topics import (
     REVISION,
     SEQUENCE,
     TIME,
+    Retention,
     TopicCreate,
     TopicDelete,
     TopicGet,
@@ -54,11 +56,14 @@ from coordinator_sdk.protocol.topics import (
 READ_MAX = 1000
 READ_BYTES_MAX = 1 << 20
 """Payload bytes after which a read returns no further message."""
+LIMITS = Retention.__struct_fields__
 STARTS = (LATEST, EARLIEST, SEQUENCE, REVISION, TIME, LAST)
 
 
 def _check_create(request: TopicCreate) -> None:
     check_topic(request)
+    for name in request.keep:
+        check_choice("keep", name, LIMITS)
     retention = request.retention
     if retention is not None and 0 < retention.max_age_ms < AGE_TICK_MIN_MS:
         raise invalid("retention.max_age_ms", f"0 for no limit, or at least {AGE_TICK_MIN_MS}")
@@ -180,6 +185,12 @@ API = DomainApi(
                 example={
                     "retention": {"max_age_ms": 3_600_000, "max_messages": 1000, "max_bytes": 0}
                 },
+                descriptions={
+                    "retention": "The limits to change. An omitted limit keeps its value, null "
+                    "resets it to its default, and 0 removes it.",
+                    "keep": "Limits to leave unchanged, in addition to the omitted ones.",
+                },
+                serve=serve_create,
             ),
         ),
         TopicDelete: Change(

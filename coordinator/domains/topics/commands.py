@@ -8,13 +8,19 @@ Age is measured without a clock. While a topic has messages, the timer ``age`` t
 times per maximum age, and each tick records the last sequence. Messages up to the sequence recorded
 that many ticks ago are older than the maximum age, whatever clocks say. They are at most one tick
 older, plus one tick for each change of leader, which restarts the running tick.
+
+From format 6 the newest message outlives the maximum age. Once it is expired and alone, the timer
+stops, so a quiet topic costs no entries. The next publish deletes it and restarts the timer.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from coordinator.domains.topics import batches, leftovers, message_ids, model
+from coordinator.domains.topics.consumers import backlog, deleted_topics
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
 from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups
@@ -64,9 +70,12 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
         record = _new_topic(txn, namespace, topic, record, command.retention or Retention())
         _write_topic(txn, namespace, topic, record)
         return TopicResult(txn.revision)
-    if command.retention is None or command.retention == record.retention:
+    old, new = record.retention, command.retention or record.retention
+    if txn.format >= 6:
+        new = msgspec.structs.replace(new, **{name: getattr(old, name) for name in command.keep})
+    if new == old:
         return TopicResult(txn.revision - 1, changed=False)
-    old, record.retention = record.retention, command.retention
+    record.retention = new
     if old.max_age_ms != record.retention.max_age_ms:
         record.marks, record.aged = [], 0
         _start_aging(txn, namespace, topic, record)
@@ -133,9 +142,16 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     message = MessageRecord(
         txn.meta.clock_ms, cumulative, bytes_before, revision, command.payload, command.headers
     )
-    txn.put(model.message_key(namespace, topic, sequence), model.encode(message))
+    if txn.format >= 6 and txn.writes:
+        message = model.PlacedMessageRecord(*msgspec.structs.astuple(message), position=txn.writes)
+    stored = txn.put(model.message_key(namespace, topic, sequence), model.encode(message))
+    backlog.on_publish(txn, namespace, topic, stored, command.headers)
     if last is None:
         _start_aging(txn, namespace, topic, record)
+    elif txn.format >= 6 and record.is_dormant(model.sequence_of(last.key)):
+        _start_aging(txn, namespace, topic, record)
+        _trim(txn, namespace, topic, record)
+        _write_topic(txn, namespace, topic, record)
     elif pushed_out:
         for old in pushed_out[: model.PUBLISH_TRIM_MAX]:
             txn.delete(old.key)
@@ -172,17 +188,25 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     if kind in consumers.TIMERS:
         consumers.on_timer(txn, key)
         return
+    if kind == deleted_topics.KIND:
+        deleted_topics.on_timer(txn, key)
+        return
     if kind == message_ids.KIND:
         message_ids.on_timer(txn, key)
         return
     if kind == leftovers.KIND:
         leftovers.on_timer(txn, key, LEFTOVERS)
         return
+    if kind == planned.OVERDUE:
+        planned.on_timer(txn, key)
+        return
     namespace, _, kind, topic = map(str, systemkey.unpack(key))
     record = read_topic(txn, namespace, topic)
     if record is None:
         return
-    if kind == "age":
+    if kind == "age" and txn.format < 6:
+        _age_tick_before_6(txn, namespace, topic, record)
+    elif kind == "age":
         _age_tick(txn, namespace, topic, record)
     elif kind == "trim":
         _trim(txn, namespace, topic, record)
@@ -197,12 +221,14 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
 def on_return(txn: DomainTxn, record: KeyValue) -> None:
     """Restart the timers of a record that a restore has brought back."""
     namespace, _, kind, *names = map(str, systemkey.unpack(record.key))
-    if kind in consumers.KINDS:
+    if kind == "group" or kind in consumers.KINDS:
         consumers.on_return(txn, record)
     if kind == message_ids.KIND:
         message_ids.on_return(txn, record.key)
-    if kind == leftovers.KIND:
+    if kind in (leftovers.KIND, deleted_topics.KIND):
         txn.set_timer(record.key, SLICE_PAUSE_MS)
+    if kind == planned.OVERDUE:
+        txn.set_timer(model.timer_key(kind, namespace, names[0]), SLICE_PAUSE_MS)
     if kind != "topic":
         return
     [topic], stored = names, model.decode_topic(record.value)
@@ -233,12 +259,15 @@ def _new_topic(
         record.first_sequence = model.decode_floor(floor.value) + 1
     if old is None:
         record.first_sequence = max(record.first_sequence, txn.life)
+    if txn.format >= 6:
+        record.origin = record.first_sequence if old is None else old.origin
     return record
 
 
 def _forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
     """Delete the record of a deleted topic, and make new topics start above its sequences."""
     txn.delete(model.topic_key(namespace, topic))
+    deleted_topics.on_forget(txn, namespace, topic, record)
     key, used = model.floor_key(namespace), record.first_sequence - 1
     floor = txn.get(key)
     if used > (0 if floor is None else model.decode_floor(floor.value)):
@@ -275,6 +304,28 @@ def _start_aging(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord
 
 
 def _age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+    """Delete the expired messages except the newest one, and tick again if any can still expire."""
+    first, last = model.bounds(txn, namespace, topic, record)
+    tick_ms = _tick_ms(record.retention)
+    record.marks.append(last)
+    if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):  # Rounded up.
+        record.aged = record.marks.pop(0)
+    expired = min(record.aged, last - 1)
+    if expired >= first:
+        if holding_groups(txn, namespace, topic, record.first_sequence):
+            _trim(txn, namespace, topic, record)
+        else:
+            _drop_up_to(txn, namespace, topic, record, expired)
+        first, _ = model.bounds(txn, namespace, topic, record)
+    if first > last or (first == last and record.aged >= last):
+        record.marks = []
+    else:
+        txn.set_timer(model.timer_key("age", namespace, topic), tick_ms)
+    _write_topic(txn, namespace, topic, record)
+
+
+def _age_tick_before_6(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+    """Delete the expired messages, including the newest one, as members before format 6 do."""
     _, last = model.bounds(txn, namespace, topic, record)
     tick_ms = _tick_ms(record.retention)
     record.marks.append(last)
@@ -365,7 +416,8 @@ def _trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> No
     for message in oldest:
         sequence = model.sequence_of(message.key)
         is_over = _is_over(record, message.key, message.value, last, cumulative)
-        if not is_over and sequence > record.aged:
+        is_expired = sequence <= record.aged and (sequence != last or txn.format < 6)
+        if not is_over and not is_expired:
             break
         is_retained = sequence >= record.first_sequence
         if is_retained and any(group.holds(message) for group in groups):
@@ -431,7 +483,10 @@ DOMAIN = Domain(
         "trim": SLICE_MAX,
         "age": SLICE_MAX,
         "remove": consumers.REMOVED_PER_ENTRY,
+        "tidy": 2 * backlog.TOPICS_PER_SURVEY,
+        deleted_topics.KIND: deleted_topics.GROUPS_PER_ENTRY,
         message_ids.KIND: message_ids.SLICE_MAX,
         leftovers.KIND: leftovers.SLICE_MAX,
+        planned.OVERDUE: planned.DUE_PER_ENTRY,
     },
 )

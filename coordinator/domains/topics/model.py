@@ -66,8 +66,9 @@ class TopicRecord(Struct, array_like=True):
         is_trimming: Whether a timer for the next slice of deletions runs.
         is_deleted: Whether it is deleted, and only kept to remember its last sequence.
         aged: Messages up to this sequence exceed the maximum age, and are deleted once no consumer
-            group holds them.
+            group holds them and they are not the newest.
         leaps: Pairs of consecutive sequences with a gap between them, caused by a restore.
+        origin: Its very first sequence; 1 if it was created before format 6.
     """
 
     retention: Retention
@@ -79,6 +80,11 @@ class TopicRecord(Struct, array_like=True):
     is_deleted: bool = False
     leaps: list[tuple[int, int]] = []
     aged: int = 0
+    origin: int = 1
+
+    def is_dormant(self, last: int) -> bool:
+        """Return whether the age timer has stopped, because the message ``last`` has expired."""
+        return self.aged >= last and not self.marks
 
     def after(self, sequence: int) -> int:
         """Return the sequence that follows another one."""
@@ -120,12 +126,27 @@ class MessageRecord(MessageHead):
     headers: dict[str, str]
 
 
+class PlacedMessageRecord(MessageRecord):
+    """A stored message that followed ``position`` other writes of its revision, from format 6."""
+
+    position: int
+
+
+class _Placed(MessageHead):
+    """A message of which only the position is needed."""
+
+    payload: msgspec.Raw
+    headers: msgspec.Raw
+    position: int = 0
+
+
 encode = msgspec.msgpack.Encoder().encode
 encode_topic = record_encoder(TopicRecord, fields=7)
 decode_topic = msgspec.msgpack.Decoder(TopicRecord).decode
 decode_message = msgspec.msgpack.Decoder(MessageRecord).decode
 decode_head = msgspec.msgpack.Decoder(MessageHead).decode
 decode_floor = msgspec.msgpack.Decoder(int).decode
+_decode_placed = msgspec.msgpack.Decoder(_Placed).decode
 
 
 class TopicRecords(Protocol):
@@ -197,6 +218,11 @@ def sequence_of(key: bytes) -> int:
     return int.from_bytes(key[-8:], "big")
 
 
+def place_of(message: KeyValue) -> tuple[int, int]:
+    """Return what sorts the messages of all topics in the order of publishing."""
+    return message.mod_revision, _decode_placed(message.value).position
+
+
 def topic_of(key: bytes) -> str:
     """Return the topic that a record of a topic or message belongs to."""
     return str(systemkey.unpack(key)[3])
@@ -210,6 +236,7 @@ def is_wildcard(pattern: str) -> bool:
     return "*" in pattern or ">" in pattern
 
 
+@lru_cache(maxsize=4096)
 def matches(pattern: str, topic: str) -> bool:
     """Return whether a topic matches: ``*`` is one token, ``>`` at the end one or more."""
     wanted, tokens = pattern.split("."), topic.split(".")

@@ -9,6 +9,7 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model
+from coordinator.domains.topics.consumers.backlog import caught_up_groups, changes_index
 from coordinator.domains.topics.consumers.holding import is_anything_held
 from coordinator.domains.topics.model import MessageRecord, TopicRecord
 from coordinator.wire import systemkey
@@ -35,6 +36,7 @@ class TopicEnd:
         sequence_max: The highest sequence that pushes nothing out; -1 if the fast path can't be
             used.
         cumulative_max: The highest ``cumulative`` that pushes nothing out.
+        caught_up: The consumer groups in whose indexes a message may have to queue the topic.
     """
 
     def __init__(self, view: PlainView, namespace: str, topic: str) -> None:
@@ -42,6 +44,7 @@ class TopicEnd:
         self.prefix, _ = model.messages(namespace, topic)
         self.sequence = self.revision = self.cumulative = 0
         self.sequence_max, self.cumulative_max = -1, 0
+        self.caught_up = caught_up_groups(view, namespace, topic)
         stored = view.get(model.topic_key(namespace, topic))
         if stored is None:
             return
@@ -53,6 +56,8 @@ class TopicEnd:
         self._oldest: list[KeyValue] = self._read_oldest(0, 1)
         self.sequence, self.revision = model.sequence_of(last.key), last.mod_revision
         self.cumulative = model.decode_head(last.value).cumulative
+        if self._record.is_dormant(self.sequence):
+            return
         if model.sequence_of(self._oldest[0].key) >= first and self.sequence + 1 >= view.life:
             self._set_limits()
 
@@ -103,6 +108,8 @@ def plain_publishes(view: PlainView) -> PlainWriter:
         if end is None:
             end = ends[place] = TopicEnd(view, *place)
         payload, headers = command.payload, command.headers
+        if end.caught_up is not None and changes_index(end.caught_up, headers):
+            return None
         sequence, before = end.sequence + 1, end.cumulative
         cumulative = before + model.message_bytes(payload, headers)
         pushed_out: Sequence[bytes] = ()

@@ -6,7 +6,8 @@ the next round. If a round ends and its horizon is still the published revision,
 has caught up and can go live.
 
 Nothing is read from history, so compaction does not matter. Messages that retention deleted first
-are reported as a gap, in the place where they would have come.
+are reported as a gap, in the place where the last of them would have come. A client that resumes by
+revision has therefore been sent every gap up to that revision.
 
 With a header filter, messages that don't match are read here and not sent. Now and then the client
 is sent its progress, so that a reconnect need not scan them again.
@@ -82,6 +83,10 @@ class Replay:
         elif request.start == LAST:
             self._after = self._after or revision
         self._headers = request.headers
+        self._retained_at = 0
+        """For a start with whatever is retained: the revision at which the subscription began."""
+        if request.start in (EARLIEST, TIME):
+            self._retained_at = request.ready_revision or (0 if request.seen_revision else revision)
         self._position_min = self._after if request.start == SEQUENCE else 0
         """The lowest start for a topic that is not in `positions` yet."""
         self._may_have_filtered = request.seen_revision > 0
@@ -101,6 +106,7 @@ class Replay:
         """The last topic whose position this round has found; None between rounds."""
         self._is_opening = False
         self._heap: list[tuple[int, str, _Cursor]] = []
+        """The cursors that have messages, by the revision of their gap or else their next one."""
         self._topic_count = 0
 
     def resume(self, revision: int, positions: dict[str, int]) -> None:
@@ -160,9 +166,12 @@ class Replay:
             is_full = delivered >= count or size <= 0 or scanned >= selection.FILTER_SCAN_MAX
             if is_full and revision != last_revision:
                 break
+            if cursor.gap is not None:
+                self._report_gap(cursor, items, batch)
+                continue
             scanned += 1
             last_revision = revision
-            message = self._take(records, cursor, items, batch)
+            message = self._take(records, cursor)
             if message is None:
                 self._filtered_out += 1
                 continue
@@ -236,6 +245,9 @@ class Replay:
         else:
             sequence = model.sequence_of(first.key)
             revision_before = model.decode_head(first.value).revision_before
+        predates_start = revision_before <= self._retained_at
+        if self._start in (EARLIEST, TIME) and self._retained_at and not predates_start:
+            return sequence - 1, TopicGap(topic, sequence, 0)
         if self._start == EARLIEST:
             return sequence - 1, None
         if self._start == SEQUENCE:
@@ -252,7 +264,7 @@ class Replay:
             if last:
                 return last - 1, None
         if revision_before > self._after:
-            return sequence - 1, TopicGap(topic, sequence, 0)
+            return sequence - 1, TopicGap(topic, sequence, 0, predates_start)
         if first is None or first.mod_revision > self._after:
             return sequence - 1, None
         return selection.last_up_to(records, self._namespace, topic, sequence, self._after), None
@@ -292,26 +304,24 @@ class Replay:
             if first > max(cursor.next, cursor.record.after(cursor.next - 1)):
                 after = cursor.next - 1 if cursor.gap is None else cursor.gap.after_sequence
                 cursor.gap = TopicGap(cursor.topic, first, after)
-            heapq.heappush(self._heap, (cursor.buffer[0].mod_revision, cursor.topic, cursor))
+            revision = cursor.buffer[0].mod_revision
+            if cursor.gap is not None:
+                revision = model.decode_head(cursor.buffer[0].value).revision_before or revision
+            heapq.heappush(self._heap, (revision, cursor.topic, cursor))
 
-    def _take(
-        self,
-        records: PublishedRecords,
-        cursor: _Cursor,
-        items: list[Item],
-        batch: list[TopicMessage],
-    ) -> TopicMessage | None:
-        """Pop the message with the lowest revision, and report any gap before it.
+    def _report_gap(self, cursor: _Cursor, items: list[Item], batch: list[TopicMessage]) -> None:
+        """End the batch with the gap of the first cursor, and queue that cursor's next message."""
+        assert cursor.gap is not None
+        if batch:
+            items.append(TopicMessages(batch[:], batch[-1].revision))
+            batch.clear()
+        items.append(cursor.gap)
+        cursor.gap = None
+        heapq.heapreplace(self._heap, (cursor.buffer[0].mod_revision, cursor.topic, cursor))
 
-        Return None for a message that is filtered out.
-        """
+    def _take(self, records: PublishedRecords, cursor: _Cursor) -> TopicMessage | None:
+        """Pop the message with the lowest revision; return None if it is filtered out."""
         heapq.heappop(self._heap)
-        if cursor.gap is not None:
-            if batch:
-                items.append(TopicMessages(batch[:], batch[-1].revision))
-                batch.clear()
-            items.append(cursor.gap)
-            cursor.gap = None
         stored = cursor.buffer.popleft()
         sequence = model.sequence_of(stored.key)
         self.positions[cursor.topic] = sequence

@@ -31,6 +31,8 @@ class Reader(WarnsIfUnused, Generic[T]):
         self._link = link
         self._stream = stream
         self._opened = False
+        self._has_raised = False
+        """Whether the iteration has raised the error that ended the stream."""
 
     @property
     def resumes(self) -> int:
@@ -97,6 +99,7 @@ class Reader(WarnsIfUnused, Generic[T]):
             self._begin()
         while not stream.items:
             if stream.error is not None:
+                self._has_raised = True
                 raise stream.error
             if stream.closed:
                 raise StopAsyncIteration

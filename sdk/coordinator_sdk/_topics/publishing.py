@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from .._base.arguments import Bytes, check_non_negative_int, to_bytes, to_milliseconds, to_str_dict
+from .._base.arguments import (
+    Bytes,
+    Duration,
+    check_non_negative_int,
+    to_bytes,
+    to_milliseconds,
+    to_str_dict,
+)
 from ..errors import InvalidRequest
 from ..protocol.publishing import PUBLISHED_MAX, MessageDraft
 
@@ -31,7 +38,7 @@ class NewMessage:
         headers: Mapping[str, str] | None = None,
         id: str = "",
         expected_sequence: int | None = None,
-        delay: float = 0,
+        delay: Duration = 0,
         at: datetime | None = None,
     ) -> None:
         self._draft = to_draft(topic, payload, headers, id, expected_sequence, delay, at)
@@ -46,7 +53,7 @@ def to_draft(
     headers: Mapping[str, str] | None,
     id: str,
     expected_sequence: int | None,
-    delay: float,
+    delay: Duration,
     at: datetime | None,
 ) -> MessageDraft:
     """Validate the arguments of `Topics.publish`, and build a message from them.

@@ -23,6 +23,8 @@ LAST = "last"
 
 SELECTING = "selecting"
 """Feature of members that can start at a time or at the last messages, and filter by headers."""
+RESUMING = "resuming"
+"""Feature of members that report every gap to a subscription that resumes by revision."""
 
 
 class Retention(Struct, array_like=True):
@@ -34,11 +36,18 @@ class Retention(Struct, array_like=True):
 
 
 class TopicCreate(ChangeRequest["TopicResult"], tag="topics.create"):
-    """Create a topic, or change its retention."""
+    """Create a topic, or change its retention.
+
+    Without ``retention``, an existing topic is left unchanged. ``keep`` names the limits that an
+    existing topic keeps, whatever ``retention`` says.
+    """
+
+    fields_since: ClassVar = {"keep": 6}
 
     namespace: str
     topic: str
     retention: Retention | None = None
+    keep: list[str] = []
 
 
 class TopicDelete(ChangeRequest["TopicResult"], tag="topics.delete"):
@@ -79,9 +88,12 @@ class TopicSubscribe(StreamRequest["TopicItem"], tag="topics.subscribe"):
     per topic, the last sequence already seen, and wins over ``start`` for that topic; it is
     how a subscription resumes. ``name`` labels the subscription for operators.
 
-    With ``headers``, only messages that have all of them are sent. Such a subscription also resumes
-    with ``seen_revision``: the revision up to which it has received all matching messages of every
-    topic.
+    With ``headers``, only messages that have all of them are sent.
+
+    Two more fields serve a subscription that resumes. ``seen_revision`` is the revision up to which
+    it has received all matching messages, so ``after`` need not list every topic.
+    ``ready_revision`` is the revision of its first ``ready`` item: the removal of a message
+    published after it is always reported.
     """
 
     namespace: str
@@ -94,6 +106,7 @@ class TopicSubscribe(StreamRequest["TopicItem"], tag="topics.subscribe"):
     name: str = ""
     headers: dict[str, str] = {}
     seen_revision: int = 0
+    ready_revision: int = 0
 
 
 class TopicGet(RepeatableRequest["TopicInfo"], tag="topics.get"):
@@ -184,11 +197,16 @@ class TopicGap(Struct, array_like=True, tag="truncated"):
 
     ``after_sequence`` is the last sequence sent before the gap, 0 if unknown. If it is not below
     ``first_sequence``, the topic has started over.
+
+    ``predates_start`` is set only when ``earliest`` or ``time`` resumes by revision. The messages
+    may then have been removed before the subscription began, so they are a gap only for a client
+    that has received a message of this topic.
     """
 
     topic: str
     first_sequence: int
     after_sequence: int
+    predates_start: bool = False
 
 
 class TopicReady(Struct, array_like=True, tag="ready"):

@@ -172,8 +172,33 @@ def test_creating_again_changes_only_the_retention(machine):
     assert (info(machine).retention, info(machine).messages) == (UNLIMITED, 1)
 
 
+def test_limits_that_are_kept_apply_only_to_an_existing_topic(machine):
+    """`keep` takes limits from the stored topic, and a new topic takes them from the request."""
+    machine.apply(TopicCreate(NS, TOPIC, Retention(0, 3, 0), ["max_messages"]))
+    machine.apply(TopicCreate(NS, TOPIC, Retention(max_bytes=99), ["max_age_ms", "max_messages"]))
+    assert info(machine).retention == Retention(0, 3, 99)
+    assert not machine.apply(TopicCreate(NS, TOPIC, Retention(0, 7, 99), ["max_messages"])).changed
+
+
+def test_the_newest_message_outlives_the_maximum_age(machine):
+    """It stays without a running timer, and is deleted by the publish that supersedes it."""
+    create(machine, max_age_ms=8000)
+    publish(machine)
+    for newest in (2, 3):
+        assert publish(machine) == newest
+        for _ in range(AGE_TICKS):
+            run(machine, "age")
+        assert sequences(machine) == ([1, 2] if newest == 2 else [3])
+        run(machine, "age")
+        assert (sequences(machine), machine.timers) == ([newest], {})
+
+
 def test_messages_expire_by_age_on_ticks(machine):
-    """A message is deleted after at least the maximum age and at most one tick more."""
+    """A message is deleted after at least the maximum age and at most one tick more.
+
+    Before format 6 that includes the newest one.
+    """
+    machine.format = 5
     create(machine, max_age_ms=8000)
     age = model.timer_key("age", NS, TOPIC)
     assert age not in machine.timers, "an empty topic does not tick"
@@ -206,16 +231,16 @@ def test_age_ignores_the_clock(machine):
 def test_many_expired_messages_are_deleted_in_slices(machine):
     """Aged messages count as gone at once and are deleted in slices."""
     create(machine, max_age_ms=8000)
-    for _ in range(SLICE_MAX + 50):
+    for _ in range(2 * SLICE_MAX + 50):
         publish(machine)
     for _ in range(AGE_TICKS + 1):
         run(machine, "age")
-    assert info(machine).messages == 0
-    assert len(sequences(machine)) == 50
-    assert publish(machine) == SLICE_MAX + 51
-    assert info(machine).bytes == HEADER_BYTES + 1
+    assert info(machine).messages == 1
+    assert len(sequences(machine)) == SLICE_MAX + 50
+    assert publish(machine) == 2 * SLICE_MAX + 51
     run_slices(machine)
-    assert sequences(machine) == [SLICE_MAX + 51]
+    assert info(machine).bytes == HEADER_BYTES + 1
+    assert sequences(machine) == [2 * SLICE_MAX + 51]
 
 
 def test_changing_the_maximum_age_restarts_aging(machine):
@@ -226,12 +251,13 @@ def test_changing_the_maximum_age_restarts_aging(machine):
     create(machine, max_age_ms=80_000)
     assert machine.timers == {model.timer_key("age", NS, TOPIC): 10_000}
     run(machine, "age")
+    publish(machine)
     create(machine, max_age_ms=1500)
     for _ in range(2):
         run(machine, "age")
-        assert sequences(machine) == [1]
+        assert sequences(machine) == [1, 2]
     run(machine, "age")
-    assert sequences(machine) == []
+    assert sequences(machine) == [2]
     publish(machine)
     create(machine)
     assert machine.timers == {}
@@ -387,7 +413,13 @@ class Topic(RuleBasedStateMachine):
     def a_topic_with_messages_ages(self) -> None:
         ticking = model.timer_key("age", NS, TOPIC) in self.machine.timers
         wanted = self.retention is not None and self.retention.max_age_ms > 0
-        assert ticking == (wanted and info(self.machine).messages > 0)
+        if not wanted or info(self.machine).messages == 0:
+            assert not ticking
+        elif not ticking:
+            record = model.read_topic(self.machine, NS, TOPIC)
+            assert record is not None
+            assert info(self.machine).messages == 1
+            assert record.aged == len(self.published), "only an expired message needs no timer"
 
 
 Topic.TestCase.settings = settings(max_examples=25, stateful_step_count=30)

@@ -136,9 +136,8 @@ def test_a_planned_message_waits_for_room(machine) -> None:
         until_ms += 60_000
     assert kept(machine) == [1, 2, 3]
     settle(machine, take(machine, limit=1).token, done=[0])
-    for _ in range(3):
-        machine.apply(PlannedMessagesPublish(until_ms))
-        until_ms += 60_000
+    tick(machine, "overdue")
+    machine.apply(PlannedMessagesPublish(until_ms))
     assert kept(machine) == [2, 3, 4]
 
 
@@ -183,8 +182,9 @@ def test_expired_messages_stay_until_they_are_handled(machine) -> None:
     assert kept(machine) == [3, 4, 5]
     taken = take(machine)
     settle(machine, taken.token, done=[0, 1, 2])
-    tick(machine, "age", 12)
-    assert kept(machine) == []
+    while model.timer_key("age", NS, "orders") in machine.timers:
+        tick(machine, "age")
+    assert kept(machine) == [5]
     publish(machine)
     (message,) = machine.scan(*model.messages(NS, "orders"))
     assert model.sequence_of(message.key) == 6
@@ -208,14 +208,17 @@ def test_a_group_does_not_hold_filtered_out_messages(machine) -> None:
     assert (sequences(taken), taken.gaps) == ([24], []), "it lacks nothing that it wants"
 
 
-def test_a_group_skips_filtered_out_messages(machine) -> None:
-    """Skipping a thousand messages costs one entry, and the group then gets its next match."""
+@pytest.mark.parametrize("format", [5, 6])
+def test_a_group_skips_filtered_out_messages(machine, format: int) -> None:
+    """Skipping a thousand messages costs at most one entry, and the group gets its next match."""
     machine.apply(TopicCreate(NS, "orders", Retention(0, 0, 0)))
+    machine.format = format
     make(machine, headers={"region": "eu"})
     publish(machine, FILTER_SCAN_MAX, region="us")
     publish(machine, 3, region="eu")
-    nothing = take(machine)
-    assert (nothing.token, nothing.has_more) == (0, True)
+    if format == 5:
+        nothing = take(machine)
+        assert (nothing.token, nothing.has_more) == (0, True)
     assert sequences(take(machine, limit=2)) == [FILTER_SCAN_MAX + 1, FILTER_SCAN_MAX + 2]
     last = take(machine, limit=2)
     assert (sequences(last), last.has_more) == ([FILTER_SCAN_MAX + 3], False)

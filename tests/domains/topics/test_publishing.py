@@ -283,7 +283,11 @@ def test_one_entry_publishes_a_bounded_part(machine: FakeMachine) -> None:
 
 
 def test_a_planned_message_waits_for_room_in_a_full_topic(machine: FakeMachine) -> None:
-    """A planned message whose topic is held by a consumer group is published when there is room."""
+    """A planned message whose topic is held by a consumer group is published when there is room.
+
+    Before format 6 it is postponed by itself.
+    """
+    machine.format = 5
     machine.apply(TopicCreate(NS, "full", Retention(0, 1, 0)))
     machine.apply(ConsumerGroupSet(NS, "slow", "full", hold=True))
     publish(machine, "first", "full")
@@ -296,6 +300,42 @@ def test_a_planned_message_waits_for_room_in_a_full_topic(machine: FakeMachine) 
     machine.apply(ConsumerGroupRemove(NS, "slow"))
     tell_time(machine, waiting.at_ms)
     assert payloads(machine, "full") == "a"
+
+
+def test_planned_messages_keep_their_order_in_a_full_topic(machine: FakeMachine) -> None:
+    """Later messages queue behind a refused one, and retries write nothing until there is room."""
+    machine.apply(TopicCreate(NS, TOPIC, Retention(0, 1, 0)))
+    machine.apply(ConsumerGroupSet(NS, "slow", TOPIC, hold=True))
+    publish(machine, "first")
+    for delay_ms, payload in enumerate(("open", "cancelled", "close"), 1):
+        publish(machine, payload, id=payload, delay_ms=delay_ms)
+    publish(machine, "free", "other", delay_ms=2)
+    tell_time(machine, NOW_MS + 2)
+    assert payloads(machine, "other") == "free"
+    before = machine.published
+    assert run_timer(machine, "overdue") == REFUSED_RETRY_MS
+    assert machine.published == before
+
+    machine.apply(TopicCreate(NS, TOPIC, Retention(0, 9, 0)))
+    tell_time(machine, NOW_MS + 3)
+    machine.apply(PlannedMessageCancel(NS, TOPIC, "cancelled"))
+    assert [message.id for message in planned(machine)] == ["close", "open"]
+    run_timer(machine, "overdue")
+    assert payloads(machine) == "first open close"
+    assert planned(machine) == machine.scan(*records.overdue(NS, TOPIC)) == []
+    assert publish(machine, "open", id="open").sequence == 2
+
+
+def test_deleting_a_topic_cancels_its_overdue_messages(machine: FakeMachine) -> None:
+    """Nothing of a full topic's queue is left, or published into the topic's successor."""
+    machine.apply(TopicCreate(NS, TOPIC, Retention(0, 1, 0)))
+    machine.apply(ConsumerGroupSet(NS, "slow", TOPIC, hold=True))
+    publish(machine, "first")
+    publish(machine, "late", delay_ms=1)
+    tell_time(machine, NOW_MS + 1)
+    machine.apply(TopicDelete(NS, TOPIC))
+    run_timer(machine, "overdue")
+    assert (messages(machine), machine.scan(*records.overdue(NS, TOPIC))) == ([], [])
 
 
 def test_a_delay_outlives_a_clock_that_was_ahead(machine: FakeMachine) -> None:

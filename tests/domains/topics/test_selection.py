@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from coordinator.domains.topics import fanout, selection
-from coordinator_sdk._streaming.streams import MessageStream
+from coordinator_sdk._streaming.messages import MessageStream
 from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,

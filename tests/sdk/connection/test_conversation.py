@@ -16,7 +16,8 @@ from coordinator_sdk._connection.conversation import BATCH_REQUESTS_MAX, STUCK_S
 from coordinator_sdk._connection.endpoints import RetryPolicy
 from coordinator_sdk._connection.framing import frame
 from coordinator_sdk._streaming.key_events import EventStream
-from coordinator_sdk._streaming.streams import InstancesStream, LeaderStream, MessageStream
+from coordinator_sdk._streaming.messages import MessageStream
+from coordinator_sdk._streaming.streams import InstancesStream, LeaderStream
 from coordinator_sdk.errors import (
     ClientClosed,
     ClusterMismatch,

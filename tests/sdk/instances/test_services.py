@@ -10,7 +10,7 @@ from msgspec import Raw
 from coordinator_sdk import Client, InvalidRequest, LeaseNotFound, NotFound, TopicTruncated
 from coordinator_sdk._connection.clock import now
 from coordinator_sdk._connection.renewal import LOST
-from coordinator_sdk._streaming.streams import MessageStream
+from coordinator_sdk._streaming.messages import MessageStream
 from coordinator_sdk.protocol import topics
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Stream

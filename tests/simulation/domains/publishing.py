@@ -182,11 +182,10 @@ def hurry(propose_due: Any) -> Any:
 def publish_twice(publish_one: Any) -> Any:
     """A planned message is published by two leaders."""
 
-    def mutant(txn: Any, due: Any, now_ms: int) -> int:
-        place = records.Due.of(due.key)
+    def mutant(txn: Any, place: records.Due) -> int:
         planned = records.decode(txn.get(records.planned_key(*place[3:])).value)
         txn.perform(TopicPublish(place.namespace, place.topic, planned.payload))
-        size: int = publish_one(txn, due, now_ms)
+        size: int = publish_one(txn, place)
         return size
 
     return mutant
@@ -224,7 +223,7 @@ DOMAIN = SimulatedDomain(
     check_publishing,
     mistakes={
         "publish before the time": (DueMessages, "_propose_due", hurry),
-        "planned for two leaders": (planned_commands, "_publish", publish_twice),
+        "planned for two leaders": (planned_commands, "_publish_or_queue", publish_twice),
         "forget ids of messages": (message_ids, "earlier_publish", forget_ids),
         "append behind anything": (commands, "_check_expected", append_behind_anything),
         "publish the rest": (batches, "_publish", publish_the_rest),

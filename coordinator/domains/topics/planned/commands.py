@@ -3,6 +3,10 @@
 The planned time is in the record. The leader proposes a reading of its clock, and the entry
 publishes what is due by then: so a message is published once, whichever member leads and however
 often it proposes.
+
+A due message that its topic refuses joins the topic's queue of overdue messages, and so do all that
+fall due while that queue exists. A timer retries the head of the queue, which keeps them in order
+and writes nothing while the topic stays full.
 """
 
 from __future__ import annotations
@@ -11,9 +15,9 @@ from typing import Any, ClassVar, Final
 
 from msgspec import Struct
 
-from coordinator.domains.topics import leftovers, model
-from coordinator.domains.topics.message_ids import duplicate_error
+from coordinator.domains.topics import leftovers, message_ids, model
 from coordinator.domains.topics.planned import records
+from coordinator.domains.topics.planned.records import OVERDUE as OVERDUE
 from coordinator.domains.topics.planned.records import Delay, Due, PlannedRecord
 from coordinator.state.domain import DomainCommand, DomainTxn
 from coordinator.state.permissions.rules import Requester, Rule, allowed, listing
@@ -30,6 +34,8 @@ DUE_BYTES_MAX: Final = 1 << 20
 """Payload bytes after which an entry publishes no further message."""
 REFUSED_RETRY_MS: Final = 5000
 """Delay before a due message that its topic refused is tried again."""
+PROGRESS_RETRY_MS: Final = 250
+"""The same after an attempt that published some of the topic's overdue messages."""
 MOVED_PER_ENTRY: Final = 100
 """Most delayed messages that one entry reschedules."""
 AHEAD_MS: Final = 2000
@@ -106,7 +112,7 @@ def planned_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult 
         return None
     message = records.decode(stored.value)
     if message.payload != command.payload:
-        raise duplicate_error(topic, id, "a planned message")
+        raise message_ids.duplicate_error(topic, id, "a planned message")
     return TopicPublishResult(message.revision, 0, id, message.at_ms, changed=False)
 
 
@@ -115,7 +121,10 @@ def remove(txn: DomainTxn, stored: KeyValue) -> None:
     namespace, _, _, topic, id = map(str, systemkey.unpack(stored.key))
     message = records.decode(stored.value)
     txn.delete(stored.key)
-    txn.delete(Due(message.at_ms, message.revision, message.number, namespace, topic, id).key)
+    place = Due(message.at_ms, message.revision, message.number, namespace, topic, id)
+    txn.delete(place.key)
+    if txn.format >= 6:
+        txn.delete(place.overdue_key)
 
 
 def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
@@ -148,7 +157,10 @@ def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> No
         if size >= DUE_BYTES_MAX:
             return
         try:
-            size += _publish(txn, due, command.until_ms)
+            if txn.format >= 6:
+                size += _publish_or_queue(txn, Due.of(due.key))
+            else:
+                size += _publish_before_6(txn, due, command.until_ms)
         except Exception as error:
             mark_culprit(error, due.key)
             raise
@@ -160,8 +172,59 @@ def _message_at(txn: DomainTxn, place: Due) -> KeyValue:
     return stored
 
 
-def _publish(txn: DomainTxn, due: KeyValue, now_ms: int) -> int:
-    """Publish a message that is due; return the size of its payload."""
+def _publish_or_queue(txn: DomainTxn, place: Due) -> int:
+    """Publish a due message, or queue it in its topic; return the size of what was published."""
+    if not txn.scan(*records.overdue(place.namespace, place.topic), limit=1):
+        size = _try_publish(txn, _message_at(txn, place))
+        if size is not None:
+            return size
+        txn.set_timer(model.timer_key(OVERDUE, place.namespace, place.topic), REFUSED_RETRY_MS)
+    txn.delete(place.key)
+    txn.put(place.overdue_key, b"")
+    return 0
+
+
+def _try_publish(txn: DomainTxn, stored: KeyValue) -> int | None:
+    """Publish a planned message and return its size; None, with nothing changed, if refused."""
+    namespace, _, _, topic, id = map(str, systemkey.unpack(stored.key))
+    message = records.decode(stored.value)
+    if not leftovers.is_leftover(txn, namespace, topic, stored):
+        # With its id, the message would count as a duplicate of its own planned record.
+        body = TopicPublish(namespace, topic, message.payload, message.headers)
+        try:
+            result = txn.perform(body)
+        except NotApplied:
+            return None
+        if message.is_named:
+            body.id = id
+            message_ids.remember(txn, body, result.sequence)
+    remove(txn, stored)
+    return len(message.payload)
+
+
+def on_timer(txn: DomainTxn, key: bytes) -> None:
+    """Publish a topic's overdue messages in order, as far as the topic has room."""
+    namespace, _, _, topic = map(str, systemkey.unpack(key))
+    total = 0
+    for count, queued in enumerate(
+        txn.scan(*records.overdue(namespace, topic), limit=DUE_PER_ENTRY + 1)
+    ):
+        if count == DUE_PER_ENTRY or total >= DUE_BYTES_MAX:
+            txn.set_timer(key, model.SLICE_PAUSE_MS)
+            return
+        id = str(systemkey.unpack(queued.key)[-1])
+        stored = txn.get(records.planned_key(namespace, topic, id))
+        assert stored is not None, "the keys of a planned message come and go together"
+        size = _try_publish(txn, stored)
+        if size is None:
+            # A topic that took some messages is being consumed, and soon has room for more.
+            txn.set_timer(key, PROGRESS_RETRY_MS if count else REFUSED_RETRY_MS)
+            return
+        total += size
+
+
+def _publish_before_6(txn: DomainTxn, due: KeyValue, now_ms: int) -> int:
+    """Publish a due message, or postpone it alone; return the size of its payload."""
     place = Due.of(due.key)
     stored = _message_at(txn, place)
     message = records.decode(stored.value)

@@ -4,6 +4,8 @@
 ``(ns, topics, planned, topic, id)``               a message that is still to be published
 ``("", topics, due, at, revision, n, ns, …, id)``  index of the messages by time, so that the
                                                    leader need not read all of them
+``(ns, topics, overdue, topic, at, …, id)``        replaces the ``due`` key of a message that waits
+                                                   for room in its topic
 =================================================  =================================================
 """
 
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 KIND: Final = "planned"
+OVERDUE: Final = "overdue"
+"""The kind of the keys that queue a full topic's due messages, and of the timer that retries."""
 SHOWN_BYTES_MAX: Final = 1024
 """Most bytes of a payload that a list shows."""
 
@@ -75,6 +79,12 @@ class Due(NamedTuple):
         """The key."""
         return systemkey.pack("", model.DOMAIN, "due", *self)
 
+    @property
+    def overdue_key(self) -> bytes:
+        """The key that queues the message in its topic, in the same order."""
+        place = self.at_ms, self.revision, self.number, self.id
+        return systemkey.pack(self.namespace, model.DOMAIN, OVERDUE, self.topic, *place)
+
     @classmethod
     def of(cls, key: bytes) -> Due:
         """Parse a key."""
@@ -104,6 +114,11 @@ def due_at(*at: int) -> tuple[bytes, bytes]:
 def due_until(at_ms: int) -> tuple[bytes, bytes]:
     """Return the range of what is due by some time."""
     return due_at()[0], systemkey.pack("", model.DOMAIN, "due", at_ms + 1)
+
+
+def overdue(namespace: str, topic: str) -> tuple[bytes, bytes]:
+    """Return the range of the ``overdue`` keys of a topic."""
+    return systemkey.children(namespace, model.DOMAIN, OVERDUE, topic)
 
 
 def planned_list(

@@ -1,0 +1,136 @@
+"""The SDK's subscription against the server's replay, across broken connections."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import msgspec
+import pytest
+
+from coordinator_sdk._streaming.messages import POSITIONS_BYTES_MAX, MessageStream
+from coordinator_sdk.protocol.topics import (
+    RESUMING,
+    Retention,
+    TopicCreate,
+    TopicGap,
+    TopicMessage,
+    TopicSubscribe,
+)
+from tests.domains.topics.bench import NS, Bench, FakeOutlet
+
+NAMES = [f"{number:03}.{'x' * 240}" for number in range(120)]
+"""More topics than a subscription sends positions for."""
+
+
+class Subscriber:
+    """A subscription that skips gaps, over one connection after the other."""
+
+    def __init__(self, bench: Bench, features: tuple[str, ...] = (RESUMING,), **start: Any) -> None:
+        self.bench = bench
+        self.gaps: list[TopicGap] = []
+        self.stream = MessageStream(TopicSubscribe(NS, ">", **start), True, 10**6, self.gaps.append)
+        self.stream.member_features = lambda: features
+        self.connect()
+
+    def connect(self) -> None:
+        self.outlet = FakeOutlet()
+        request = self.stream.request()
+        assert isinstance(request, TopicSubscribe)
+        self.request = request
+        self.request.credit = 7  # Small batches let a connection break in the middle of a replay.
+        self.served = self.bench.fanout.subscribe(self.request, self.outlet, 1)
+        self.served.start()
+
+    def receive(self, batches: int = 10_000) -> None:
+        """Receive up to so many batches."""
+        for _ in range(batches):
+            self.bench.settle()
+            deliveries, self.outlet.deliveries = self.outlet.deliveries, []
+            if not deliveries:
+                return
+            for _, item in deliveries:
+                self.stream.deliver(item)  # type: ignore[arg-type]
+            self.served.credit(7 - (self.served.budget or 0))
+
+    @property
+    def messages(self) -> list[TopicMessage]:
+        return list(self.stream.items)
+
+
+@pytest.fixture
+def bench() -> Bench:
+    made = Bench()
+    for name in NAMES:
+        made.machine.apply(TopicCreate(NS, name, Retention(0, 2, 0)))
+    return made
+
+
+@pytest.mark.parametrize("start", [{"start": "earliest"}, {"start": "time", "position": 1}])
+def test_messages_removed_during_a_break_are_a_gap(bench: Bench, start: dict[str, Any]) -> None:
+    """A topic that begins and is trimmed while the subscriber is disconnected is reported."""
+    subscriber = Subscriber(bench, **start)
+    subscriber.receive()
+    subscriber.served.cancel()
+    for _ in range(5):
+        bench.publish(NAMES[0])
+    subscriber.connect()
+    subscriber.receive()
+    assert subscriber.gaps == [TopicGap(NAMES[0], 4, 0)]
+    assert [message.sequence for message in subscriber.messages] == [4, 5]
+
+
+def test_an_older_member_is_sent_every_position(bench: Bench) -> None:
+    """Only a member that announces the feature is asked to resume by revision."""
+    subscriber = Subscriber(bench, features=())
+    for name in NAMES:
+        bench.publish(name)
+    subscriber.receive()
+    subscriber.connect()
+    assert (len(subscriber.request.after), subscriber.request.seen_revision) == (len(NAMES), 0)
+
+
+@pytest.mark.parametrize("start", ["earliest", "last", "latest"])
+def test_messages_removed_before_the_start_are_no_gap(bench: Bench, start: str) -> None:
+    """Breaks during the first replay change neither the messages nor the gaps."""
+    for name in NAMES * 2:
+        bench.publish(name)
+        bench.publish(name)
+    steady, broken = Subscriber(bench, start=start), Subscriber(bench, start=start)
+    for _ in range(20):
+        broken.receive(2)
+        broken.served.cancel()
+        broken.connect()
+    bench.publish(NAMES[0])
+    steady.receive()
+    broken.receive()
+    assert (broken.messages[-1], broken.gaps) == (steady.messages[-1], [])
+    assert broken.messages == steady.messages
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_resuming_by_revision_accounts_for_every_message(bench: Bench, seed: int) -> None:
+    """Each message is received once and in order or lies in a gap, and requests stay small."""
+    rng = random.Random(seed)
+    subscriber = Subscriber(bench, start=("earliest", "latest")[seed % 2])
+    published = dict.fromkeys(NAMES, 1)
+    for name in NAMES:
+        bench.publish(name)
+    subscriber.receive()
+    for _ in range(20):
+        subscriber.served.cancel()
+        for name in rng.choices(rng.sample(NAMES, 10), k=30):
+            bench.publish(name)
+            published[name] += 1
+        subscriber.connect()
+        assert len(msgspec.msgpack.encode(subscriber.request.after)) <= POSITIONS_BYTES_MAX
+        subscriber.receive(rng.randrange(5))
+    subscriber.receive()
+    revisions = [message.revision for message in subscriber.messages]
+    assert revisions == sorted(set(revisions))
+    for name, last in published.items():
+        sequences = [message.sequence for message in subscriber.messages if message.topic == name]
+        for gap in subscriber.gaps:
+            if gap.topic == name:
+                sequences += range(gap.after_sequence + 1, gap.first_sequence)
+        assert sorted(sequences) == list(range(1, last + 1))

@@ -1,0 +1,32 @@
+"""Changing one limit of a topic while the cluster still has a member of format 5."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import httpx
+import pytest
+
+from coordinator_sdk import Client
+from coordinator_sdk.protocol.topics import Retention
+from coordinator_sdk.testing import ClusterProcess
+from tests.releases.released import unpack
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
+
+
+async def test_an_omitted_limit_is_unchanged_in_a_mixed_cluster(tmp_path: Path) -> None:
+    """It stays through a member that ignores `keep`, one that refuses it, and over HTTP."""
+    cluster = ClusterProcess(tmp_path / "cluster", 2)
+    old, new = cluster.members
+    unpack(5, tmp_path / "released").take(old)
+    with cluster:
+        async with Client(old.url) as at_old, Client(new.url) as at_new:
+            await at_old.topics.create("ledger", max_age=0, max_messages=0, max_bytes=0)
+            await at_old.topics.create("ledger", max_messages=7)
+            await at_new.topics.create("ledger", max_bytes=999)
+            assert (await at_old.topics.get("ledger")).retention == Retention(0, 7, 999)
+            async with httpx.AsyncClient(trust_env=False) as http:
+                body = {"retention": {"max_messages": 8}}
+                (await http.put(f"{new.url}/v1/topics/ledger", json=body)).raise_for_status()
+            assert (await at_old.topics.get("ledger")).retention == Retention(0, 8, 999)

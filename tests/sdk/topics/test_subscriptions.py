@@ -1,0 +1,138 @@
+"""The positions, reconnects and buffer of a subscription, and changes of retention."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import AsyncIterator, Iterator
+from datetime import timedelta
+
+import httpx
+import pytest
+
+from coordinator_sdk import Client, Subscription, TopicTruncated, sync
+from coordinator_sdk._streaming.messages import BUFFER_BYTES_MAX
+from coordinator_sdk.errors import ConnectionLost
+from coordinator_sdk.protocol.topics import Retention
+from coordinator_sdk.testing import CoordinatorProcess, running
+from tests.support.waiting import block_until, poll, until
+
+pytestmark = pytest.mark.process
+REQUEST_BYTES_MAX = 128 << 10
+
+
+@pytest.fixture(scope="module")
+def member() -> Iterator[CoordinatorProcess]:
+    """Run a coordinator that accepts only small requests."""
+    with running(options=["--max-request-bytes", str(REQUEST_BYTES_MAX)]) as process:
+        yield process
+
+
+@pytest.fixture
+async def client(
+    member: CoordinatorProcess, request: pytest.FixtureRequest
+) -> AsyncIterator[Client]:
+    """Connect, in a namespace of the test's own."""
+    async with Client(member.url, namespace=request.node.name) as connected:
+        yield connected
+
+
+def buffered_bytes(subscription: Subscription) -> int:
+    return sum(len(message.payload) for message in subscription._stream.items)
+
+
+async def test_positions_count_what_the_program_has_read(client: Client) -> None:
+    """A run that resumes from the positions gets the buffered messages, of unread topics too."""
+    await client.topics.publish("b", "old")
+    async with client.topics.subscribe(">") as first:
+        await client.topics.publish_many([("a", "1"), ("a", "2"), ("b", "3")])
+        await anext(first)
+        await until(lambda: len(first._stream.items) == 2)
+        assert first.positions == {"a": 1, "b": 1}
+    async with client.topics.subscribe(">", after=first.positions) as second:
+        assert [(await anext(second)).payload for _ in range(2)] == [b"2", b"3"]
+
+
+def test_synchronous_positions_count_what_the_program_has_read(member: CoordinatorProcess) -> None:
+    """The synchronous client does not count buffered messages either."""
+    with sync.Client(member.url) as client:
+        client.topics.publish_many([("read", "x")] * 5)
+        with client.topics.subscribe("read", start="earliest") as messages:
+            block_until("a position", lambda: messages.positions)
+            assert messages.positions == {"read": 0}
+            next(messages)
+            assert messages.positions == {"read": 1}
+
+
+async def test_positions_pass_a_gap_only_once_it_was_raised(client: Client) -> None:
+    """A program that stops before it sees `TopicTruncated` sees it in its next run."""
+    await client.topics.create("a", max_messages=1)
+    await client.topics.publish_many([("a", "x")] * 4)
+    async with client.topics.subscribe("a", after={"a": 1}) as messages:
+        await until(lambda: messages.closed)
+        assert messages.positions == {"a": 1}
+        with pytest.raises(TopicTruncated):
+            await anext(messages)
+        assert messages.positions == {"a": 3}
+
+
+async def test_a_subscription_to_many_topics_survives_a_reconnect(client: Client) -> None:
+    """It resumes although its positions exceed the size limit of a request."""
+    async with client.topics.subscribe(">") as messages:
+        for _ in range(3):
+            await client.topics.publish_many((uuid.uuid4().hex * 7, "x") for _ in range(250))
+            for _ in range(250):
+                await anext(messages)
+        assert sum(map(len, messages.positions)) > REQUEST_BYTES_MAX
+        assert client._link._socket is not None
+        client._link._socket.abort(ConnectionLost("by a test"))
+        await client.topics.publish("next", "x")
+        assert ((await anext(messages)).topic, messages.resumes) == ("next", 1)
+
+
+async def test_the_buffer_is_bounded_in_bytes(client: Client) -> None:
+    """A backlog of large messages stays on the server until the program reads it."""
+    size, count = 120_000, 300
+    for _ in range(count):
+        await client.topics.publish("large", bytes(size))
+
+    async def is_stopped() -> bool:
+        shown = await client.topics.subscribers()
+        return bool(shown) and shown[0].lag > 0
+
+    async with client.topics.subscribe("large", start="earliest") as messages:
+        await until(lambda: buffered_bytes(messages) > BUFFER_BYTES_MAX)
+        await poll(is_stopped)
+        for sequence in range(1, count + 1):
+            assert buffered_bytes(messages) < BUFFER_BYTES_MAX + 5 * size
+            assert (await anext(messages)).sequence == sequence
+        for _ in range(8):
+            await client.topics.publish_many([("large", "small")] * 250)
+            for _ in range(250):
+                await anext(messages)
+        assert messages._stream.credit == 1024, "small messages get the full credit again"
+
+
+async def test_an_omitted_limit_is_unchanged(client: Client) -> None:
+    """Only the limits that are given change, and None resets one to its default."""
+    topics = client.topics
+    await topics.create("a", max_messages=0, max_bytes=0)
+    await topics.create("a", max_age=timedelta(hours=1))
+    assert not (await topics.create("a")).changed
+    assert (await topics.get("a")).retention == Retention(3_600_000, 0, 0)
+    await topics.create("a", max_bytes=None)
+    assert (await topics.get("a")).retention == Retention(3_600_000, 0)
+
+
+def test_an_omitted_limit_is_unchanged_over_http(member: CoordinatorProcess) -> None:
+    """A limit that the body omits keeps its value, and null resets one to its default."""
+    with httpx.Client(base_url=f"{member.url}/v1/topics", trust_env=False) as http:
+        for limits in ({"max_age_ms": 0, "max_bytes": 0}, {"max_messages": 7}, {"max_bytes": None}):
+            http.put("/limits", json={"retention": limits}).raise_for_status()
+        assert Retention(**http.get("/limits").json()["retention"]) == Retention(0, 7)
+        assert http.put("/limits", json={"keep": ["age"]}).status_code == 400
+
+
+async def test_a_delay_can_be_a_timedelta(client: Client) -> None:
+    """`delay` accepts a timedelta, like `since`."""
+    planned = await client.topics.publish("a", "x", delay=timedelta(hours=1))
+    assert [message.id for message in await client.topics.planned()] == [planned.id]
