@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from celery import beat
+from kombu.exceptions import OperationalError
 
 from .._connection.process import process_facts
 from ..errors import ClientClosed, CoordinatorError
@@ -32,6 +33,8 @@ AGAIN_SECONDS = 1.0
 """Pause before a failed campaign is retried."""
 WAIT_SECONDS = 1.0
 """How long one tick waits for the election."""
+_BROKER_RETRIES = 1
+"""How often a failed connection to the broker is retried before the leader resigns."""
 
 
 class Candidacy(threading.Thread):
@@ -67,7 +70,8 @@ class Scheduler(beat.Scheduler):
 
     It uses ``beat_schedule`` unchanged. The leader records in the cluster that a task is due, and
     then sends it. A successor therefore continues from there, and a leader that was cut off or
-    paused sends nothing more, because the cluster refuses its write.
+    paused sends nothing more, because the cluster refuses its write. A leader that cannot reach
+    the broker resigns, so that a standby can take over.
 
     Attributes:
         ttl: Seconds after which a dead beat is replaced.
@@ -80,6 +84,7 @@ class Scheduler(beat.Scheduler):
         self._client: Client | None = None
         self._candidacy: Candidacy | None = None
         self._term: Leadership | None = None
+        self._has_send_failed = False
         super().__init__(app, *args, **options)
 
     def make_client(self) -> Client:
@@ -102,6 +107,12 @@ class Scheduler(beat.Scheduler):
         """The line that beat shows at startup."""
         return f"    . election -> {self.election}"
 
+    def setup_schedule(self) -> None:
+        """Load ``beat_schedule``, and add Celery's own entries, such as the result cleanup."""
+        # The base class does this in the other order, so its merge removes the default entries.
+        self.merge_inplace(self.app.conf.beat_schedule)
+        self.install_default_entries(self.schedule)
+
     def tick(self, *args: Any, **options: Any) -> float:
         """Send the tasks that are due, or wait briefly to be elected."""
         if self._client is None:
@@ -121,7 +132,47 @@ class Scheduler(beat.Scheduler):
         except CoordinatorError as error:
             self._step_down(error)
             return AGAIN_SECONDS
+        except OperationalError as error:
+            self._step_down(f"the broker is unreachable: {error}")
+            self._disconnect_broker()
+            return AGAIN_SECONDS
         return interval
+
+    def apply_entry(self, entry: beat.ScheduleEntry, producer: Any = None) -> None:
+        """Send a task, and check the broker if that fails.
+
+        Raises:
+            OperationalError: The broker is unreachable.
+        """
+        self._has_send_failed = False
+        super().apply_entry(entry, producer)
+        if self._has_send_failed:
+            self._disconnect_broker()
+            self._connect_broker()
+
+    def apply_async(self, *args: Any, **options: Any) -> Any:
+        """Send a task; a failure is noted, because Celery's `apply_entry` only logs it."""
+        try:
+            return super().apply_async(*args, **options)
+        except beat.SchedulingError:
+            self._has_send_failed = True
+            raise
+
+    def _connect_broker(self) -> None:
+        """Connect to the broker. Celery itself would retry for most of an hour, while leading.
+
+        Raises:
+            OperationalError: It is unreachable.
+        """
+        retries = max(_BROKER_RETRIES, len(self.connection.alt))  # Try every failover URL.
+        self.connection.ensure_connection(max_retries=retries, interval_start=AGAIN_SECONDS)
+
+    def _disconnect_broker(self) -> None:
+        """Discard the cached connection, which may be broken without knowing it."""
+        self.__dict__.pop("producer", None)
+        connection = self.__dict__.pop("connection", None)
+        if connection is not None:
+            connection.collect()
 
     def _await_election(self, client: Client) -> None:
         """Wait briefly to be elected, and then continue where the last leader stopped."""
@@ -164,7 +215,13 @@ class Scheduler(beat.Scheduler):
         client.kv.put(self._key(client, entry.name), entry.last_run_at.isoformat(), guard=term)
 
     def reserve(self, entry: beat.ScheduleEntry) -> beat.ScheduleEntry:
-        """Record that a task is due, before it is sent."""
+        """Record that a task is due, before it is sent.
+
+        Raises:
+            OperationalError: The broker is unreachable; the task stays due for the next leader.
+        """
+        if self._term is not None:
+            self._connect_broker()
         following = super().reserve(entry)
         if self._client is not None and self._term is not None:
             self._save_last_run(self._client, self._term, following)

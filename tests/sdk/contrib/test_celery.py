@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 from celery import Celery
 from celery.beat import Service
+from kombu.connection import Connection
 
 from coordinator_sdk import ConnectFailed, PermissionDenied
 from coordinator_sdk.contrib import celery as contrib
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.sync import Client, Leadership
-from coordinator_sdk.testing import CoordinatorProcess
+from coordinator_sdk.testing import CoordinatorProcess, free_port
 
 pytestmark = pytest.mark.process
 HOUR_AGO = datetime.now(UTC) - timedelta(hours=1, minutes=1)
@@ -125,7 +126,8 @@ def test_a_new_entry_has_its_first_run_after_its_interval(
         before = datetime.now(UTC)
         until_it_leads(fleet.beat())
         assert fleet.sent() == []
-        (noted,) = client.kv.range(prefix=f"celery/beat/default/{fleet.app.main}/").kvs
+        cleanup, noted = client.kv.range(prefix=f"celery/beat/default/{fleet.app.main}/").kvs
+        assert cleanup.key.endswith(b"/celery.backend_cleanup")
         assert noted.key.decode() == fleet.key
         assert before <= datetime.fromisoformat(noted.value.decode()) <= datetime.now(UTC)
 
@@ -171,6 +173,45 @@ def test_a_beat_waits_for_the_cluster(
         "beat: Can't stand for election yet: nobody",
         "beat: Can't stand for election yet: no",
     ]
+
+
+def test_the_cleanup_of_results_is_scheduled(fleet: Fleet) -> None:
+    """A result backend that does not expire results gets Celery's daily cleanup."""
+    fleet.app.conf.result_backend = "db+sqlite://"
+    assert set(fleet.beat().schedule) == {"hourly", "celery.backend_cleanup"}
+
+
+def test_a_beat_without_a_broker_resigns(
+    server: CoordinatorProcess, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The task that it could not send stays due, and the standby sends it."""
+    monkeypatch.setattr(contrib, "AGAIN_SECONDS", 0.01)
+    with Client(server.url) as client:
+        client.kv.put(fleet.key, HOUR_AGO.isoformat())
+        first = fleet.beat()
+        first.connection = Connection(f"amqp://127.0.0.1:{free_port()}")
+        until_it_leads(first)
+        assert client.elections.get(first.election).leader is None
+        until_it_leads(fleet.beat())
+        assert fleet.sent() == [f"{fleet.app.main}.report"]
+
+
+def test_a_beat_resigns_when_its_broker_is_lost_while_sending(
+    server: CoordinatorProcess, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a failed send it keeps leading only if it can connect again."""
+    monkeypatch.setattr(contrib, "AGAIN_SECONDS", 0.01)
+
+    def lose_broker(*args: Any, **options: Any) -> None:
+        fleet.app.conf.broker_write_url = f"amqp://127.0.0.1:{free_port()}"
+        raise ConnectionResetError
+
+    monkeypatch.setattr(fleet.app, "send_task", lose_broker)
+    with Client(server.url) as client:
+        client.kv.put(fleet.key, HOUR_AGO.isoformat())
+        beat = fleet.beat()
+        until_it_leads(beat)
+        assert client.elections.get(beat.election).leader is None
 
 
 def test_a_beat_hands_over_on_request(server: CoordinatorProcess, fleet: Fleet) -> None:
