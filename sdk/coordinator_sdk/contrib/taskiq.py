@@ -7,22 +7,32 @@ Use it like any other broker::
 
 from __future__ import annotations
 
+import asyncio
 import logging
-from functools import partial
+import signal
+from collections import deque
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from taskiq import AckableMessage, AsyncBroker, AsyncResultBackend, TaskiqResult
+from taskiq import AckableMessage, AsyncBroker, AsyncResultBackend, TaskiqMiddleware, TaskiqResult
+from taskiq.depends.progress_tracker import TaskProgress
 from taskiq.exceptions import ResultGetError
 
-from .._base.arguments import check_seconds
+from .._base.arguments import Duration, check_seconds, check_ttl
 from .._connection.connection import now
 from ..client import Client
-from ..errors import CoordinatorError, InvalidRequest
+from ..errors import (
+    CoordinatorError,
+    Exhausted,
+    InvalidRequest,
+    MessageLost,
+    PermissionDenied,
+    RequestTooLarge,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Coroutine
 
-    from taskiq import BrokerMessage
+    from taskiq import BrokerMessage, TaskiqMessage
 
     from ..consumers import Consumer, ReceivedMessage
 
@@ -34,29 +44,126 @@ ResultT = TypeVar("ResultT")
 DAY = 86_400.0
 
 
+def _is_taskiq_worker() -> bool:
+    """Return whether this process is ``taskiq worker``, by its handler of SIGTERM.
+
+    ``is_worker_process`` does not tell, because an embedded `run_receiver_task` sets it too.
+    """
+    handler = signal.getsignal(signal.SIGTERM)
+    handler = getattr(handler, "previous", handler)  # Another client may have wrapped it.
+    return str(getattr(handler, "__module__", "")).startswith("taskiq.")
+
+
+class _Delivery:
+    """A message that was handed to Taskiq, until Taskiq has finished with it.
+
+    Attributes:
+        task_id: The id of its task.
+    """
+
+    def __init__(self, message: ReceivedMessage) -> None:
+        self.task_id = message.headers.get("task_id", "")
+        self._message = message
+        self._callback: asyncio.Task[Any] | None = None
+        self._is_acknowledged = False
+        self._error: Exception | None = None
+        self._finished = asyncio.Event()
+
+    def follow(self, callback: asyncio.Task[Any]) -> None:
+        """Watch the asyncio task in which Taskiq runs the middlewares and the function."""
+        self._callback = callback
+        callback.add_done_callback(self._on_callback_done)
+
+    def _on_callback_done(self, callback: asyncio.Task[Any]) -> None:
+        error = asyncio.CancelledError() if callback.cancelled() else callback.exception()
+        if error is not None:
+            self._error = error if isinstance(error, Exception) else RuntimeError(repr(error))
+        if error is not None or self._is_acknowledged:  # A manual acknowledgement may come later.
+            self._finished.set()
+
+    async def acknowledge(self) -> None:
+        """Acknowledge the message; a failure is logged, as Taskiq cannot handle it."""
+        try:
+            await self._message.ack()
+        except CoordinatorError as error:
+            _log.warning("task %s was done, and may be done again: %s", self.task_id, error)
+        self._is_acknowledged = True
+        if self._callback is None or self._callback.done():
+            self._finished.set()
+
+    async def supervise(self) -> None:
+        """Count the message as running work, and return it to the group if Taskiq fails on it.
+
+        The end of a grace period cancels this call, not Taskiq's callback: Taskiq would store the
+        cancellation as the result of a task that another worker is about to run.
+        """
+        try:
+            async with self._message:
+                await self._finished.wait()
+                if self._error is not None:
+                    raise self._error
+        except MessageLost:
+            pass  # `acknowledge` reports it.
+        except Exception:
+            _log.exception("task %s failed outside its function", self.task_id)
+
+
+class _Deliveries(TaskiqMiddleware):
+    """Finds the asyncio task of each delivery, because Taskiq reports no failure to its broker."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._unstarted: dict[str, deque[_Delivery]] = {}
+        """By task id, which the retries of a task share."""
+
+    def add(self, delivery: _Delivery) -> None:
+        """Expect Taskiq to start a delivery."""
+        self._unstarted.setdefault(delivery.task_id, deque()).append(delivery)
+
+    def discard(self, delivery: _Delivery) -> None:
+        """Stop expecting a delivery."""
+        waiting = self._unstarted.get(delivery.task_id)
+        if waiting is not None and delivery in waiting:
+            waiting.remove(delivery)
+            if not waiting:
+                del self._unstarted[delivery.task_id]
+
+    def pre_execute(self, message: TaskiqMessage) -> TaskiqMessage:
+        """Connect the oldest delivery of a task with the asyncio task that runs it."""
+        waiting, callback = self._unstarted.get(message.task_id), asyncio.current_task()
+        if waiting and callback is not None:
+            waiting[0].follow(callback)
+            self.discard(waiting[0])
+        return message
+
+
 class Broker(AsyncBroker):
     """Publishes tasks to a topic, which the workers consume as a group.
 
     A task is with one worker at a time. If that worker is lost, another one restarts the task.
-    After ``tries`` lost workers it becomes a dead letter of the consumer group.
+    After ``tries`` lost workers it becomes a dead letter of the consumer group. The group holds
+    retention, so a full topic refuses new tasks instead of dropping old ones.
 
     Attributes:
         queue: The topic of the tasks, and the consumer group of the workers.
     """
 
-    def __init__(self, queue: str = "taskiq", *, tries: int = 5, ttl: float = 10.0) -> None:
+    def __init__(self, queue: str = "taskiq", *, tries: int = 5, ttl: Duration = 10.0) -> None:
         """Prepare a broker; nothing is sent yet.
 
         Args:
             queue: Name of the topic and of the consumer group.
             tries: How often a task may be started by workers that are then lost.
-            ttl: Seconds after which the tasks of a dead worker go to others.
+            ttl: How long until the tasks of a dead worker go to others.
         """
         super().__init__()
         self.queue = queue
-        self._tries, self._ttl = tries, ttl
+        self._tries, self._ttl = tries, check_ttl(ttl)
         self._client = self.make_client()
         self._consumer: Consumer | None = None
+        self._is_group_set = False
+        self._deliveries = _Deliveries()
+        self._background: set[asyncio.Task[None]] = set()
 
     def make_client(self) -> Client:
         """Create the client from the environment; override this to configure it."""
@@ -68,17 +175,44 @@ class Broker(AsyncBroker):
         await super().startup()
 
     async def shutdown(self) -> None:
-        """Run the shutdown handlers, and disconnect; unfinished tasks go to other workers."""
-        await super().shutdown()
-        if self._consumer is not None:
-            await self._consumer.close()
-        await self._client.close()
+        """Let running tasks finish, run the shutdown handlers, and disconnect.
+
+        Tasks that outlast the client's grace period go to other workers. ``taskiq worker`` has
+        already waited for its tasks when it calls this, so there it waits no longer.
+        """
+        try:
+            # The tasks need the result backend, which Taskiq's shutdown closes.
+            await self._client._link.workers.drain(0 if _is_taskiq_worker() else None)
+            await super().shutdown()
+        finally:
+            await self._client.close(grace=0)
+        if self._background:
+            await asyncio.wait(self._background)
+
+    async def _hold_retention(self) -> None:
+        """Create the consumer group if necessary, and make it hold the tasks; done once.
+
+        Raises:
+            Exhausted: Too many groups of the namespace hold retention.
+        """
+        if self._is_group_set:
+            return
+        try:
+            await self._client.consumers.set(self.queue, self.queue, ack_within=DAY, hold=True)
+        except PermissionDenied as error:
+            _log.warning(
+                "retention can remove waiting tasks of %r unless its group already holds them: %s",
+                self.queue,
+                error,
+            )
+        self._is_group_set = True
 
     async def kick(self, message: BrokerMessage) -> None:
         """Send a task; the label ``delay`` postpones it by that many seconds.
 
         Raises:
             InvalidRequest: The delay is not a number, or is too long.
+            TopicFull: The topic is full of unfinished tasks.
         """
         headers = {"task": message.task_name, "task_id": message.task_id}
         delay = message.labels.get("delay") or 0
@@ -86,39 +220,62 @@ class Broker(AsyncBroker):
             seconds = float(delay)
         except (TypeError, ValueError):
             raise InvalidRequest(f"delay: expected seconds, got {delay!r}", field="delay") from None
+        await self._hold_retention()
         await self._client.topics.publish(
             self.queue, message.message, headers=headers, delay=seconds
         )
 
     async def listen(self) -> AsyncGenerator[AckableMessage, None]:
         """Yield this worker's tasks; it keeps each until it is done, or until `shutdown`."""
-        if self._consumer is None:
-            # A lost worker is detected by its session, so a task may take long.
-            self._consumer = self._client.topics.consume(
-                self.queue, group=self.queue, ack_within=DAY, tries=self._tries, ttl=self._ttl
-            )
-        async for message in self._consumer:
-            yield AckableMessage(data=message.payload, ack=partial(self._acknowledge, message))
-
-    async def _acknowledge(self, message: ReceivedMessage) -> None:
+        workers = self._client._link.workers
+        if workers.is_stopping:  # Taskiq's `run_receiver_task` would call again in a busy loop.
+            await asyncio.Event().wait()
+        if _is_taskiq_worker():  # It handles SIGTERM itself, with its own time limit.
+            workers.handles_sigterm = False
+        if self._deliveries not in self.middlewares:
+            self._deliveries.set_broker(self)
+            self.middlewares.insert(0, self._deliveries)
         try:
-            await message.ack()
-        except CoordinatorError as error:
-            task = message.headers.get("task_id", "")
-            _log.warning("task %s was done, and may be done again: %s", task, error)
+            await self._hold_retention()
+        except Exhausted as error:
+            _log.warning("retention can remove waiting tasks of %r: %s", self.queue, error)
+        # A lost worker is detected by its session, so a task may take long.
+        self._consumer = consumer = self._client.topics.consume(
+            self.queue, group=self.queue, ack_within=DAY, tries=self._tries, ttl=self._ttl
+        )
+        try:
+            async for message in consumer:
+                delivery = _Delivery(message)
+                self._deliveries.add(delivery)
+                self._spawn(self._supervise(delivery))
+                yield AckableMessage(data=message.payload, ack=delivery.acknowledge)
+        finally:
+            # Return the prefetched tasks now; Taskiq decides how long the running ones may take.
+            if not workers.is_stopping:
+                self._spawn(consumer.close(grace=DAY))
+
+    async def _supervise(self, delivery: _Delivery) -> None:
+        try:
+            await delivery.supervise()
+        finally:
+            self._deliveries.discard(delivery)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        self._background.add(task)
+        task.add_done_callback(self._background.discard)
 
 
 class ResultBackend(AsyncResultBackend[ResultT]):
-    """Stores task results for a limited time, in keys under ``taskiq/results/``."""
+    """Stores results and progress for a limited time, in keys under ``taskiq/results/``."""
 
-    def __init__(self, keep: float = DAY) -> None:
+    def __init__(self, keep: Duration = DAY) -> None:
         """Prepare a backend; nothing is sent yet.
 
         Args:
-            keep: Seconds for which a result is kept at least; it is kept twice as long at most.
+            keep: How long a result is kept at least; it is kept twice as long at most.
         """
-        check_seconds(keep, "keep")
-        self._keep = keep
+        self._keep = check_seconds(keep, "keep")
         self._client = self.make_client()
         self._lease, self._lease_until = 0, 0.0
 
@@ -135,13 +292,34 @@ class ResultBackend(AsyncResultBackend[ResultT]):
         await self._client.close()
 
     async def set_result(self, task_id: str, result: TaskiqResult[ResultT]) -> None:
-        """Store a result."""
+        """Store a result, or an error in its place if it is too large or not serializable."""
+        try:
+            await self._store(_key(task_id), result.model_dump_json())
+        except (ValueError, TypeError, RequestTooLarge) as error:
+            _log.warning("the result of task %s cannot be stored: %s", task_id, error)
+            failure = TaskiqResult[None](
+                is_err=True,
+                return_value=None,
+                execution_time=result.execution_time,
+                error=ValueError(f"the task has run, but its result cannot be stored: {error}"),
+            )
+            await self._store(_key(task_id), failure.model_dump_json())
+
+    async def set_progress(self, task_id: str, progress: TaskProgress[Any]) -> None:
+        """Store the progress of a task."""
+        await self._store(_progress_key(task_id), progress.model_dump_json())
+
+    async def get_progress(self, task_id: str) -> TaskProgress[Any] | None:
+        """Read the progress of a task; None if it has reported none."""
+        stored = await self._client.kv.get(_progress_key(task_id))
+        return None if stored is None else TaskProgress[Any].model_validate_json(stored.value)
+
+    async def _store(self, key: str, value: str) -> None:
         if now() >= self._lease_until:  # One lease serves all results of a period.
             until = now() + self._keep
             lease = await self._client.leases.grant(2 * self._keep, keepalive=False)
             self._lease, self._lease_until = lease.id, until
-        value = result.model_dump_json()
-        await self._client.kv.put(_key(task_id), value, lease=self._lease)
+        await self._client.kv.put(key, value, lease=self._lease)
 
     async def is_result_ready(self, task_id: str) -> bool:
         """Return whether there is a result."""
@@ -161,3 +339,7 @@ class ResultBackend(AsyncResultBackend[ResultT]):
 
 def _key(task_id: str) -> str:
     return f"taskiq/results/{task_id}"
+
+
+def _progress_key(task_id: str) -> str:
+    return f"{_key(task_id)}/progress"

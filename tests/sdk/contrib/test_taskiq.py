@@ -7,15 +7,18 @@ import logging
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Any
 
 import pytest
-from taskiq import SimpleRetryMiddleware
+from taskiq import SimpleRetryMiddleware, TaskiqDepends, TaskiqMessage, TaskiqMiddleware
 from taskiq.api import run_receiver_task
+from taskiq.depends.progress_tracker import ProgressTracker
 from taskiq.exceptions import ResultGetError, SendTaskError
 
-from coordinator_sdk import Client, InvalidRequest
+from coordinator_sdk import Client, InvalidRequest, TopicFull
 from coordinator_sdk.contrib.taskiq import Broker, ResultBackend
 from coordinator_sdk.testing import CoordinatorProcess
+from tests.support.waiting import poll, until
 
 pytestmark = pytest.mark.process
 
@@ -27,9 +30,14 @@ def environment(server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @asynccontextmanager
-async def started(queue: str, *, works: bool = True) -> AsyncIterator[Broker]:
-    """Start a broker, as a program does that sends tasks; and a worker, unless told otherwise."""
-    broker = Broker(queue)
+async def started(queue: str, *, works: bool = True, grace: float = 20) -> AsyncIterator[Broker]:
+    """Start a broker, as a program does that sends tasks; and by default a worker."""
+
+    class WithGrace(Broker):
+        def make_client(self) -> Client:
+            return Client(grace=grace)
+
+    broker = WithGrace(queue)
     broker.with_result_backend(ResultBackend()).add_middlewares(SimpleRetryMiddleware())
     await broker.startup()
     working = asyncio.create_task(run_receiver_task(broker)) if works else None
@@ -89,7 +97,7 @@ async def test_an_unfinished_task_is_redelivered() -> None:
         return "done"
 
     async with started("left", works=False) as sender:
-        async with started("left") as first:
+        async with started("left", grace=0) as first:
             first.register_task(wait, task_name="wait")
             task = await sender.register_task(wait, task_name="wait").kiq()
             await begun.wait()
@@ -144,10 +152,98 @@ async def test_acknowledging_a_lost_task_is_reported(caplog: pytest.LogCaptureFi
         tasks = broker.listen()
         message = await anext(tasks)
         assert broker._consumer is not None
-        await broker._consumer.close()
+        await broker._consumer.close(grace=0)
         with caplog.at_level(logging.WARNING, "coordinator_sdk"):
             await message.ack()  # type: ignore[misc]
         assert "was done, and may be done again" in caplog.text
+
+
+async def test_a_full_topic_refuses_tasks_instead_of_dropping_them() -> None:
+    """Tasks are held from the first one on, before any worker has run."""
+
+    async def double(number: int) -> int:
+        return 2 * number
+
+    async with Client() as client:
+        await client.topics.create("full", max_messages=3)
+    async with started("full", works=False) as sender:
+        send = sender.register_task(double, task_name="double")
+        tasks = [await send.kiq(number) for number in range(3)]
+        with pytest.raises(SendTaskError) as failure:
+            await send.kiq(3)
+        assert isinstance(failure.value.__cause__, TopicFull)
+        async with started("full") as worker:
+            worker.register_task(double, task_name="double")
+            assert [(await task.wait_result(0.01, 30)).return_value for task in tasks] == [0, 2, 4]
+
+
+async def test_a_task_is_retried_after_its_middleware_raises() -> None:
+    """The task goes back to the group instead of staying in flight."""
+    failures = [ConnectionError("the middleware's database is down")]
+
+    class Failing(TaskiqMiddleware):
+        def pre_execute(self, message: TaskiqMessage) -> TaskiqMessage:
+            if failures:
+                raise failures.pop()
+            return message
+
+    async with started("middleware") as broker:
+        broker.add_middlewares(Failing())
+
+        @broker.task
+        async def answer() -> int:
+            return 42
+
+        task = await answer.kiq()
+        assert ((await task.wait_result(0.01, 30)).return_value, failures) == (42, [])
+
+
+@pytest.mark.parametrize(
+    "value", ["x" * 2_000_000, b"\xff", object()], ids=["large", "binary", "object"]
+)
+async def test_a_result_that_cannot_be_stored_becomes_an_error(value: object) -> None:
+    """The sender gets an error instead of waiting forever."""
+    async with started("unstorable") as broker:
+
+        @broker.task
+        async def produce() -> object:
+            return value
+
+        result = await (await produce.kiq()).wait_result(0.01, 30)
+        with pytest.raises(ValueError, match="its result cannot be stored"):
+            result.raise_for_error()
+
+
+async def test_progress_can_be_read() -> None:
+    """The sender reads what a task reports through Taskiq's tracker."""
+    async with started("progress", works=False) as sender, started("progress") as worker:
+
+        async def work(tracker: ProgressTracker[Any] = TaskiqDepends()) -> None:  # noqa: B008
+            await tracker.set_progress("STARTED", {"percent": 50})
+
+        worker.register_task(work, task_name="work")
+        assert await sender.result_backend.get_progress("nobody") is None
+        task = await sender.register_task(work, task_name="work").kiq()
+        progress = await poll(task.get_progress)
+        assert (progress.state, progress.meta) == ("STARTED", {"percent": 50})
+
+
+async def test_shutdown_lets_a_running_task_finish() -> None:
+    """Its result is stored, and it is acknowledged, before the broker disconnects."""
+    begun = asyncio.Event()
+    async with started("draining", works=False) as sender:
+        async with started("draining") as worker:
+
+            async def outlast() -> str:
+                begun.set()
+                await until(lambda: worker._client._link.workers.is_stopping, interval=0.01)
+                return "done"
+
+            worker.register_task(outlast, task_name="outlast")
+            task = await sender.register_task(outlast, task_name="outlast").kiq()
+            await begun.wait()
+        assert (await task.get_result()).return_value == "done"
+        assert (await sender._client.consumers.get("draining")).under_way == 0
 
 
 async def test_a_missing_result_is_an_error() -> None:
