@@ -7,7 +7,7 @@ import time
 from apscheduler.jobstores.sqlalchemy import SQLAlchemyJobStore
 from apscheduler.schedulers.background import BackgroundScheduler
 
-from coordinator_sdk import LeadershipLost
+from coordinator_sdk import CoordinatorError
 from coordinator_sdk.sync import Client
 
 client = Client()
@@ -32,10 +32,11 @@ def main():
                 scheduler.resume()
                 print("leads", flush=True)
                 term.lost.wait()
-        except LeadershipLost as error:
+        except CoordinatorError as error:  # The leadership is lost, or the cluster is unreachable.
             print(error, flush=True)
         finally:
             scheduler.pause()
+        time.sleep(1)
 
 
 if __name__ == "__main__":

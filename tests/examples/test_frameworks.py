@@ -56,6 +56,47 @@ scheduler.start(paused=True)
 scheduler.modify_job("report", next_run_time=datetime.now(UTC) - timedelta(minutes=1))
 """
 
+COMMIT_UNDER_LOCK = """
+import os
+
+os.environ["DJANGO_SETTINGS_MODULE"] = "shop.settings"
+import django
+
+django.setup()
+from django.core.management import call_command
+from django.db import transaction
+from django.db.models.signals import post_save
+from django.test import Client
+from shop.coordination import client
+
+def report_holder():
+    print("held at commit:", client.locks.get("invoices").holder is not None)
+
+call_command("migrate", verbosity=0)
+post_save.connect(lambda **_: transaction.on_commit(report_holder), weak=False)
+assert Client(SERVER_NAME="localhost").post("/invoices").status_code == 200
+"""
+
+ENDLESS = """
+import asyncio, signal
+from coordinator_sdk.contrib.taskiq import Broker
+
+broker = Broker("endless")
+
+@broker.task(task_name="endless")
+async def endless():
+    print("SIGTERM is handled by", signal.getsignal(signal.SIGTERM).__module__, flush=True)
+    await asyncio.Event().wait()
+
+async def send():
+    await broker.startup()
+    await endless.kiq()
+    await broker.shutdown()
+
+if __name__ == "__main__":
+    asyncio.run(send())
+"""
+
 
 @pytest.fixture
 def client(server: CoordinatorProcess) -> Iterator[Client]:
@@ -228,6 +269,42 @@ def test_django_migrates_once_and_serves(
     with ThreadPoolExecutor(2) as hosts:
         sent = "".join(hosts.map(output, [f"python {manage} send_invoices"] * 2))
     assert sorted(re.findall(r"sends (\d+)", sent)) == [str(number) for number in range(1, 9)]
+
+
+def test_taskiq_worker_decides_how_long_a_stop_takes(
+    tmp_path: Path, environment: dict[str, str], client: Client
+) -> None:
+    """It keeps its signal handler, and a task that outlasts its limit returns to the group."""
+    (tmp_path / "endless.py").write_text(ENDLESS)
+    run(tmp_path, environment, "endless.py")
+    arguments = ("endless:broker", "--workers", "1", "--wait-tasks-timeout", "0.1")
+    with Background(tmp_path, environment, "-m", "taskiq", "worker", *arguments) as worker:
+        worker.until("SIGTERM is handled by taskiq.")
+        assert "cannot be completed" not in worker.stop()
+    group = client.consumers.get("endless")
+    assert (group.under_way, group.waiting, group.dead) == (0, 1, 0)
+
+
+def test_django_commits_before_it_releases_the_lock(
+    tmp_path: Path, environment: dict[str, str]
+) -> None:
+    """With `ATOMIC_REQUESTS`, the view's transaction ends while its lock is still held."""
+    assert "held at commit: True" in run(tmp_path, environment, "-c", COMMIT_UNDER_LOCK)
+
+
+def test_apscheduler_campaigns_again_after_its_session_is_lost(
+    tmp_path: Path, environment: dict[str, str], client: Client
+) -> None:
+    """A standby whose session has expired, as in an outage, still takes over later."""
+    with ExitStack() as stack:
+        with client.elections.lead("reports"):
+            standby = stack.enter_context(Background(tmp_path, environment, "-m", "reports"))
+            (candidate,) = block_until(
+                "a candidate", lambda: client.elections.get("reports").candidates
+            )
+            client.sessions.end(candidate.session)
+        standby.until("leads")
+        standby.stop()
 
 
 @pytest.mark.slow

@@ -6,7 +6,9 @@ COORDINATOR = os.environ.get("COORDINATOR_ENDPOINTS", "http://127.0.0.1:2379")
 
 SECRET_KEY = os.environ.get("SECRET_KEY", "only for trying it out")
 ALLOWED_HOSTS = ["localhost", "127.0.0.1"]
-DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}}
+DATABASES = {
+    "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db", "ATOMIC_REQUESTS": True}
+}
 INSTALLED_APPS = ["shop"]
 ROOT_URLCONF = "shop.urls"
 USE_TZ = True

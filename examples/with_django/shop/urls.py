@@ -1,5 +1,6 @@
 """Invoice numbers without gaps, whichever worker gives them out."""
 
+from django.db import transaction
 from django.http import JsonResponse
 from django.urls import path
 from django.views.decorators.csrf import csrf_exempt
@@ -9,7 +10,9 @@ from .models import Invoice
 
 
 @csrf_exempt  # programs ask, not forms
+@transaction.non_atomic_requests  # ATOMIC_REQUESTS would commit after the lock is released
 @client.locks.lock("invoices", timeout=5)
+@transaction.atomic
 def invoice(request):
     made = Invoice.objects.create(number=Invoice.objects.count() + 1)
     return JsonResponse({"number": made.number})
