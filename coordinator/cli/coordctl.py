@@ -114,7 +114,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except ConnectFailed as error:
         return _fail(errors.message_of(error), BAD_CONNECTION, words)
     except (CoordinatorError, StorageError) as error:
-        status = _fail(errors.message_of(error), errors.status_of(error), words)
+        status = _fail(errors.message_of(error, words), errors.status_of(error), words)
         if (hint := errors.hint(error)) and sys.stderr.isatty():
             output.notify(hint)
         return status

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from coordinator_sdk import InvalidRequest, Unauthenticated
 from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 ERROR = 1
 BAD_CONNECTION = 2
@@ -50,13 +55,22 @@ class UsageError(CommandError):
 # ---------------------------------------------------------------- errors of the SDK
 
 
-def message_of(error: Exception) -> str:
-    """Return the error message to print; for a refused login it is etcd's."""
+def message_of(error: Exception, words: Sequence[str] = ()) -> str:
+    """Return the error message to print; for a refused login it is etcd's.
+
+    An error about an argument names its flag, if that is among the ``words`` of the command line.
+    """
     if isinstance(error, Unauthenticated) and error.details.get("reply"):
         return str(error.details["reply"])
     if isinstance(error, InvalidRequest) and (flag := _FLAGS.get(error.details.get("field", ""))):
         return str(error).replace(error.details["field"], flag, 1)
     text = str(error) or type(error).__name__
+    if isinstance(error, InvalidRequest):
+        field = str(error.details.get("field", ""))
+        flag = "--" + field.replace(".", "-").replace("_", "-")
+        is_given = any(word.partition("=")[0] == flag for word in words)
+        if is_given and text.startswith(f"{field}: "):
+            text = flag + text.removeprefix(field)
     for advice, flags in SDK_ADVICE:
         text = text.replace(advice, flags)
     return text

@@ -265,6 +265,12 @@ class TopicFull(Exhausted, code="topic_full", http=507):
 class AcquireTimeout(NotApplied, code="acquire_timeout", http=408):
     """The wait for a grant timed out; the ticket has left the queue."""
 
+    @property
+    def retry_after(self) -> float | None:
+        """Seconds until a rate limit is expected to have the units; None for other grants."""
+        seconds: float | None = self.details.get("retry_after")
+        return seconds
+
 
 class UnknownOperation(NotApplied, code="unknown_operation", http=501):
     """This member does not know the operation."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, ParamSpec, Self, TypeVar
 from weakref import WeakValueDictionary
 
-from ._base.arguments import check_seconds, check_timeout, to_milliseconds
+from ._base.argument_errors import name_argument
+from ._base.arguments import Duration, check_seconds, check_timeout, to_milliseconds
 from ._base.decorators import wrap_in_async_with
 from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
 from ._grants.limit_batches import BatchPool, LimitRate
@@ -16,6 +17,7 @@ from .protocol.limits import (
     LimitGet,
     LimitInfo,
     LimitList,
+    LimitRemove,
     LimitResize,
     LimitResult,
     check_rate,
@@ -57,8 +59,8 @@ class Used(WarnsIfUnused):
     def actual(self, units: int) -> None:
         """Report how many units the call really used, before the body ends.
 
-        Unused units are returned for others to use. Any excess is deducted before another task of
-        this process gets units.
+        Unused units are returned for others to use. Any excess is deducted for all clients when
+        the body ends.
 
         Raises:
             InvalidRequest: ``units`` is not a valid number of units.
@@ -97,7 +99,7 @@ class Budget:
         self._away = away
         self._cached_pool: BatchPool | None = None
 
-    def take(self, units: int = 1, *, timeout: float | None = None) -> Used:
+    def take(self, units: int = 1, *, timeout: Duration | None = None) -> Used:
         """Take units for a call, waiting until enough are available.
 
         Example::
@@ -110,11 +112,12 @@ class Budget:
             timeout: Maximum seconds to wait; None to wait forever, 0 to try once.
 
         Raises:
-            InvalidRequest: ``units`` is invalid, or more than the burst.
+            InvalidRequest: ``units`` is invalid; on entry, if it is more than the burst.
+            AcquireTimeout: On entry, if the units were not free in time. Its ``retry_after`` says
+                in how many seconds they are expected to be.
         """
-        check_rate(self._pace.rate, self._pace.per_ms, self._pace.burst, units)
-        check_timeout(timeout)
-        return warn_if_unused(Used(self, units, timeout))
+        check_units("units", units, 1, UNITS_MAX)  # Only the cluster knows the burst in force.
+        return warn_if_unused(Used(self, units, check_timeout(timeout)))
 
     async def __aenter__(self) -> Self:
         """Take one unit."""
@@ -162,7 +165,7 @@ class RateLimits(Grants[LimitInfo]):
         name: str,
         rate: int,
         *,
-        per: float = 1.0,
+        per: Duration = 1.0,
         burst: int | None = None,
         away: str = STOP,
     ) -> Budget:
@@ -189,18 +192,21 @@ class RateLimits(Grants[LimitInfo]):
         """
         check_seconds(per, "per")
         pace = LimitRate(rate, to_milliseconds(per, "per"), rate if burst is None else burst)
-        check_rate(pace.rate, pace.per_ms, pace.burst)
+        try:
+            check_rate(pace.rate, pace.per_ms, pace.burst)
+        except InvalidRequest as error:
+            raise name_argument(error) from None
         if away not in (STOP, SHARE):
             raise InvalidRequest(f"away: {STOP!r} or {SHARE!r}, not {away!r}", field="away")
         return Budget(self, name, pace, away)
 
     async def resize(
-        self, name: str, rate: int, *, per: float = 1.0, burst: int | None = None
+        self, name: str, rate: int, *, per: Duration = 1.0, burst: int | None = None
     ) -> LimitResult:
         """Change a rate, even while programs use it.
 
         From then on the rate that programs pass is ignored, and the new rate stays until the next
-        resize.
+        resize, or `remove`.
 
         Args:
             name: Name of the limit; it need not be in use.
@@ -216,6 +222,17 @@ class RateLimits(Grants[LimitInfo]):
         return await self._link.call(
             LimitResize(self._namespace, name, rate, to_milliseconds(per, "per"), burst)
         )
+
+    async def remove(self, name: str) -> LimitResult:
+        """Remove a limit, such as a resized one; the next request sets its rate, and finds it full.
+
+        Returns:
+            The result; ``changed`` is False if there was no such limit.
+
+        Raises:
+            Conflict: It has open batches or waiters.
+        """
+        return await self._link.call(LimitRemove(self._namespace, name))
 
     def _settle(self) -> None:
         """Settle the open batches; called when the client closes."""

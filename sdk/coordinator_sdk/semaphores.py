@@ -9,6 +9,7 @@ from .protocol.semaphores import (
     SemaphoreGet,
     SemaphoreInfo,
     SemaphoreList,
+    SemaphoreRemove,
     SemaphoreResize,
     SemaphoreResult,
 )
@@ -17,7 +18,7 @@ __all__ = ["Semaphores"]
 
 
 class Semaphores(Grants[SemaphoreInfo]):
-    """Inspect, resize and force-release semaphores; `Client.semaphores`.
+    """Inspect, resize, remove and force-release semaphores; `Client.semaphores`.
 
     Permits are acquired with `Locks.semaphore`.
     """
@@ -31,7 +32,7 @@ class Semaphores(Grants[SemaphoreInfo]):
 
         Added permits are granted at once. A lower limit takes effect as permits are released; no
         holder loses any. From then on the ``limit`` that programs pass is ignored, and the new
-        limit stays until the next resize.
+        limit stays until the next resize, or `remove`.
 
         Args:
             name: Name of the semaphore; it need not be in use.
@@ -41,6 +42,17 @@ class Semaphores(Grants[SemaphoreInfo]):
             InvalidRequest: The limit is out of range.
         """
         return await self._link.call(SemaphoreResize(self._namespace, name, limit))
+
+    async def remove(self, name: str) -> SemaphoreResult:
+        """Remove a resized semaphore; the next request for permits sets its limit again.
+
+        Returns:
+            The result; ``changed`` is False if there was no such semaphore.
+
+        Raises:
+            Conflict: It has holders or waiters.
+        """
+        return await self._link.call(SemaphoreRemove(self._namespace, name))
 
     async def force_release(self, name: str, ticket: str, reason: str) -> SemaphoreResult:
         """Take permits away from a holder, which is notified at once, or remove a waiter.

@@ -40,6 +40,7 @@ from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,
     SemaphoreRelease,
+    SemaphoreRemove,
     SemaphoreResize,
 )
 from coordinator_sdk.protocol.sessions import SessionClose
@@ -421,6 +422,8 @@ class Workload:
         if rng.random() < 0.1:
             resize = SemaphoreResize("default", SEMAPHORE, rng.choice((2, LIMIT, 6)))
             await self._quietly(client, resize)
+            if resize.limit == LIMIT:
+                await self._quietly(client, SemaphoreRemove("default", SEMAPHORE))
         ticket = f"{rng.getrandbits(60):x}"
         acquire = SemaphoreAcquire("default", SEMAPHORE, session.id, ticket, LIMIT)
         acquire.permits = rng.choice((1, 1, 2, 3))

@@ -31,6 +31,7 @@ def add(command_set: CommandSet) -> None:
     for parser in (taking, setting):
         parser.add_argument("--per", type=seconds, default=1.0, help="the period of the rate")
         parser.add_argument("--burst", type=integer, help="units that can accumulate [the rate]")
+    group.command("rm", remove, "<name>", "remove a limit that is not in use, with its set rate")
 
 
 def _rate(info: LimitInfo) -> str:
@@ -80,6 +81,16 @@ async def change(context: Context) -> None:
         info = await client.limits.get(name)
     words = f"limit {output.clean(name)} is {_rate(info)}, burst {info.burst}"
     output.answer(context, info, words)
+
+
+async def remove(context: Context) -> None:
+    """Remove a limit."""
+    (name,) = context.arguments(1, 1, "limit rm takes a name")
+    async with context.client() as client:
+        result = await client.limits.remove(name)
+    words = "removed" if result.changed else "does not exist"
+    value = {"name": name, "changed": result.changed, "revision": result.revision}
+    output.answer(context, value, f"limit {output.clean(name)} {words}")
 
 
 def _named_number(context: Context, usage: str) -> tuple[str, int]:

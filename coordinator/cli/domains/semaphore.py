@@ -1,4 +1,4 @@
-"""The ``semaphore`` commands: inspect and resize semaphores, and force-release permits.
+"""The ``semaphore`` commands: inspect, resize and remove semaphores; force-release permits.
 
 A permit is acquired with `lock NAME --permits LIMIT`.
 """
@@ -29,6 +29,7 @@ def add(command_set: CommandSet) -> None:
     summary = "show what the holders wait for, and who holds that"
     group.command("why", partial(waits.why, "semaphores"), "<name>", summary)
     group.command("resize", resize, "<name> <permits>", "change how many permits there are")
+    group.command("rm", remove, "<name>", "remove a resized semaphore that is not in use")
     taking = group.command(
         "force-release",
         force_release,
@@ -74,6 +75,16 @@ async def resize(context: Context) -> None:
         changed = await client.semaphores.resize(name, permits)
         value = {"name": name, "limit": permits, "revision": changed.revision}
         output.answer(context, value, f"semaphore {output.clean(name)} has {permits} permits")
+
+
+async def remove(context: Context) -> None:
+    """Remove a resized semaphore."""
+    (name,) = context.arguments(1, 1, "semaphore rm takes a name")
+    async with context.client() as client:
+        result = await client.semaphores.remove(name)
+    words = "removed" if result.changed else "does not exist"
+    value = {"name": name, "changed": result.changed, "revision": result.revision}
+    output.answer(context, value, f"semaphore {output.clean(name)} {words}")
 
 
 async def force_release(context: Context) -> None:

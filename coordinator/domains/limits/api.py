@@ -13,12 +13,14 @@ from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.limits.commands import DOMAIN
 from coordinator.domains.limits.model import VIEW
 from coordinator.domains.limits.refills import Refills
-from coordinator_sdk.errors import LimitDiffers
+from coordinator_sdk.errors import Conflict, LimitDiffers
 from coordinator_sdk.protocol.limits import (
     UNITS_MAX,
     LimitCancel,
+    LimitCharge,
     LimitGet,
     LimitList,
+    LimitRemove,
     LimitResize,
     LimitSettle,
     LimitTake,
@@ -39,7 +41,8 @@ RATE_EXAMPLE = {"rate": 90_000, "per_ms": 60_000, "burst": 90_000}
 
 def _check_take(request: LimitTake) -> None:
     check_grant(request)
-    check_rate(request.rate, request.per_ms, request.burst, request.units)
+    check_rate(request.rate, request.per_ms, request.burst)
+    check_units("units", request.units, 1, UNITS_MAX)  # The burst in force is checked when applied.
     check_count("ended", request.ended, ENDED_MAX, "batches")
     for number, batch in enumerate(request.ended):
         check_units(f"ended[{number}].used", batch.used, 0, UNITS_MAX)
@@ -48,6 +51,11 @@ def _check_take(request: LimitTake) -> None:
 def _check_settle(request: LimitSettle) -> None:
     check_grant(request)
     check_units("used", request.used, 0, UNITS_MAX)
+
+
+def _check_charge(request: LimitCharge) -> None:
+    check_rate(request.rate, request.per_ms, request.burst)
+    check_units("units", request.units, 1, UNITS_MAX)
 
 
 def _check_resize(request: LimitResize) -> None:
@@ -64,7 +72,11 @@ API = DomainApi(
             check=_check_take,
             raises=(*ACQUIRE_ERRORS, LimitDiffers),
             example=RATE_EXAMPLE | {"units": 1200},
-            descriptions=RATE_DESCRIPTIONS | {"ended": "Earlier batches to settle first."},
+            descriptions=RATE_DESCRIPTIONS
+            | {
+                "ended": "Earlier batches to settle first.",
+                "try_once": "Expire at once unless the units have accrued, and say when to retry.",
+            },
         ),
         LimitSettle: LIMITS.release(
             "Settle a batch: report how many of its units were used",
@@ -72,7 +84,16 @@ API = DomainApi(
             check=_check_settle,
             example={"used": 800},
         ),
-        LimitCancel: LIMITS.cancel("Withdraw a ticket, or give back an unused batch"),
+        LimitCancel: LIMITS.cancel("Withdraw a ticket, or return an unused batch"),
+        LimitCharge: Change(
+            _check_charge,
+            route=Route(
+                "POST /limits/{name:path}/charge",
+                "Deduct units that were used beyond those taken",
+                example=RATE_EXAMPLE | {"units": 300},
+                descriptions=RATE_DESCRIPTIONS,
+            ),
+        ),
         LimitResize: Change(
             _check_resize,
             route=Route(
@@ -80,6 +101,13 @@ API = DomainApi(
                 "Set rate and burst",
                 example=RATE_EXAMPLE,
                 descriptions=RATE_DESCRIPTIONS,
+            ),
+        ),
+        LimitRemove: Change(
+            route=Route(
+                "DELETE /limits/{name:path}",
+                "Remove a rate limit that is not in use",
+                raises=(Conflict,),
             ),
         ),
         LimitTicket: LIMITS.ticket(),

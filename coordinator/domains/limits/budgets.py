@@ -8,10 +8,14 @@ No entry reads a clock. Now and then the leader proposes a reading of its own cl
 refilled for the time between two such entries of one term. The first entry of a term only sets the
 starting point: time that the previous leader has not reported is lost, and never counted twice.
 
+Refills come only once per tick of the leader, and a small burst overflows in between. So while
+clients keep waiting for such a limit, `CATCH_UP_MS` worth of units may accumulate beyond its burst.
+That is within the second of slack that the guarantee allows.
+
 ====================================  ======================================================
 ``(ns, limits, limit, name)``          rate and burst, and what is left
-``("", limits, due, ns, name)``        marks it for a refill: somebody waits, or
-                                       much has been used since the last refill
+``("", limits, due, ns, name)``        marks it for a refill: somebody waits or was
+                                       refused, or much was used since the last refill
 ``(ns, limits, holder | waiter ...)``  batches, waiters and tickets, as with semaphores
 ====================================  ======================================================
 """
@@ -21,13 +25,27 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
+from msgspec.structs import replace
 
-from coordinator.state.grants.grant_records import Limit, decode_permit_holder, encode, is_held_by
+from coordinator.state.grants.grant_records import (
+    Limit,
+    decode_permit_holder,
+    decode_waiter,
+    is_held_by,
+)
 from coordinator.state.grants.permits import PermitQueue
 from coordinator.state.grants.requests import GrantRequest
 from coordinator.wire import systemkey
+from coordinator.wire.records import record_encoder
 from coordinator_sdk.errors import LimitDiffers
-from coordinator_sdk.protocol.limits import LimitResult, LimitSettle
+from coordinator_sdk.protocol.limits import (
+    UNITS_MAX,
+    LimitResult,
+    LimitSettle,
+    _refusal_reason,
+    check_rate,
+)
+from coordinator_sdk.protocol.tickets import EXPIRED, TicketState
 
 if TYPE_CHECKING:
     from msgspec import Struct
@@ -35,11 +53,20 @@ if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn
     from coordinator.state.grants.requests import Claim
     from coordinator_sdk.protocol.kv import KeyValue
-    from coordinator_sdk.protocol.limits import LimitResize, LimitTake
-    from coordinator_sdk.protocol.tickets import TicketState
+    from coordinator_sdk.protocol.limits import LimitCharge, LimitResize, LimitTake
 
 BURST_PARTS = 4
 """A refill is due once 1 / `BURST_PARTS` of the burst is used; sooner if somebody waits."""
+CATCH_UP_FORMAT = 6
+"""The format from which small bursts catch up, and ``try_once`` has an effect."""
+CATCH_UP_MS = 500
+"""The refill time that may accumulate beyond a small burst while clients keep waiting."""
+SMALL_BURST_MS = 2000
+"""A burst is small if it is refilled within this time."""
+REFILL_DELAY_MS = 100
+"""The usual time until the leader's next refill; used only to advise when to retry."""
+WAITERS_COUNTED_MAX = 100
+"""Most waiters whose units count towards the time after which to retry."""
 _BY_CLIENTS, _BY_OPERATOR = 1, 0
 """The values of `LimitRecord.named`: who has set the rate."""
 
@@ -64,6 +91,8 @@ class LimitRecord(Limit):
         term: The term of the last refill; 0 if there was none.
         clock_ms: The leader's clock at the last refill.
         rest: The fraction of a unit left over from the last refill, in 1 / ``per_ms`` units.
+        wall_ms: The log's wall clock at the last refill; used for estimates, never to add units.
+        is_contended: Whether anybody was waiting at the last refill.
     """
 
     rate: int
@@ -73,6 +102,8 @@ class LimitRecord(Limit):
     term: int = 0
     clock_ms: int = 0
     rest: int = 0
+    wall_ms: int = 0
+    is_contended: bool = False
 
     @property
     def most(self) -> int:
@@ -89,6 +120,12 @@ class LimitRecord(Limit):
         """``rate``, ``per_ms`` and ``burst``, as requests name them."""
         return self.rate, self.per_ms, self.burst
 
+    @property
+    def catch_up(self) -> int:
+        """Units beyond the burst that the next refill may add."""
+        is_small = self.burst * self.per_ms <= self.rate * SMALL_BURST_MS
+        return self.rate * CATCH_UP_MS // self.per_ms if is_small and self.is_contended else 0
+
     def refill(self, term: int, clock_ms: int) -> None:
         """Add the units for the time that the leader of a term has measured."""
         if term != self.term:
@@ -98,7 +135,8 @@ class LimitRecord(Limit):
             units, self.rest = divmod(parts, self.per_ms)
             self.clock_ms = clock_ms
             # Assume that all recent use happened just now, so that the refill is never too large.
-            self.limit = min(self.burst, self.limit + self.used + units) - self.used
+            capacity = self.burst + self.catch_up
+            self.limit = min(capacity, self.limit + self.used + units) - self.used
         self.used = 0
 
     def spend(self, units: int, used: int) -> None:
@@ -109,9 +147,19 @@ class LimitRecord(Limit):
 
     def full_in_ms(self) -> int:
         """Return an upper bound of the time until the limit is full, if no more is used."""
-        return (self.burst - self.limit) * self.per_ms // self.rate + 1
+        return max(0, self.burst - self.limit) * self.per_ms // self.rate + 1
+
+    def free_in_ms(self, units: int, term: int, wall_ms: int) -> int:
+        """Estimate the time until ``units`` are free; 0 if a refill now would provide them."""
+        now = replace(self)
+        now.refill(term, self.clock_ms + max(0, wall_ms - self.wall_ms) * bool(self.wall_ms))
+        if now.free >= units:
+            return 0
+        missing = (units - now.free) * self.per_ms - now.rest
+        return missing // self.rate + REFILL_DELAY_MS
 
 
+encode_budget = record_encoder(LimitRecord, fields=10)
 decode_budget = msgspec.msgpack.Decoder(LimitRecord).decode
 
 
@@ -137,7 +185,39 @@ class BudgetQueue(PermitQueue):
             claim = LimitSettle(*scope, ended.owner, ended.token, ended.used)
             if is_held_by(held := txn.get(self.grant_key(claim)), claim):
                 self._end_batch(txn, request.namespace, request.name, held, ended.used)
+        if request.try_once and txn.format >= CATCH_UP_FORMAT:
+            if retry_after_ms := self._refuse_try(txn, request):
+                return TicketState(request.ticket, EXPIRED, reason=_refusal_reason(retry_after_ms))
         return self._acquire_permits(txn, request, self._require_limit)
+
+    def _refuse_try(self, txn: DomainTxn, request: LimitTake) -> int:
+        """Return after how many milliseconds to retry; 0 if the units have accrued already."""
+        namespace, name = request.namespace, request.name
+        if txn.get(self.ticket_key(namespace, name, request.ticket)) is not None:
+            return 0
+        budget = self._require_limit(txn, request)
+        waiters = txn.scan(*self.waiters(namespace, name), limit=WAITERS_COUNTED_MAX)
+        units = request.units + sum(decode_waiter(each.value).permits for each in waiters)
+        wait_ms = budget.free_in_ms(units, txn.meta.term, txn.meta.clock_ms)
+        if len(waiters) == WAITERS_COUNTED_MAX:
+            wait_ms = max(wait_ms, REFILL_DELAY_MS)
+        due = due_key(namespace, name)
+        if wait_ms and (budget.used or budget.term != txn.meta.term) and txn.get(due) is None:
+            txn.put(due, b"")  # Used units start to come back only with a refill.
+        return wait_ms
+
+    def charge(self, txn: DomainTxn, request: LimitCharge) -> Struct:
+        """Deduct units that were used without a batch; waiters wait until the debt is paid off."""
+        namespace, name = request.namespace, request.name
+        budget = self._limit(txn, namespace, name) or LimitRecord(
+            _BY_CLIENTS, request.burst, 0, request.rate, request.per_ms, request.burst
+        )
+        units = min(request.units, budget.limit + UNITS_MAX)  # Keeps the idle timer within 64 bits.
+        if units <= 0:
+            return self._result(txn.revision - 1, False)
+        budget.spend(0, units)
+        self._store_limit(txn, namespace, name, budget)
+        return self._result(txn.revision, True)
 
     def settle(self, txn: DomainTxn, request: LimitSettle) -> Struct:
         """Release a batch, of which the request says how much was used."""
@@ -183,6 +263,11 @@ class BudgetQueue(PermitQueue):
         budget = self._limit(txn, request.namespace, request.name)
         if budget is not None and request.term == txn.meta.term:
             budget.refill(request.term, request.clock_ms)
+            if txn.format >= CATCH_UP_FORMAT:
+                budget.wall_ms = txn.meta.clock_ms
+                budget.is_contended = not self._is_queue_empty(txn, request.namespace, request.name)
+                if not budget.is_contended:
+                    budget.limit = min(budget.limit, max(budget.burst, budget.taken))
             self._grant_waiters(txn, request.namespace, request.name, budget)
 
     def resize(self, txn: DomainTxn, request: LimitResize) -> Struct:
@@ -210,7 +295,9 @@ class BudgetQueue(PermitQueue):
             if budget.named:
                 txn.delete(key)  # Nothing is lost: a new limit starts full.
             else:
-                txn.put(key, encode(LimitRecord(_BY_OPERATOR, budget.burst, 0, *budget.pace)))
+                txn.put(
+                    key, encode_budget(LimitRecord(_BY_OPERATOR, budget.burst, 0, *budget.pace))
+                )
 
     def on_return(self, txn: DomainTxn, record: KeyValue) -> None:
         """Restart the idle timer of a limit that a restore has brought back."""
@@ -225,6 +312,8 @@ class BudgetQueue(PermitQueue):
         """Return the limit that a request names, or a new one; refuse another rate."""
         name, pace = request.name, (request.rate, request.per_ms, request.burst)
         budget = self._limit(txn, request.namespace, name)
+        if txn.format >= CATCH_UP_FORMAT and (budget is None or budget.named):
+            check_rate(*pace, request.units)  # Only a resize can allow more than the named burst.
         if budget is None:
             return LimitRecord(_BY_CLIENTS, request.burst, 0, *pace)
         details = {
@@ -248,10 +337,14 @@ class BudgetQueue(PermitQueue):
             )
         return budget
 
+    def _delete_limit(self, txn: DomainTxn, namespace: str, name: str) -> None:
+        super()._delete_limit(txn, namespace, name)
+        txn.delete(due_key(namespace, name))
+
     def _store_limit(self, txn: DomainTxn, namespace: str, name: str, limit: Limit) -> None:
         """Write the limit, its refill mark and its idle timer."""
         assert isinstance(limit, LimitRecord)
-        key, value = self.limit_key(namespace, name), encode(limit)
+        key, value = self.limit_key(namespace, name), encode_budget(limit)
         before = txn.get(key)
         if before is None or before.value != value:
             txn.put(key, value)

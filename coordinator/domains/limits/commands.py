@@ -12,8 +12,10 @@ from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.protocol.limits import (
     LimitCancel,
+    LimitCharge,
     LimitGet,
     LimitList,
+    LimitRemove,
     LimitResize,
     LimitSettle,
     LimitTake,
@@ -40,6 +42,8 @@ DOMAIN = Domain(
         LimitCancel: DomainCommand(BUDGETS.cancel, _OWN, since=3),
         LimitResize: DomainCommand(BUDGETS.resize, allowed("limit:operate"), since=3),
         LimitRefill: DomainCommand(BUDGETS.refill, None, since=3),
+        LimitCharge: DomainCommand(BUDGETS.charge, allowed("limit:take"), since=6),
+        LimitRemove: DomainCommand(BUDGETS.remove, allowed("limit:operate"), since=6),
     },
     queries={
         LimitTicket: allowed("limit:take", "limit:read"),

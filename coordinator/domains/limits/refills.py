@@ -59,7 +59,7 @@ class Refills:
             self._proposed_ms[record.key] = proposed_ms
 
     def _needs_refill(self, view: NowView, namespace: str, name: str, proposed_ms: int) -> bool:
-        """Return whether to refill now: first in a term, after much use, or for a waiter."""
+        """Return whether to refill now; for a waiter, only once that would grant it."""
         term, now_ms = self._node.term, self._node.replica.now_ms
         stored = view.get(BUDGETS.limit_key(namespace, name))
         if stored is None:
@@ -72,4 +72,4 @@ class Refills:
             return True
         waiters = view.scan(*BUDGETS.waiters(namespace, name), limit=1)
         budget.refill(term, now_ms)
-        return bool(waiters) and budget.free >= decode_waiter(waiters[0].value).permits
+        return not waiters or budget.free >= decode_waiter(waiters[0].value).permits

@@ -11,13 +11,14 @@ from coordinator.api.route import Route
 from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.semaphores.commands import DOMAIN
 from coordinator.domains.semaphores.model import VIEW
-from coordinator_sdk.errors import LimitDiffers
+from coordinator_sdk.errors import Conflict, LimitDiffers
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,
     SemaphoreGet,
     SemaphoreList,
     SemaphoreRelease,
+    SemaphoreRemove,
     SemaphoreResize,
     SemaphoreTicket,
     check_permits,
@@ -54,6 +55,13 @@ API = DomainApi(
                 "POST /semaphores/{name:path}/resize",
                 "Change the number of permits",
                 example={"limit": 8},
+            ),
+        ),
+        SemaphoreRemove: Change(
+            route=Route(
+                "DELETE /semaphores/{name:path}",
+                "Remove a resized semaphore that is not in use",
+                raises=(Conflict,),
             ),
         ),
         SemaphoreTicket: SEMAPHORES.ticket(),

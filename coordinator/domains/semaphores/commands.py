@@ -17,6 +17,7 @@ from coordinator_sdk.protocol.semaphores import (
     SemaphoreGet,
     SemaphoreList,
     SemaphoreRelease,
+    SemaphoreRemove,
     SemaphoreResize,
     SemaphoreTicket,
 )
@@ -40,6 +41,7 @@ DOMAIN = Domain(
             since=2,
         ),
         SemaphoreResize: DomainCommand(SEMAPHORES.resize, allowed("lock:force-release"), since=2),
+        SemaphoreRemove: DomainCommand(SEMAPHORES.remove, allowed("lock:force-release"), since=6),
     },
     queries={
         SemaphoreTicket: allowed("lock:acquire", "lock:read"),

@@ -7,7 +7,7 @@ small requests cannot starve a large one. Permits of an ended session count as t
 `on_lease_end` has run for their record, which may be some entries later.
 
 The limit record belongs to no session. It is deleted when the last permit is returned, unless an
-operator has set the limit: then it stays, and overrides the limit that clients name.
+operator has set the limit: then it overrides the limit that clients name, until it is removed.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from coordinator.state.grants.grant_records import (
 )
 from coordinator.state.grants.queue import GrantQueue
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import LimitDiffers, NotHeld, WouldDeadlock
+from coordinator_sdk.errors import Conflict, LimitDiffers, NotHeld, WouldDeadlock
 from coordinator_sdk.protocol.tickets import (
     CANCELLED,
     EXPIRED,
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from coordinator.state.grants.requests import Claim, OwnerRequest, PermitAcquire, TicketRequest
     from coordinator_sdk.protocol.kv import Guard, KeyValue
     from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreResize
+    from coordinator_sdk.protocol.tickets import Named
 
 SERVED_PER_ENTRY = 200
 """Limit on the waiters that one entry grants; a timer continues with the rest."""
@@ -158,6 +159,29 @@ class PermitQueue(GrantQueue):
             return self._result(txn.revision, True)
         held = self._co_holder(txn, namespace, name, record)
         return self._take_back(txn, namespace, name, held, reason)
+
+    def remove(self, txn: DomainTxn, request: Named) -> Struct:
+        """Delete the limit record, so that the next request sets the limit again.
+
+        Raises:
+            Conflict: It has holders or waiters.
+        """
+        namespace, name = request.namespace, request.name
+        limit = self._limit(txn, namespace, name)
+        if limit is None:
+            return self._result(txn.revision - 1, False)
+        if limit.taken or not self._is_queue_empty(txn, namespace, name):
+            raise Conflict(
+                f"{self.noun} {name!r} is in use: remove it once it has no holders and no waiters",
+                name=name,
+            )
+        self._delete_limit(txn, namespace, name)
+        return self._result(txn.revision, True)
+
+    def _delete_limit(self, txn: DomainTxn, namespace: str, name: str) -> None:
+        key = self.limit_key(namespace, name)
+        txn.delete(key)
+        txn.cancel_timer(key)
 
     def _limit(self, txn: DomainTxn, namespace: str, name: str) -> Limit | None:
         record = txn.get(self.limit_key(namespace, name))

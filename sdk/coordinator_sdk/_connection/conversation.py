@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from .._base.argument_errors import name_argument
 from ..errors import (
     ClusterMismatch,
     ConnectionLost,
@@ -265,7 +266,8 @@ class Conversation:
                 self.grant(stream, due)  # for duplicates that were dropped
 
     def _failure(self, item: Failure, now: float) -> None:
-        error = self.reauth.advised(error_from_wire(item.code, item.message, item.details))
+        error = name_argument(error_from_wire(item.code, item.message, item.details))
+        error = self.reauth.advised(error)
         call = self._calls.get(item.id)
         if call is None:
             stream = self._streams.pop(item.id, None)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections import deque
+from collections import OrderedDict
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
@@ -12,20 +13,37 @@ from msgspec import Struct
 
 from .._connection.connection import now
 from .._parts.timeouts import NO_TIMEOUT
-from ..errors import AcquireTimeout, CoordinatorError, LimitDiffers, SessionLost
-from ..protocol.limits import EndedBatch, LimitCancel, LimitSettle, LimitTake, LimitTicket
+from ..errors import (
+    AcquireTimeout,
+    CoordinatorError,
+    InvalidRequest,
+    LimitDiffers,
+    SessionLost,
+    UnknownOperation,
+    UpgradeNeeded,
+)
+from ..protocol.limits import (
+    EndedBatch,
+    LimitCancel,
+    LimitCharge,
+    LimitSettle,
+    LimitTake,
+    LimitTicket,
+    _retry_after_ms,
+)
 from ..sessions import DEFAULT_TTL
 from .grants import FREE, HELD, Grant, may_ask_again
 
 if TYPE_CHECKING:
     from .._connection.connection import ClusterConnection
     from ..limits import RateLimits
+    from ..protocol.limits import LimitResult
     from ..sessions import Session
 
 SPENDING_SECONDS: Final = 1.0
 """Longest time that a batch is spent; its unused units are then returned."""
 TIMEOUT_SECONDS_MIN: Final = 0.5
-"""Shortest timeout of a caller: the cluster needs time to answer even a single try."""
+"""Shortest timeout of a caller: units that have accrued are granted only by the next refill."""
 RETRY_SECONDS: Final = 0.5
 """Pause before retrying after a transient error."""
 ENDED_MAX: Final = 100
@@ -61,6 +79,8 @@ class Batch(Grant):
         calls: Number of running calls that took units from it.
         granted_at: When it was granted.
         timer: Fires when its spending time, and later its refund time, is over.
+        is_try: Whether it is requested for one call that does not wait.
+        retry_after: If such a try was refused, the seconds after which the cluster expects units.
     """
 
     _kind = "limits"
@@ -77,6 +97,8 @@ class Batch(Grant):
         self.calls = 0
         self.granted_at = 0.0
         self.timer: asyncio.TimerHandle | None = None
+        self.is_try = False
+        self.retry_after: float | None = None
         self._pace = pace
         self._ended = ended
 
@@ -99,7 +121,13 @@ class Batch(Grant):
                 for settle in self._ended
                 if settle.session == session
             ],
+            try_once=self.is_try,
         )
+
+    def _timeout_error(self, timeout: float | None, reason: str) -> AcquireTimeout:
+        if (milliseconds := _retry_after_ms(reason)) is not None:
+            self.retry_after = milliseconds / 1000
+        return super()._timeout_error(timeout, reason)
 
     def _make_release(self, session: Session) -> LimitSettle:
         token, used = self._token, self.units - self.free
@@ -119,7 +147,7 @@ class Batch(Grant):
 class Demand(Struct, eq=False):
     """Units to fetch for a waiting task or, without ``answer``, to pay off a debt.
 
-    A call leaves a debt if it used more units than it took.
+    A call leaves a debt if it used more than it took, and the cluster is too old to record that.
     """
 
     units: int
@@ -146,26 +174,40 @@ class BatchPool:
         self._requested_pace = pace
         self._pace = pace
         """The declared rate, unless the cluster reported that an operator has lowered it."""
-        self._refund_seconds = pace.burst_seconds / 2
-        """How long a batch stays open for refunds. All open batches together may hold at most the
-        burst, so closing after half of its refill time leaves enough for other clients."""
         self._continues_offline = continues_offline
         self._batch: Batch | None = None
         """The batch that is being spent."""
         self._last: Batch | None = None
-        self._waiting: deque[Demand] = deque()
+        self._waiting: OrderedDict[Demand, None] = OrderedDict()
+        """The queue of this process; a waiter can leave it in constant time."""
+        self._requested_units = 0
+        """The size of the batch that is being waited for; 0 if there is none."""
         self._fetch_task: asyncio.Task[None] | None = None
         self._ended: list[LimitSettle] = []
         """Settlements to report, with the next request or by the timer."""
-        self._report_timer: asyncio.Handle | None = None
+        self._report_timer: asyncio.TimerHandle | None = None
         # While the cluster is unreachable: the rate to keep, and when the next waiter is due.
         self._per_second = 0.0
         self._next_at = 0.0
+        self._tried_units, self._tried_since = 0, 0.0
         self._offline_timer: asyncio.TimerHandle | None = None
 
     def uses(self, link: ClusterConnection) -> bool:
         """Return whether it belongs to this connection; a forked process has a new one."""
         return self._link is link
+
+    @property
+    def _refund_seconds(self) -> float:
+        """How long a batch stays open for refunds.
+
+        All open batches together may hold at most the burst, so closing after half of its refill
+        time leaves enough for other clients.
+        """
+        return self._pace.burst_seconds / 2
+
+    @property
+    def _is_offline(self) -> bool:
+        return not self._link.connected or self._link.leaderless is not None
 
     # ------------------------------------------------------------- serving tasks
 
@@ -181,9 +223,11 @@ class BatchPool:
         batch = self._batch
         if batch is not None and not self._waiting and self._spend(batch, units):
             return batch
+        if timeout == 0 and not self._is_offline and not self._has_debt():
+            return await self._try_once(units)
         answer: asyncio.Future[Batch | None] = self._loop.create_future()
         demand = Demand(units, answer)
-        self._waiting.append(demand)
+        self._waiting[demand] = None
         self._ensure_fetching()
         try:
             async with asyncio.timeout(
@@ -193,24 +237,73 @@ class BatchPool:
         except BaseException as error:
             self._withdraw(demand, answer)
             if isinstance(error, TimeoutError):
-                raise AcquireTimeout(
-                    f"limit {self._name!r}: {units} units were not free within {timeout:g} s",
-                    name=self._name,
-                ) from None
+                raise self._timeout_error(units, timeout or 0) from None
             raise
 
+    async def _try_once(self, units: int) -> Batch:
+        """Ask the cluster for exactly these units, which refuses at once if it lacks them."""
+        batch = self._new_batch(units)
+        batch.is_try = True
+        try:
+            await self._request(batch, TIMEOUT_SECONDS_MIN)
+        except AcquireTimeout:
+            raise self._timeout_error(units, 0, batch.retry_after) from None
+        batch.free, batch.calls, batch.granted_at = 0, 1, now()
+        batch.timer = self._loop.call_later(self._refund_seconds, self._end, batch)
+        self._count_try(units, batch.granted_at)
+        return batch
+
+    def _timeout_error(
+        self, units: int, timeout: float, retry_after: float | None = None
+    ) -> AcquireTimeout:
+        """Build the error of a refused call; without the cluster's advice, assume no free units."""
+        return AcquireTimeout(
+            f"limit {self._name!r}: {units} units were not free within {timeout:g} s",
+            name=self._name,
+            retry_after=retry_after or units / self._pace.per_second,
+        )
+
     def finish_call(self, batch: Batch | None, units: int, used: int) -> None:
-        """Settle a call that took ``units``: refund what it did not use, or record its debt."""
+        """Settle a call that took ``units``: refund what it did not use, or charge its excess."""
         if batch is not None:
             batch.calls -= 1
             batch.free += max(0, units - used)
-            self._end_if_done(batch)
-        owed = used - units
-        while owed > 0:  # Debts are paid before any other task gets units.
-            self._waiting.appendleft(Demand(min(owed, self._pace.burst), None))
-            owed -= self._pace.burst
         if used > units:
+            self._charge(used - units)
+        if batch is not None:
+            self._end_if_done(batch)
+
+    def _charge(self, units: int) -> None:
+        """Deduct excess units from the current batch, and send the rest to the cluster at once."""
+        batch = self._batch
+        if batch is not None and batch.held:
+            paid = min(units, batch.free)
+            batch.free -= paid
+            units -= paid
+            self._end_if_done(batch)
+        if units and not self._link.closed:
+            pace = self._requested_pace
+            charge = LimitCharge(
+                self._limits._namespace, self._name, pace.rate, pace.per_ms, pace.burst, units
+            )
+            answer = self._link.call_uncancellable(charge, NO_TIMEOUT)
+            answer.add_done_callback(partial(self._on_charged, units))
+
+    def _on_charged(self, units: int, answer: asyncio.Future[LimitResult]) -> None:
+        """If the cluster is too old for a charge, take the units before any task gets more."""
+        error = None if answer.cancelled() else answer.exception()
+        if isinstance(error, UnknownOperation | UpgradeNeeded) and not self._link.closing:
+            for left in range(units, 0, -self._pace.burst):
+                debt = Demand(min(left, self._pace.burst), None)
+                self._waiting[debt] = None
+                self._waiting.move_to_end(debt, last=False)
             self._ensure_fetching()
+
+    def _has_debt(self) -> bool:
+        return bool(self._waiting) and self._first().answer is None
+
+    def _first(self) -> Demand:
+        return next(iter(self._waiting))
 
     def _spend(self, batch: Batch, units: int) -> bool:
         if batch.free < units or not batch.held:
@@ -222,9 +315,14 @@ class BatchPool:
     def _withdraw(self, demand: Demand, answer: asyncio.Future[Batch | None]) -> None:
         """Remove a waiter, or return the units that it has just been given."""
         if demand in self._waiting:
-            self._waiting.remove(demand)
-            if not self._waiting and self._fetch_task is not None:
+            del self._waiting[demand]
+            # A new request loses the place in the queue, so one of ordinary size is kept.
+            is_needed = bool(self._waiting) and self._requested_units <= self._batch_size_max()
+            if not is_needed and self._fetch_task is not None:
                 self._fetch_task.cancel()
+                self._requested_units = 0
+                if self._waiting:
+                    self._ensure_fetching()
         elif answer.done() and not answer.cancelled() and answer.exception() is None:
             self.finish_call(answer.result(), demand.units, 0)
 
@@ -242,30 +340,47 @@ class BatchPool:
         """Fetch batches one after another while there are waiters."""
         try:
             while self._waiting:
-                if self._batch is not None:
-                    self._stop_spending(self._batch)
-                ended, self._ended = self._ended[:ENDED_MAX], self._ended[ENDED_MAX:]
-                batch = Batch(
-                    self._limits, self._name, self._requested_pace, self._next_batch_size(), ended
-                )
+                batch = self._new_batch(self._next_batch_size())
+                self._requested_units = batch.units
                 try:
-                    await batch._acquire()
-                except BaseException as error:
-                    self._ended += ended  # The cluster may not have received them.
-                    self._report_ended()
-                    if not isinstance(error, CoordinatorError):
-                        raise
+                    await self._request(batch, None)
+                except CoordinatorError as error:
+                    self._requested_units = 0
                     await self._handle_refusal(error, batch.units)
                 else:
+                    self._requested_units = 0
                     self._begin(batch)
+                    # Let the served tasks run, so that the next request can settle their batch.
+                    await asyncio.sleep(0)
         finally:
             if self._fetch_task is asyncio.current_task():
                 self._fetch_task = None
 
+    def _new_batch(self, units: int) -> Batch:
+        """Stop spending the current batch; return a new one, whose request settles ended ones."""
+        if self._batch is not None:
+            self._stop_spending(self._batch)
+        ended, self._ended = self._ended[:ENDED_MAX], self._ended[ENDED_MAX:]
+        return Batch(self._limits, self._name, self._requested_pace, units, ended)
+
+    async def _request(self, batch: Batch, timeout: float | None) -> None:
+        """Wait until the cluster grants a batch."""
+        try:
+            await batch._acquire(timeout)
+        except BaseException:
+            if batch.retry_after is None:  # The cluster may not have applied the settlements.
+                self._ended += batch._ended
+                self._report_ended()
+            raise
+
+    def _batch_size_max(self) -> int:
+        """Return the size of the largest batch that the current waiters justify."""
+        ordinary = min(self._pace.burst // 2, math.ceil(self._pace.per_second))
+        return max(self._first().units, ordinary)
+
     def _next_batch_size(self) -> int:
         """Return how many units to request: those of the waiters, plus the recent consumption."""
-        first, last = self._waiting[0].units, self._last
-        most = max(first, min(self._pace.burst // 2, math.ceil(self._pace.per_second)))
+        most, last = self._batch_size_max(), self._last
         units = sum(demand.units for demand in islice(self._waiting, most))
         if last is not None and now() - last.granted_at < 2 * SPENDING_SECONDS:
             units += last.units - last.free
@@ -282,7 +397,7 @@ class BatchPool:
         self._next_at = batch.granted_at = at
         self._batch = self._last = batch
         while self._waiting:
-            demand = self._waiting[0]
+            demand = self._first()
             if demand.answer is None or not demand.answer.done():
                 if not self._spend(batch, demand.units):
                     break
@@ -290,7 +405,7 @@ class BatchPool:
                     batch.calls -= 1
                 else:
                     demand.answer.set_result(batch)
-            self._waiting.popleft()
+            del self._waiting[demand]
         seconds = min(SPENDING_SECONDS, self._refund_seconds)
         batch.timer = self._loop.call_later(seconds, self._stop_spending, batch)
         self._end_if_done(batch)
@@ -302,6 +417,9 @@ class BatchPool:
             details = error.details
             self._pace = pace = LimitRate(details["rate"], details["per_ms"], details["burst"])
             self._fail(error, [each for each in self._waiting if each.units > pace.burst])
+        elif isinstance(error, InvalidRequest) and units > self._requested_pace.burst:
+            # No resize allows more than the declared burst; smaller requests are unaffected.
+            self._fail(error, [each for each in self._waiting if each.units >= units])
         elif self._link.closed or not may_ask_again(error):
             self._fail(error, list(self._waiting))
         else:
@@ -309,7 +427,7 @@ class BatchPool:
 
     def _fail(self, error: CoordinatorError, refused: list[Demand]) -> None:
         for demand in refused:
-            self._waiting.remove(demand)
+            del self._waiting[demand]
             if demand.answer is not None and not demand.answer.done():
                 demand.answer.set_exception(error)
 
@@ -330,7 +448,7 @@ class BatchPool:
             self._end(batch)
 
     def _end(self, batch: Batch) -> None:
-        """End a batch and schedule its settlement; at once if others can use the rest."""
+        """End a batch and schedule its settlement; at once if anybody may be waiting for it."""
         if self._batch is batch:
             self._batch = None
         if batch.timer is not None:
@@ -339,37 +457,48 @@ class BatchPool:
         if settle is None:
             return
         self._ended.append(settle)
-        if self._report_timer is not None and batch.free:
-            self._report_timer.cancel()
-            self._report_timer = None
-        if self._report_timer is None:
-            seconds = 0 if batch.free else SPENDING_SECONDS
-            self._report_timer = self._loop.call_later(seconds, self._report_ended)
+        # A spent batch can be reported with the next request, but its units are refilled only then.
+        seconds = min(SPENDING_SECONDS, batch.granted_at + self._refund_seconds - now())
+        due = self._loop.time() + (0 if batch.free or self._waiting else seconds)
+        if self._report_timer is None or due < self._report_timer.when():
+            if self._report_timer is not None:
+                self._report_timer.cancel()
+            self._report_timer = self._loop.call_at(due, self._report_ended)
 
     def flush(self) -> None:
         """End the current batch unless calls are using it, and send all settlements now."""
         if self._batch is not None:
             self._stop_spending(self._batch)
-        if self._report_timer is not None:
-            self._report_timer.cancel()
         self._report_ended()
 
     def _report_ended(self) -> None:
+        if self._report_timer is not None:
+            self._report_timer.cancel()
         ended, self._ended, self._report_timer = self._ended, [], None
         for settle in ended:
             self._link.send_and_forget(settle, NO_TIMEOUT)
 
     # ------------------------------------------------------------- while the cluster is unreachable
 
+    def _count_try(self, units: int, at: float) -> None:
+        """Update the rate to keep while offline after a granted try, which has no shared batch."""
+        self._tried_units += units
+        seconds = at - self._tried_since
+        if seconds >= SPENDING_SECONDS:
+            self._per_second = self._tried_units / seconds
+            self._tried_units, self._tried_since = 0, at
+        recent = max(self._per_second, self._tried_units / SPENDING_SECONDS)
+        self._per_second = min(recent, self._pace.per_second)
+
     def _serve_offline(self) -> None:
         """Let waiters pass at the recent rate if the cluster is unreachable or has no leader."""
         self._offline_timer = None
         if not self._waiting:
             return
-        if not self._link.connected or self._link.leaderless is not None:
+        if self._is_offline:
             at = now()
             while self._waiting and self._per_second and self._next_at <= at:
-                demand = self._waiting.popleft()
+                demand, _ = self._waiting.popitem(last=False)
                 # Idle time is made up for by one second at most.
                 self._next_at = max(self._next_at, at - 1) + demand.units / self._per_second
                 if demand.answer is not None and not demand.answer.done():

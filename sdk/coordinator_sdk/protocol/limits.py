@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
+import re
+from typing import Any, ClassVar
 
 from msgspec import Struct
 
 from ..errors import InvalidRequest
-from .requests import ChangeRequest, RepeatableRequest
+from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest
 from .tickets import (
     ChangeResult,
     GrantHolder,
@@ -58,6 +59,17 @@ def check_rate(rate: int, per_ms: int, burst: int, units: int = 1) -> None:
     check_units("units", units, 1, burst, "the burst, which is ")
 
 
+def _refusal_reason(retry_after_ms: int) -> str:
+    """Return the reason of a ticket that was refused with ``try_once``."""
+    return f"retry after {retry_after_ms} ms"
+
+
+def _retry_after_ms(reason: str) -> int | None:
+    """Return the delay that `_refusal_reason` has put into a reason; None for other reasons."""
+    match = re.fullmatch(r"retry after (\d+) ms", reason)
+    return None if match is None else int(match[1])
+
+
 class EndedBatch(Struct, array_like=True):
     """A batch that its owner has finished with, and how many of its units were used."""
 
@@ -72,8 +84,12 @@ class LimitTake(NamedOwner, ChangeRequest[TicketState], tag="limits.take"):
     The limit refills by ``rate`` units every ``per_ms``, up to ``burst``. The first request sets
     these three, and later ones must match; after a resize, the resized values apply whatever a
     request says. ``ended`` are batches of the same session that this request settles, as
-    `LimitSettle` does. The other fields are as in `LockAcquire`.
+    `LimitSettle` does. With ``try_once``, the request waits only if its units have accrued and the
+    next refill will grant them; otherwise it expires at once, and its reason says when to retry.
+    The other fields are as in `LockAcquire`.
     """
+
+    fields_since: ClassVar = {"try_once": OVERLOOKED}
 
     rate: int
     per_ms: int
@@ -83,6 +99,7 @@ class LimitTake(NamedOwner, ChangeRequest[TicketState], tag="limits.take"):
     timeout_ms: int | None = None
     follow: bool = False
     ended: list[EndedBatch] = []
+    try_once: bool = False
 
     @property
     def permits(self) -> int:
@@ -96,6 +113,18 @@ class LimitSettle(OwnGrant, ChangeRequest["LimitResult"], tag="limits.settle"):
     used: int
 
 
+class LimitCharge(Named, ChangeRequest["LimitResult"], tag="limits.charge"):
+    """Deduct units that were used without having been taken, even if fewer are free.
+
+    ``rate``, ``per_ms`` and ``burst`` apply only if the limit is not in use.
+    """
+
+    rate: int
+    per_ms: int
+    burst: int
+    units: int
+
+
 class LimitCancel(NamedTicket, ChangeRequest["LimitResult"], tag="limits.cancel"):
     """Cancel a ticket: leave the queue, or return a batch unused."""
 
@@ -106,6 +135,10 @@ class LimitResize(Named, ChangeRequest["LimitResult"], tag="limits.resize"):
     rate: int
     per_ms: int
     burst: int
+
+
+class LimitRemove(Named, ChangeRequest["LimitResult"], tag="limits.remove"):
+    """Remove a limit without batches and waiters; the next request sets its rate again."""
 
 
 class LimitTicket(ReadTicket, RepeatableRequest[TicketState], tag="limits.ticket"):
@@ -146,7 +179,7 @@ class LimitInfo(Struct, array_like=True):
         burst: The most units that accumulate.
         taken: Units in batches that have not ended.
         free: Units available at the last refill. The cluster refills continuously while there are
-            waiters, and only occasionally otherwise.
+            waiters, and only occasionally otherwise. Negative while excess use is being paid off.
         holders: The first 1000 holders of a batch; left out in a list of limits.
         queue: The first 1000 waiters; left out in a list.
         waiting: The number of waiters.
@@ -165,7 +198,7 @@ class LimitInfo(Struct, array_like=True):
 
 
 class LimitResult(ChangeResult):
-    """Answer to settle, cancel and resize: the revision, and whether anything changed."""
+    """Answer to a change other than a take: the revision, and whether anything changed."""
 
 
 class LimitListResult(Struct, array_like=True):

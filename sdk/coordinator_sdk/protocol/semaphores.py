@@ -85,6 +85,10 @@ class SemaphoreResize(Named, ChangeRequest["SemaphoreResult"], tag="semaphores.r
     limit: int
 
 
+class SemaphoreRemove(Named, ChangeRequest["SemaphoreResult"], tag="semaphores.remove"):
+    """Remove a resized semaphore that is not in use; the next request sets its limit again."""
+
+
 class SemaphoreTicket(ReadTicket, RepeatableRequest[TicketState], tag="semaphores.ticket"):
     """Read the state of a ticket; ``follow`` as in `LockTicket`."""
 
@@ -139,7 +143,7 @@ class SemaphoreInfo(Struct, array_like=True):
 
 
 class SemaphoreResult(ChangeResult):
-    """Answer to release, cancel and resize: the revision, and whether anything changed."""
+    """Answer to release, cancel, resize and remove: the revision, and whether anything changed."""
 
 
 class SemaphoreListResult(Struct, array_like=True):

@@ -4,8 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import InvalidRequest
-from coordinator_sdk.protocol.limits import EndedBatch, LimitResize, LimitSettle, LimitTake
+from coordinator_sdk.protocol.limits import (
+    UNITS_MAX,
+    EndedBatch,
+    LimitCharge,
+    LimitResize,
+    LimitSettle,
+    LimitTake,
+)
 from tests.domains.small_node import Small
 
 NS, NAME = "default", "api"
@@ -47,7 +55,9 @@ async def test_every_operation_has_its_route(small: Small) -> None:
         (LimitTake(NS, NAME, 1, "o", 0, 1000, 1), "rate"),
         (LimitTake(NS, NAME, 1, "o", 1, 86_400_001, 1), "per_ms"),
         (LimitTake(NS, NAME, 1, "o", 1, 1000, 0), "burst"),
-        (LimitTake(NS, NAME, 1, "o", 1, 1000, 5, 6), "units"),
+        (LimitTake(NS, NAME, 1, "o", 1, 1000, 5, 0), "units"),
+        (LimitTake(NS, NAME, 1, "o", 1, 1000, 5, UNITS_MAX + 1), "units"),
+        (LimitCharge(NS, NAME, 1, 1000, 5, 0), "units"),
         (LimitTake(NS, NAME, 1, "o", 1, 1000, 1, ended=[EndedBatch("o", 1, 0)] * 101), "ended"),
         (LimitTake(NS, NAME, 1, "o", 1, 1000, 1, ended=[EndedBatch("o", 1, -1)]), "ended[0].used"),
         (LimitSettle(NS, NAME, 1, "o", 0, 1), "token"),
@@ -63,3 +73,21 @@ async def test_an_invalid_request_is_rejected_before_the_log(small, body, field)
         connection.ask(body)
     assert refused.value.details["field"] == field
     assert small.node.machine.index == before
+
+
+async def test_excess_is_charged_and_a_limit_removed_over_http(small):
+    """Only a resize allows more units than the named burst; a charge may exceed what is free."""
+    small.node.machine.format = FORMAT
+    async with small.http() as http:
+        path, rate = f"/v1/limits/{NAME}", {"rate": 10, "per_ms": 1000, "burst": 20}
+        take = {"session": f"{1:016x}", "owner": "o", **rate}
+        refused = await http.post(f"{path}/take", json=take | {"units": 21})
+        assert (refused.status_code, refused.json()["error"]["details"]) == (
+            400,
+            {"field": "units"},
+        )
+        assert (await http.post(f"{path}/charge", json=rate | {"units": 29})).json()["changed"]
+        tried = (await http.post(f"{path}/take", json=take | {"try_once": True})).json()
+        assert (tried["state"], tried["reason"]) == ("expired", "retry after 1100 ms")
+        assert (await http.delete(path)).json()["changed"]
+        assert (await http.get(path)).json()["rate"] == 0

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import random
+from datetime import timedelta
 from typing import Any
 
 import pytest
 
-from coordinator_sdk import AcquireTimeout, Client, InvalidRequest, LimitDiffers, sync
+from coordinator_sdk import AcquireTimeout, Client, Conflict, InvalidRequest, LimitDiffers, sync
+from coordinator_sdk._grants.limit_batches import Demand
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 
@@ -93,7 +96,8 @@ async def test_common_mistakes_get_actionable_errors(client: Client) -> None:
     """Invalid numbers are rejected at once; a different rate is rejected, naming the right one."""
     budget = client.limits.rate("told", 10, per=60, burst=5)
     with pytest.raises(InvalidRequest, match="units: must be .* to the burst, which is 5, not 6"):
-        budget.take(6)
+        async with budget.take(6):
+            pass
     wrongs: list[dict[str, Any]] = [
         {"rate": 0},
         {"rate": "9"},
@@ -134,6 +138,107 @@ async def test_an_operators_rate_overrides_that_of_programs(client: Client) -> N
     assert [(info.rate, info.per_ms) for info in await client.limits.list("res")] == [(5, 1)]
 
 
+async def test_a_raised_limit_grants_more_than_the_declared_burst(client: Client) -> None:
+    """The burst in force decides, and a request above it fails no other."""
+    budget = client.limits.rate("raised", 30, per=DAY)
+    large, small = (budget.take(units).__aenter__() for units in (40, 1))
+    refused, granted = await asyncio.gather(large, small, return_exceptions=True)
+    assert isinstance(refused, InvalidRequest)
+    assert not isinstance(granted, BaseException)
+    await granted.__aexit__()
+    await client.limits.resize("raised", 450, per=0.001)
+    async with budget.take(40):
+        pass
+
+
+async def test_excess_is_recorded_as_soon_as_the_call_ends(
+    client: Client, server: CoordinatorProcess
+) -> None:
+    """The cluster has the debt while the client lives, and if it closes right after the call."""
+    async with client.limits.rate("owed", 1000, per=DAY).take(10) as used:
+        used.actual(900)
+    await client.kv.put("sent after the charge", "")
+    assert (await client.limits.get("owed")).free == 100
+    async with Client(server.url) as brief:
+        async with brief.limits.rate("owed", 1000, per=DAY).take(10) as used:
+            used.actual(5000)
+    assert (await client.limits.get("owed")).free == -4900
+
+
+async def test_a_given_up_request_leaves_the_queue(client: Client) -> None:
+    """The request behind it in the same process no longer waits for its units."""
+    budget = client.limits.rate("given up", 100, per=DAY)
+    async with budget.take(50):
+        pass
+    large = asyncio.create_task(budget.take(100).__aenter__())
+    await until_waiting(client, "given up", 1)
+    small = asyncio.create_task(budget.take(1).__aenter__())
+    await asyncio.sleep(0)
+    large.cancel()
+    assert (await small).units == 1
+    assert (await client.limits.get("given up")).waiting == 0
+
+
+async def test_cancelling_a_waiter_does_not_search_the_queue(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Waiters that leave in any order are not compared with the others."""
+    comparisons = 0
+
+    def compare(one: object, other: object) -> bool:
+        nonlocal comparisons
+        comparisons += 1
+        return one is other
+
+    monkeypatch.setattr(Demand, "__eq__", compare)
+    budget = client.limits.rate("left", 1, per=DAY)
+    async with budget:
+        waiters = [asyncio.create_task(budget.__aenter__()) for _ in range(300)]
+    await until_waiting(client, "left", 1)
+    random.Random(0).shuffle(waiters)
+    for waiter in waiters:
+        waiter.cancel()
+    await asyncio.wait(waiters)
+    await until_waiting(client, "left", 0)
+    assert comparisons <= len(waiters)
+
+
+async def test_a_refused_try_says_when_to_retry(client: Client) -> None:
+    """The time is that in which the missing units are refilled."""
+    budget = client.limits.rate("tried", 24, per=timedelta(days=1))
+    async with budget.take(22, timeout=0):
+        pass
+    with pytest.raises(AcquireTimeout) as refused:
+        async with budget.take(5, timeout=timedelta(0)):
+            pass
+    assert refused.value.retry_after == pytest.approx(3 * 3600, abs=60)
+
+
+async def test_a_resized_limit_can_be_removed(client: Client) -> None:
+    """Once it is not in use, it is removed, and programs set the rate again."""
+    await client.limits.resize("removed", 5, per=DAY)
+    async with client.limits.rate("removed", 9, per=DAY).take(5) as used:
+        with pytest.raises(Conflict, match="is in use"):
+            await client.limits.remove("removed")
+        used.actual(4)
+    while (await client.limits.get("removed")).taken:  # noqa: ASYNC110 - nobody tells
+        await asyncio.sleep(0.01)
+    assert (await client.limits.remove("removed")).changed
+    assert not (await client.limits.remove("removed")).changed
+    async with client.limits.rate("removed", 9, per=DAY).take(9):
+        pass
+
+
+async def test_errors_name_the_argument_in_seconds(client: Client) -> None:
+    """Whether the SDK or the server refuses a duration, its field in milliseconds is not named."""
+    expected = "^per: must be from 0.001 s to 86400 s, not 172800 s$"
+    with pytest.raises(InvalidRequest, match=expected):
+        client.limits.rate("long", 1, per=2 * DAY)
+    with pytest.raises(InvalidRequest, match=expected) as refused:
+        await client.limits.resize("long", 1, per=2 * DAY)
+    assert refused.value.details["field"] == "per"
+
+
 async def test_a_body_may_outlive_its_client(server: CoordinatorProcess) -> None:
     """After the client is closed, leaving a body and the expiry of its batch raise no error."""
     async with Client(server.url) as client:
@@ -167,6 +272,9 @@ def test_the_sync_client_and_coordctl_support_rate_limits(server: CoordinatorPro
             assert ctl.ok("limit", "show", "none") == "none is not in use\n"
             client.limits.resize("threads", 1)
             assert [info.burst for info in client.limits.list("threads")] == [1]
+            client.limits.resize("unused", 1)
+            assert ctl.ok("limit", "rm", "unused") == "limit unused removed\n"
+            assert not client.limits.remove("unused").changed
     finally:
         ctl.end()
 

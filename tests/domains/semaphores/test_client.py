@@ -9,6 +9,7 @@ import pytest
 from coordinator_sdk import (
     AcquireTimeout,
     Client,
+    Conflict,
     GuardFailed,
     InvalidRequest,
     LimitDiffers,
@@ -119,6 +120,29 @@ async def test_a_body_does_not_wait_for_itself(client: Client) -> None:
                 await client.locks.semaphore("self", limit=2).acquire()
         with pytest.raises(WouldDeadlock, match="held by an enclosing block"):
             await client.locks.semaphore("self", limit=2, permits=2).acquire()
+
+
+async def test_after_a_resize_the_clusters_limit_decides_on_deadlocks(client: Client) -> None:
+    """Nested permits are granted if they fit the new limit, and refused if they never can."""
+    await client.semaphores.resize("nested", 3)
+    async with client.locks.semaphore("nested", limit=2, permits=2):
+        async with client.locks.semaphore("nested", limit=2):
+            for declared in (2, 9):
+                with pytest.raises(WouldDeadlock):
+                    await client.locks.semaphore("nested", limit=declared).acquire()
+
+
+async def test_a_resized_semaphore_can_be_removed(client: Client) -> None:
+    """Once it is not in use, it is removed, and programs set the limit again."""
+    await client.semaphores.resize("removed", 1)
+    async with client.locks.semaphore("removed", limit=4):
+        with pytest.raises(Conflict, match="is in use"):
+            await client.semaphores.remove("removed")
+    assert (await client.semaphores.remove("removed")).changed
+    assert not (await client.semaphores.remove("removed")).changed
+    assert await client.semaphores.list("removed") == []
+    async with client.locks.semaphore("removed", limit=4, permits=4):
+        pass
 
 
 def test_the_sync_client_supports_semaphores(server: CoordinatorProcess) -> None:

@@ -81,7 +81,7 @@ async def test_only_changes_of_a_probe_result_are_reported(member: Running, clie
         ({"probe": Http("/\r\nhost: a")}, "probe.target: no control characters"),
         ({"probe": Http("/" + "a" * 200)}, "probe.target: at most 120"),
         ({"probe": Grpc("a/b")}, "probe.target: the name of a gRPC service"),
-        ({"probe": Tcp(every=1e6)}, "probe.every_ms: "),
+        ({"probe": Tcp(every=1e6)}, "probe.every: "),
         ({"probe": Tcp(every=0)}, "probe.every: "),
         ({"probe": Tcp(failures=0)}, "probe.failures: "),
         ({"probe": "tcp"}, "probe: expected Http"),

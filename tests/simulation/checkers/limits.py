@@ -22,7 +22,7 @@ SLACK_SECONDS = 1.0
 
 
 def check_limits(record: Record) -> list[str]:
-    """Follow the one limit through the history."""
+    """Follow the one limit that is used through the history."""
     found: list[str] = []
     total = least = 0.0
     used = 0
@@ -30,7 +30,7 @@ def check_limits(record: Record) -> list[str]:
         events = [
             (systemkey.unpack(event.kv.key)[1:3], event)
             for space, event in revision.events
-            if space == SYSTEM
+            if space == SYSTEM and "spare" not in systemkey.unpack(event.kv.key)[3:4]
         ]
         taken = returned = 0
         was_used = used

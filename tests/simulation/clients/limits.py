@@ -6,7 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from coordinator.domains.limits.budgets import BUDGETS
-from coordinator_sdk.protocol.limits import LimitCancel, LimitSettle, LimitTake
+from coordinator_sdk.protocol.limits import (
+    LimitCancel,
+    LimitCharge,
+    LimitRemove,
+    LimitResize,
+    LimitSettle,
+    LimitTake,
+)
 from coordinator_sdk.protocol.tickets import GRANTED, QUEUED
 from tests.simulation.checkers.limits import BURST, RATE
 from tests.simulation.client import Client, Refused, Session
@@ -16,6 +23,8 @@ if TYPE_CHECKING:
     from tests.simulation.workload import Workload
 
 NAME = ("default", "api")
+SPARE = ("default", "spare")
+"""A limit that is only set and removed: a removal would refill the one that is checked."""
 TTLS_MS = (600, 1500)
 
 
@@ -37,6 +46,8 @@ async def _use(work: Workload, client: Client, session: Session) -> None:
     rng, units = client.rng, client.rng.choice((1, 5, 10, 20))
     ticket = f"{rng.getrandbits(60):x}"
     take = LimitTake(*NAME, session.id, ticket, RATE, 1000, BURST, units, ticket)
+    if units == 5:
+        take.try_once, take.timeout_ms = True, 500
     state = await _change(client, take)
     if state is None:
         await work.pause()
@@ -53,6 +64,10 @@ async def _use(work: Workload, client: Client, session: Session) -> None:
         if rng.random() < 0.8:
             used = rng.choice((units, rng.randrange(units + 1)))
             await _change(client, LimitSettle(*NAME, session.id, ticket, state.token, used))
+            if used == units == 1:
+                await _change(client, LimitCharge(*NAME, RATE, 1000, BURST, 3))
+                await _change(client, LimitResize(*SPARE, RATE, 1000, BURST))
+                await _change(client, LimitRemove(*SPARE))
 
 
 async def _change(client: Client, body: Any) -> Any:

@@ -1,0 +1,44 @@
+"""Rewords errors about a request's field in terms of the argument that the caller wrote.
+
+Requests carry times in milliseconds, in fields such as ``ttl_ms``. Callers pass ``ttl``, in
+seconds.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TypeVar
+
+from ..errors import CoordinatorError, InvalidRequest
+
+ErrorT = TypeVar("ErrorT", bound=CoordinatorError)
+
+_ARGUMENTS = {"retention.max_age": "max_age", "back.delay": "delay", "expires": "ttl"}
+"""The arguments whose name is not just that of the field without its unit."""
+_INSTANTS = ("at_ms", "since_ms", "after_ms", "clock_ms", "expires_ms", "planned_ms")
+"""Fields that are points in time, so that the numbers in their errors are not durations."""
+_FIELD = re.compile(r"\b([a-z_]+)_ms\b")
+_MILLISECONDS = re.compile(
+    r"(?<![\w.])(\d+)(?: ms\b| milliseconds\b|(?![\w.]| (?:day|hour|min|s\b|sec)))"
+)
+
+
+def name_argument(error: ErrorT) -> ErrorT:
+    """Reword an `InvalidRequest` about a field in milliseconds, in place; return the error."""
+    field = error.details.get("field")
+    if not isinstance(error, InvalidRequest) or not str(field).endswith("_ms"):
+        return error
+    field = str(field)
+    argument = _ARGUMENTS.get(field.removesuffix("_ms"), field.removesuffix("_ms"))
+    rule = _FIELD.sub(r"\1", error.message.removeprefix(f"{field}: "))
+    if field.rpartition(".")[2] not in _INSTANTS:
+        rule = _MILLISECONDS.sub(_as_seconds, rule.replace("a whole number ", ""))
+    error.message = f"{argument}: {rule}"
+    error.args = (error.message,)
+    error.details["field"] = argument
+    return error
+
+
+def _as_seconds(match: re.Match[str]) -> str:
+    seconds, milliseconds = divmod(int(match[1]), 1000)
+    return f"{seconds}.{milliseconds:03}".rstrip("0").rstrip(".") + " s"
