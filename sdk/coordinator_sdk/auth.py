@@ -6,7 +6,7 @@ import secrets
 import time
 from typing import TYPE_CHECKING
 
-from ._base.arguments import key_range, to_str_list
+from ._base.arguments import Duration, check_seconds, key_range, to_str_list
 from ._parts.part import ClientPart
 from .errors import Conflict, InvalidRequest
 from .protocol.auth import (
@@ -304,7 +304,7 @@ class Auth(ClientPart):
     # ------------------------------------------------------------- API keys
 
     async def create_key(
-        self, user: str, *, role: str = "", ttl: float | None = None, label: str = ""
+        self, user: str, *, role: str = "", ttl: Duration | None = None, label: str = ""
     ) -> ApiKeyCreateResult:
         """Create an API key for a user.
 
@@ -321,8 +321,7 @@ class Auth(ClientPart):
             NotFound: There is no such user, or it does not have that role.
             InvalidRequest: The TTL or the label is invalid.
         """
-        if ttl is not None and not ttl > 0:
-            raise InvalidRequest("ttl: must be positive, or None", field="ttl")
+        ttl = None if ttl is None else check_seconds(ttl, "ttl")
         expires_ms = 0
         if ttl is not None:  # use the cluster's clock, as the local one may be wrong
             clock_ms = (await self.whoami()).clock_ms or time.time() * 1000

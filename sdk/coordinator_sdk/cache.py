@@ -8,9 +8,10 @@ import logging
 import math
 import random
 import time
+from datetime import timedelta
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
 
-from ._base.arguments import key_range, to_bytes, to_milliseconds, to_str_list
+from ._base.arguments import Duration, key_range, to_bytes, to_seconds, to_str_list
 from ._base.unused_warnings import WarnsIfUnused
 from ._cache.copy import CopyScope, LocalCopy
 from ._cache.copy_file import CopyFile, StoredCopy, boot_id
@@ -144,7 +145,7 @@ class Cache(WarnsIfUnused):
             return "disk"
         return "live" if self._is_confirmed and self._link.connected else "memory"
 
-    def get(self, key: Bytes, *, max_age: float | None = None) -> KeyValue | None:
+    def get(self, key: Bytes, *, max_age: Duration | None = None) -> KeyValue | None:
         """Read one key.
 
         Args:
@@ -163,7 +164,7 @@ class Cache(WarnsIfUnused):
         self._check_age(max_age)
         return self._copy.keys.get(wanted)
 
-    def range(self, *, prefix: Bytes, max_age: float | None = None) -> list[KeyValue]:
+    def range(self, *, prefix: Bytes, max_age: Duration | None = None) -> list[KeyValue]:
         """Read all keys that start with a prefix, in key order.
 
         Args:
@@ -186,7 +187,7 @@ class Cache(WarnsIfUnused):
         service: str,
         *,
         statuses: Sequence[str] = (PASSING, WARNING),
-        max_age: float | None = None,
+        max_age: Duration | None = None,
     ) -> list[Instance]:
         """Read the instances of a service.
 
@@ -242,12 +243,12 @@ class Cache(WarnsIfUnused):
                 f"{field}: this copy has keys that begin with {covered or 'nothing'}", field=field
             )
 
-    def _check_age(self, max_age: float | None) -> None:
+    def _check_age(self, max_age: Duration | None) -> None:
         if not self._copy.revision:
             raise self._not_open()
         if max_age is None:
             return
-        to_milliseconds(max_age, "max_age")
+        max_age = to_seconds(max_age, "max_age")
         age = self.age
         if age > max_age:
             raise Stale(f"the local copy is {age:.1f} s old, older than {max_age:g} s", age=age)
@@ -255,7 +256,7 @@ class Cache(WarnsIfUnused):
     def _not_open(self) -> ClientClosed:
         return ClientClosed(f"the copy is not open: use it in `{self._link.entered_by}`")
 
-    async def reached(self, revision: int, *, timeout: float | None = None) -> None:
+    async def reached(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Wait until the copy includes a write, from this or any other client.
 
         Args:
@@ -273,6 +274,8 @@ class Cache(WarnsIfUnused):
                 f"revision: expected a number, as in `reached(written.revision)`, got {revision!r}",
                 field="revision",
             )
+        # A remaining time that has become negative has always counted as expired.
+        seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
         if self._copy.revision >= revision:
             return
         if self._task is None or self._task.done():
@@ -281,7 +284,7 @@ class Cache(WarnsIfUnused):
         self._waiters.append(waiter)
         self._wakeup.set()
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(seconds):
                 await waiter.future
         except TimeoutError:
             raise Stale(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Self
 
-from ._base.arguments import Bytes, to_bytes
+from ._base.arguments import Bytes, Duration, to_bytes
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
 from ._grants.handover import HandsOver, Replaceable
@@ -63,7 +63,7 @@ class Leadership(Replaceable):
         """The value that this candidate proclaims."""
         return self._value
 
-    async def campaign(self, timeout: float | None = None) -> Self:
+    async def campaign(self, timeout: Duration | None = None) -> Self:
         """Stand for election, and wait until elected.
 
         Args:
@@ -144,12 +144,12 @@ class Elections(HandsOver[ElectionInfo]):
         name: str,
         *,
         value: Bytes = b"",
-        timeout: float | None = None,
-        ttl: float = DEFAULT_TTL,
+        timeout: Duration | None = None,
+        ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         session: OpenSession | None = None,
         check: Check | None = None,
-        every: float = CHECK_EVERY,
+        every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> Leadership:
         """Stand for election; nothing is sent until the campaign starts.

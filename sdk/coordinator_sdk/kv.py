@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from ._base.arguments import (
     Bytes,
+    Duration,
     Guarding,
     Identified,
     check_non_negative_int,
@@ -113,7 +114,7 @@ class KV(ClientPart):
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> KeyValue | None:
         """Read one key.
 
@@ -162,7 +163,7 @@ class KV(ClientPart):
         min_create_revision: int = 0,
         max_create_revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
         system: bool = False,
     ) -> RangeResult:
         r"""Read a range of keys, all at one revision.

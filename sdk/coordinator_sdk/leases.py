@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from ._base.arguments import check_ttl, to_milliseconds
+from ._base.arguments import Duration, check_ttl, to_milliseconds
 from ._base.unused_warnings import warn_if_unused
 from ._connection.calls import LEAVE_SECONDS
 from ._connection.renewal import LOST, LeaseRenewals, Renewal
@@ -105,7 +105,7 @@ LeaseOpening = Opening[Lease]
 class Leases(ClientPart):
     """Leases; `Client.leases`."""
 
-    def grant(self, ttl: float, *, lease: int = 0, keepalive: bool = True) -> LeaseOpening:
+    def grant(self, ttl: Duration, *, lease: int = 0, keepalive: bool = True) -> LeaseOpening:
         """Create a lease.
 
         Args:
@@ -151,7 +151,7 @@ class Leases(ClientPart):
         """List all leases of the cluster, except sessions."""
         return await fetch_all_pages(self._link, LeaseList(), "leases")
 
-    async def _grant(self, ttl: float, lease: int, keepalive: bool) -> Lease:
+    async def _grant(self, ttl: Duration, lease: int, keepalive: bool) -> Lease:
         check_ttl(ttl)
         body = LeaseGrant(to_milliseconds(ttl, "ttl"), lease)
         result, sent_at = await open_or_undo(

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     import os
     from collections.abc import AsyncIterator, Callable, Iterator
 
+    from ._base.arguments import Duration
     from ._config.document import DocumentKeys
     from ._config.document_type import DocumentType
     from .client import Client
@@ -99,7 +100,7 @@ class LiveConfig(Generic[T]):
         async for value in self._changes_after(0):
             yield value
 
-    async def reached(self, revision: int, *, timeout: float | None = None) -> None:
+    async def reached(self, revision: int, *, timeout: Duration | None = None) -> None:
         """Wait until a change has arrived in this process.
 
         Args:

@@ -11,12 +11,14 @@ from msgspec.structs import replace
 from ._base.decorators import remembers_factory, wrap_in_async_with
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
+from ._grants.callers import encloses
 from ._grants.grants import FREE, HELD, Grant
 from ._grants.handover import HandsOver, LeaveRequest, Replaceable
 from .errors import (
     AcquireTimeout,
     Conflict,
     ConnectionLost,
+    CoordinatorError,
     InvalidRequest,
     LockLost,
     NotApplied,
@@ -44,8 +46,10 @@ from .protocol.locks import (
     is_of_single_keys,
 )
 from .protocol.semaphores import (
+    LIMIT_MAX,
     SemaphoreAcquire,
     SemaphoreCancel,
+    SemaphoreGet,
     SemaphoreRelease,
     SemaphoreTicket,
     check_permits,
@@ -55,6 +59,7 @@ from .sessions import DEFAULT_TTL
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
 
+    from ._base.arguments import Duration
     from ._base.health import Check
     from .ops import Op
     from .protocol.kv import Compare, Guard, TxnResult
@@ -77,7 +82,7 @@ class _Acquirable(Grant):
     _reason = ""
     _factory: Callable[[], Self]
 
-    async def acquire(self, timeout: float | None = None) -> Self:
+    async def acquire(self, timeout: Duration | None = None) -> Self:
         """Acquire it, waiting in the queue if necessary.
 
         Args:
@@ -377,13 +382,19 @@ class ReentrantLock(Lock):
         """Count one more acquisition if the caller already holds the lock; return whether it does.
 
         Raises:
-            WouldDeadlock: The caller holds it shared, and now wants it exclusively.
+            WouldDeadlock: The caller holds it shared and now wants it exclusively, or it would
+                block the event loop of the task that holds it.
         """
         self._creation_site = None
-        taken = self._sessions.bodies.get(caller, ())
-        held = [grant for grant in taken if grant.held and self._overlaps(grant)]
+        held = [grant for grant in self._held_by(caller) if self._overlaps(grant)]
         if not held or not isinstance(outer := held[-1], ReentrantLock):
             return False
+        if not encloses(outer._caller, caller):
+            raise WouldDeadlock(
+                f"lock {self.name!r} is held by another task of this thread, which cannot run "
+                "while the synchronous client waits: use the asynchronous client in tasks",
+                name=self.name,
+            )
         if outer._is_shared_now and not self.shared:
             raise self._deadlock_error(outer)
         if outer is not self and self._outer is not outer:
@@ -437,7 +448,7 @@ class ReentrantLock(Lock):
             )
         await super().share()
 
-    async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
+    async def _acquire(self, timeout: Duration | None = None, caller: object = None) -> None:
         caller = caller or asyncio.current_task()
         if not self._reenter(caller):
             await super()._acquire(timeout, caller)
@@ -455,7 +466,7 @@ class ReentrantLock(Lock):
     async def _release(self, *, wait: bool = True) -> bool:
         if self._exit_nested():
             return True
-        self._lose_nested("it was given back by the body around")
+        self._lose_nested("the enclosing block has released it")
         self._unregister_caller()
         return await super()._release(wait=wait)
 
@@ -497,9 +508,24 @@ class Semaphore(_Acquirable):
     _ticket_request = SemaphoreTicket
     limit = 1
     permits = 1
+    _cluster_limit = 0
+    """The limit in force, if it was read for this request."""
+
+    async def _acquire(self, timeout: Duration | None = None, caller: object = None) -> None:
+        self._creation_site, self._cluster_limit = None, 0
+        held = [grant for grant in self._held_by(caller) if self._overlaps(grant)]
+        if timeout is None and self._timeout is None and self._is_blocked_by(held):
+            # The semaphore may have been resized, so the declared limit proves no deadlock.
+            try:
+                info = await self._link.call(SemaphoreGet(self._namespace, self.name))
+                self._cluster_limit = info.limit
+            except CoordinatorError:
+                self._cluster_limit = LIMIT_MAX  # Leave it to the cluster's deadlock detection.
+        await super()._acquire(timeout, caller)
 
     def _is_blocked_by(self, held: list[Grant]) -> bool:
-        return self.permits + sum(s.permits for s in held if isinstance(s, Semaphore)) > self.limit
+        own = sum(grant.permits for grant in held if isinstance(grant, Semaphore))
+        return self.permits + own > (self._cluster_limit or self.limit) and own > 0
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> SemaphoreAcquire:
         return SemaphoreAcquire(
@@ -532,13 +558,13 @@ class Locks(HandsOver[LockInfo]):
         *,
         shared: bool = False,
         reentrant: bool = False,
-        timeout: float | None = None,
-        ttl: float = DEFAULT_TTL,
+        timeout: Duration | None = None,
+        ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,
         check: Check | None = None,
-        every: float = CHECK_EVERY,
+        every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> Lock:
         """Create a lock object; nothing is sent until it is acquired.
@@ -580,13 +606,13 @@ class Locks(HandsOver[LockInfo]):
         self,
         *names: str,
         shared: bool = False,
-        timeout: float | None = None,
-        ttl: float = DEFAULT_TTL,
+        timeout: Duration | None = None,
+        ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,
         check: Check | None = None,
-        every: float = CHECK_EVERY,
+        every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> LockSet:
         """Create a set of locks to acquire atomically; nothing is sent until it is acquired.
@@ -633,8 +659,8 @@ class Locks(HandsOver[LockInfo]):
         *,
         limit: int,
         permits: int = 1,
-        timeout: float | None = None,
-        ttl: float = DEFAULT_TTL,
+        timeout: Duration | None = None,
+        ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         reason: str = "",
         session: OpenSession | None = None,

@@ -12,7 +12,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._base.arguments import check_seconds, to_milliseconds
+from ._base.arguments import Duration, check_seconds, to_milliseconds
 from .errors import InvalidRequest
 from .protocol.services import GRPC, HTTP, TCP, Probe
 
@@ -30,7 +30,7 @@ class Http:
     """
 
     path: str = "/"
-    every: float = field(default=10.0, kw_only=True)
+    every: Duration = field(default=10.0, kw_only=True)
     failures: int = field(default=3, kw_only=True)
 
 
@@ -43,7 +43,7 @@ class Tcp:
         failures: Consecutive failures after which the instance is ``critical``.
     """
 
-    every: float = field(default=10.0, kw_only=True)
+    every: Duration = field(default=10.0, kw_only=True)
     failures: int = field(default=3, kw_only=True)
 
 
@@ -58,7 +58,7 @@ class Grpc:
     """
 
     service: str = ""
-    every: float = field(default=10.0, kw_only=True)
+    every: Duration = field(default=10.0, kw_only=True)
     failures: int = field(default=3, kw_only=True)
 
 

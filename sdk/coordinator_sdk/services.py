@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ._base.arguments import check_ttl, to_milliseconds, to_str_dict, to_str_list
+from ._base.arguments import Duration, check_ttl, to_milliseconds, to_str_dict, to_str_list
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
 from ._grants.queries import Listing
@@ -70,7 +70,7 @@ class Services(Listing[ServiceSummary]):
         *,
         address: str = "",
         port: int = 0,
-        ttl: float = DEFAULT_TTL,
+        ttl: Duration = DEFAULT_TTL,
         tags: Sequence[str] = (),
         metadata: Mapping[str, str] | None = None,
         zone: str = "",
@@ -79,7 +79,7 @@ class Services(Listing[ServiceSummary]):
         instance: str = "",
         status: str = PASSING,
         check: Check | None = None,
-        every: float = CHECK_EVERY,
+        every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
         probe: Http | Tcp | Grpc | None = None,
     ) -> Registration:
@@ -120,7 +120,7 @@ class Services(Listing[ServiceSummary]):
         Raises:
             InvalidRequest: An argument is invalid.
         """
-        check_ttl(ttl)
+        ttl = check_ttl(ttl)
         body = ServiceRegister(
             namespace=self._namespace,
             service=service,
@@ -153,7 +153,7 @@ class Services(Listing[ServiceSummary]):
         statuses: Sequence[str] = (),
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> list[Instance]:
         """Find the instances of a service.
 

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
-from ._base.arguments import check_ttl, to_milliseconds, to_str_dict
+from ._base.arguments import Duration, check_ttl, to_milliseconds, to_seconds, to_str_dict
 from ._base.unused_warnings import WarnsIfUnused, warn_if_unused
 from ._connection.calls import LEAVE_SECONDS, call_for, note_failure
 from ._connection.connection import ClusterConnection, now
@@ -237,15 +237,14 @@ async def open_or_undo(
         raise
 
 
-def session_or_ttl(session: OpenSession | None, ttl: float) -> Session | float:
+def session_or_ttl(session: OpenSession | None, ttl: Duration) -> Session | float:
     """Validate and return the given session, or else the TTL of the shared session to use.
 
     Raises:
         InvalidRequest: The session or the TTL is invalid.
     """
     if session is None:
-        check_ttl(ttl)
-        return ttl
+        return check_ttl(ttl)
     if not isinstance(session, Session):
         raise InvalidRequest(
             f"session: expected one from `client.sessions.open`, got {session!r}", field="session"
@@ -276,7 +275,7 @@ class Sessions:
         self.followed = 0
 
     def open(
-        self, ttl: float = DEFAULT_TTL, *, metadata: Mapping[str, str] | None = None
+        self, ttl: Duration = DEFAULT_TTL, *, metadata: Mapping[str, str] | None = None
     ) -> SessionOpening:
         """Open a dedicated session.
 
@@ -320,9 +319,10 @@ class Sessions:
         """List all sessions of the cluster."""
         return await fetch_all_pages(self._link, SessionList(), "sessions")
 
-    async def shared(self, ttl: float) -> Session:
+    async def shared(self, ttl: Duration) -> Session:
         """Return the session that all users of this TTL share, opening it if necessary."""
         loop = self._link.loop  # Forgets the sessions of an event loop that has ended.
+        ttl = check_ttl(ttl)
         session = self._shared.get(ttl)
         if session is not None and session.alive:
             return session
@@ -333,8 +333,9 @@ class Sessions:
             opening.add_done_callback(note_failure)
         return await asyncio.shield(opening)
 
-    async def close(self, within: float) -> None:
+    async def close(self, within: Duration) -> None:
         """End every session of this client, waiting at most ``within`` seconds."""
+        within = to_seconds(within, "within")
         openings = [task for task in self._openings.values() if not task.done()]
         for task in openings:
             task.cancel()
@@ -343,12 +344,12 @@ class Sessions:
             for session in list(self._live_sessions.values())
             if session.alive and self._link.connected
         ]
+        for task in closing:  # Before waiting, because the wait may be cancelled.
+            task.add_done_callback(note_failure)
         if openings or closing:
             _, late = await asyncio.wait([*openings, *closing], timeout=within)
             for unfinished in late:
                 unfinished.cancel()
-            for done in closing:
-                done.add_done_callback(note_failure)
 
     async def _open_shared(self, ttl: float) -> Session:
         try:
@@ -357,7 +358,7 @@ class Sessions:
         finally:
             self._openings.pop(ttl, None)
 
-    async def _open(self, ttl: float, metadata: Mapping[str, str] | None) -> Session:
+    async def _open(self, ttl: Duration, metadata: Mapping[str, str] | None) -> Session:
         check_ttl(ttl)
         application, host, pid = process_facts()
         body = SessionOpen(

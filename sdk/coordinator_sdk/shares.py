@@ -8,6 +8,7 @@ from heapq import heappush, heapreplace
 from typing import TYPE_CHECKING, Any, Self
 
 from ._base.unused_warnings import WarnsIfUnused
+from ._connection.calls import note_failure
 from ._grants.grants import may_ask_again
 from ._grants.member import GroupMember
 from .errors import CoordinatorError
@@ -17,6 +18,7 @@ from .protocol.groups import part_owner
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from ._base.arguments import Duration
     from ._grants.queries import Grants
     from .protocol.tickets import TicketState
 
@@ -89,7 +91,9 @@ class _PartLock(Lock):
 class _Holdings:
     """The state of a share: the parts held, those waited for, and the set yielded last."""
 
-    def __init__(self, groups: Grants[Any], name: str, parts: int, ttl: float, reason: str) -> None:
+    def __init__(
+        self, groups: Grants[Any], name: str, parts: int, ttl: Duration, reason: str
+    ) -> None:
         self.closed = asyncio.Event()
         self._groups, self._name, self._count = groups, name, parts
         self._ttl, self._reason = ttl, reason
@@ -234,7 +238,9 @@ class Share(WarnsIfUnused):
     by `close`, or when the iterator is garbage collected.
     """
 
-    def __init__(self, groups: Grants[Any], name: str, parts: int, ttl: float, reason: str) -> None:
+    def __init__(
+        self, groups: Grants[Any], name: str, parts: int, ttl: Duration, reason: str
+    ) -> None:
         self._link = groups._link
         self._holdings = _Holdings(groups, name, parts, ttl, reason)
         self._name = name
@@ -270,7 +276,9 @@ class Share(WarnsIfUnused):
         if self._is_begun and not self._holdings.closed.is_set() and not self._link.closed:
             loop, holdings = self._link.own_loop, self._holdings
             if not loop.is_closed():
-                loop.call_soon_threadsafe(lambda: loop.create_task(holdings.close()))
+                loop.call_soon_threadsafe(
+                    lambda: loop.create_task(holdings.close()).add_done_callback(note_failure)
+                )
 
 
 # Names of earlier releases, which programs may still use.

@@ -21,6 +21,7 @@ import subprocess
 import sys
 import time
 import urllib.request
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Self
 
@@ -38,6 +39,8 @@ from .errors import ConnectFailed
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    from ._base.arguments import Duration
 
 __all__ = [
     "ClusterProcess",
@@ -68,6 +71,11 @@ def _command() -> list[str]:
     if program is None:
         raise ConnectFailed("the server is not installed here: install it from its source")
     return [program, "serve"]
+
+
+def _seconds(within: Duration) -> float:
+    """Convert a waiting time; it may be negative, if it is what remains of a deadline."""
+    return within.total_seconds() if isinstance(within, timedelta) else within
 
 
 def _open(url: str, within: float) -> Any:
@@ -130,14 +138,14 @@ class CoordinatorProcess:
         """Whether the process is running."""
         return self._process is not None and self._process.poll() is None
 
-    def start(self, within: float = READY_SECONDS) -> Self:
+    def start(self, within: Duration = READY_SECONDS) -> Self:
         """Start the process, and wait until it is ready.
 
         Raises:
             ConnectFailed: It is not ready after ``within`` seconds or has exited, or another
                 program uses its port.
         """
-        deadline = time.monotonic() + within
+        deadline = time.monotonic() + _seconds(within)
         self.spawn()
         self.wait_until_ready(deadline - time.monotonic())
         return self
@@ -195,13 +203,14 @@ class CoordinatorProcess:
             process.kill()
         return process.wait()
 
-    def wait_until_ended(self, within: float = STOP_SECONDS) -> int:
+    def wait_until_ended(self, within: Duration = STOP_SECONDS) -> int:
         """Wait until the process exits by itself, and return its exit status.
 
         Raises:
             TimeoutError: It is still running after ``within`` seconds.
         """
         assert self._process is not None
+        within = _seconds(within)
         try:
             return self._process.wait(within)
         except subprocess.TimeoutExpired:
@@ -235,17 +244,17 @@ class CoordinatorProcess:
         assert not self.is_running, "the coordinator is still running"
         shutil.rmtree(self.data_dir, ignore_errors=True)
 
-    def status(self, within: float = 1.0) -> dict[str, Any]:
+    def status(self, within: Duration = 1.0) -> dict[str, Any]:
         """Return its answer to ``GET /v1/cluster/status``.
 
         Raises:
             OSError: It does not answer in ``within`` seconds.
         """
-        with _open(f"{self.url}/v1/cluster/status", within) as answer:
+        with _open(f"{self.url}/v1/cluster/status", _seconds(within)) as answer:
             status: dict[str, Any] = json.load(answer)
             return status
 
-    def wait_until_ready(self, within: float = READY_SECONDS) -> None:
+    def wait_until_ready(self, within: Duration = READY_SECONDS) -> None:
         """Wait until it serves reads and writes.
 
         Raises:
@@ -253,7 +262,7 @@ class CoordinatorProcess:
         """
         process = self._process
         assert process is not None
-        deadline = time.monotonic() + within
+        deadline = time.monotonic() + _seconds(within)
         answered_at = 0.0
         while time.monotonic() < deadline:
             status = process.poll()
@@ -333,13 +342,13 @@ class ClusterProcess:
         """The endpoints of all members, joined by commas, as `Client` takes them."""
         return ",".join(self.urls)
 
-    def start(self, within: float = READY_SECONDS) -> Self:
+    def start(self, within: Duration = READY_SECONDS) -> Self:
         """Start all members that are not running, and wait until all are ready.
 
         Raises:
             ConnectFailed: A member is not ready after ``within`` seconds, or has exited.
         """
-        deadline = time.monotonic() + within
+        deadline = time.monotonic() + _seconds(within)
         try:
             for member in self.members:
                 if not member.is_running:
@@ -351,13 +360,13 @@ class ClusterProcess:
             raise
         return self
 
-    def leader(self, within: float = READY_SECONDS) -> CoordinatorProcess:
+    def leader(self, within: Duration = READY_SECONDS) -> CoordinatorProcess:
         """Wait until a majority of the members agree on a leader, and return it.
 
         Raises:
             ConnectFailed: There is no leader after ``within`` seconds.
         """
-        deadline = time.monotonic() + within
+        deadline = time.monotonic() + _seconds(within)
         while time.monotonic() < deadline:
             leader = self._agreed_leader()
             if leader is not None:

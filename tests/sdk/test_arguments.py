@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import timedelta
 from typing import Any
 
 import pytest
 
 from coordinator_sdk import Client, ClientClosed, InvalidRequest
 
-SPAN: Any = timedelta(seconds=5)
+SPAN: Any = "5s"
 ONE: Any = "one"
 NUMBER: Any = 5
 

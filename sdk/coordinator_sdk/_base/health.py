@@ -107,7 +107,7 @@ def health_check(check: Any, every: Any, failures: Any) -> HealthCheck | None:
     Raises:
         InvalidRequest: An argument is invalid.
     """
-    check_seconds(every, "every")
+    every = check_seconds(every, "every")
     if isinstance(failures, bool) or not isinstance(failures, int) or failures < 1:
         raise InvalidRequest(f"failures: must be 1 or more, got {failures!r}", field="failures")
     if check is None:

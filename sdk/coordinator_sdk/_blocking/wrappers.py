@@ -12,7 +12,7 @@ import sys
 from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, cast
 
-from .._base.arguments import check_timeout
+from .._base.arguments import Duration, check_timeout
 from .._base.unused_warnings import WarnsIfUnused, set_creation_site
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
@@ -279,14 +279,14 @@ class Signal(SyncWrapper[Any]):
         """Return whether the event is set."""
         return bool(self._wrapped.is_set())
 
-    def wait(self, timeout: float | None = None) -> bool:
+    def wait(self, timeout: Duration | None = None) -> bool:
         """Wait at most ``timeout`` seconds for the event, and return whether it is set."""
         signal = self._inner
-        check_timeout(timeout)
+        seconds = check_timeout(timeout)
 
         async def wait() -> bool:
             try:
-                async with asyncio.timeout(timeout):
+                async with asyncio.timeout(seconds):
                     await signal.wait()
             except TimeoutError:
                 return False

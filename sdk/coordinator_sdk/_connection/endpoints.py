@@ -6,6 +6,7 @@ Pure: randomness is passed in.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -14,6 +15,7 @@ from .calls import Sink
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
+    from .._base.arguments import Duration
     from ..protocol.cluster import ClusterMembersResult
 
 DEFAULT_ENDPOINT = "http://127.0.0.1:2379"
@@ -132,7 +134,11 @@ class MemberListSink(Sink):
         self._rotation.learn(url for member in result.members for url in member.client_urls)
 
 
-@dataclass(frozen=True, slots=True)
+def _seconds(value: Duration) -> float:
+    return value.total_seconds() if isinstance(value, timedelta) else value
+
+
+@dataclass(frozen=True, slots=True, init=False)
 class RetryPolicy:
     """How calls are retried.
 
@@ -156,8 +162,22 @@ class RetryPolicy:
     jitter: bool = True
     patience: float | None = None
 
+    def __init__(
+        self,
+        deadline: Duration | None = 30.0,
+        base: Duration = 0.05,
+        cap: Duration = 5.0,
+        jitter: bool = True,
+        patience: Duration | None = None,
+    ) -> None:
+        """Store the durations in seconds."""
+        durations = {"deadline": deadline, "base": base, "cap": cap, "patience": patience}
+        for name, value in durations.items():
+            object.__setattr__(self, name, None if value is None else _seconds(value))
+        object.__setattr__(self, "jitter", jitter)
+
     def pause(
-        self, attempt: int, random: Callable[[], float], longest: float = float("inf")
+        self, attempt: int, random: Callable[[], float], longest: Duration = float("inf")
     ) -> float:
         """Return the seconds to wait before the next attempt.
 
@@ -166,5 +186,5 @@ class RetryPolicy:
             random: Returns a number from 0 to 1.
             longest: A further upper bound, for example because a lease expires soon.
         """
-        length = min(self.cap, longest, self.base * 2.0 ** min(attempt - 1, 30))
+        length = min(self.cap, _seconds(longest), self.base * 2.0 ** min(attempt - 1, 30))
         return length * random() if self.jitter else length

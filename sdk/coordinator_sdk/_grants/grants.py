@@ -1,7 +1,7 @@
 """The life cycle of a grant: requested, queued, held, then released or lost.
 
 Locks, permits and leaderships are all a `Grant`; each subclass adds its requests and its public
-methods. The *caller* of a grant is the task, or the id of the thread, that acquires it; its *body*
+methods. The *caller* of a grant is the task, or the `ThreadCaller`, that acquires it; its *body*
 is the code inside the ``with``.
 """
 
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from msgspec.structs import replace
 
-from .._base.arguments import to_milliseconds
+from .._base.arguments import Duration, check_timeout, to_milliseconds
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.calls import CHANGE, LEAVE_SECONDS, READ
 from .._connection.client_stream import ClientStream
@@ -37,6 +37,7 @@ from ..protocol.kv import Guard
 from ..protocol.locks import LockTicket
 from ..protocol.tickets import GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
 from ..sessions import LOST, session_or_ttl
+from .callers import waits_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -168,8 +169,8 @@ class Grant(Held, WarnsIfUnused):
         self,
         grants: Grants[Any],
         name: str,
-        timeout: float | None,
-        ttl: float,
+        timeout: Duration | None,
+        ttl: Duration,
         owner: str | None,
         session: OpenSession | None,
     ) -> None:
@@ -201,7 +202,7 @@ class Grant(Held, WarnsIfUnused):
         self._stream: TicketStream | None = None
         self._follow_timer: asyncio.TimerHandle | None = None
 
-        # The `async with` or `with` that holds it: a task, or the id of a thread.
+        # The `async with` or `with` that holds it: a task, or a `ThreadCaller`.
         self._caller: object = None
         self._task: asyncio.Task[object] | None = None
         self._cancelling = 0  # `Task.cancelling()` on entry, to tell our cancellation from others
@@ -238,7 +239,7 @@ class Grant(Held, WarnsIfUnused):
         """Build the request that joins the queue and follows the ticket."""
         raise NotImplementedError
 
-    async def _acquire(self, timeout: float | None = None, caller: object = None) -> None:
+    async def _acquire(self, timeout: Duration | None = None, caller: object = None) -> None:
         """Wait in the queue until it is granted.
 
         Args:
@@ -246,10 +247,8 @@ class Grant(Held, WarnsIfUnused):
             caller: The task or thread that wants it; the current task by default.
         """
         self._creation_site = None
-        timeout = self._timeout if timeout is None else timeout
+        timeout = check_timeout(self._timeout if timeout is None else timeout)
         self._check_deadlock(timeout, caller)
-        if timeout is not None:
-            to_milliseconds(timeout, "timeout")
         self._reset()
         deadline = None if timeout is None else now() + timeout
         try:
@@ -308,11 +307,15 @@ class Grant(Held, WarnsIfUnused):
             self._lose(f"its health check fails: {reason}")
             self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
 
+    def _held_by(self, caller: object) -> list[Grant]:
+        """Return the grants that cannot be released while this caller waits."""
+        caller = caller or asyncio.current_task()
+        taken = self._sessions.bodies.get(caller, ())
+        return [grant for grant in taken if grant.held and waits_for(grant._caller, caller)]
+
     def _check_deadlock(self, timeout: float | None, caller: object) -> None:
-        taken = self._sessions.bodies.get(caller or asyncio.current_task())
         self._holds, self._blocked_by = [], None
-        if taken is not None:
-            held = [grant for grant in taken if grant.held]
+        if held := self._held_by(caller):
             same = [grant for grant in held if self._overlaps(grant)]
             if self._is_blocked_by(same):
                 if timeout is None:

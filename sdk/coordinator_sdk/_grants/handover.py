@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from .._base.arguments import to_milliseconds
+from .._base.arguments import Duration, to_milliseconds
 from .grants import Grant
 from .queries import Grants, InfoT
 
@@ -61,7 +61,7 @@ class HandsOver(Grants[InfoT]):
     _hand_over_request: Callable[[str, str, str, int, str, int], ChangeRequest[HandOverResult]]
 
     async def hand_over(
-        self, name: str, *, to: str = "", within: float = 30, reason: str = "", token: int = 0
+        self, name: str, *, to: str = "", within: Duration = 30, reason: str = "", token: int = 0
     ) -> HandOverResult:
         """Ask the holder to leave, and choose its successor; does not wait for it to leave.
 

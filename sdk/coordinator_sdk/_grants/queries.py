@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
-from .._base.arguments import to_milliseconds
+from .._base.arguments import Duration, to_milliseconds
 from .._parts.pages import fetch_all_pages
 from .._parts.part import ClientPart
 
@@ -28,7 +28,7 @@ class Listing(ClientPart, Generic[InfoT]):
         *,
         revision: int = 0,
         serializable: bool = False,
-        max_staleness: float = 0,
+        max_staleness: Duration = 0,
     ) -> list[InfoT]:
         """List what currently exists: held locks, elections with a leader, services, and so on.
 
@@ -49,7 +49,12 @@ class Grants(Listing[InfoT]):
     _get_request: Callable[[str, str, int, bool, int], RepeatableRequest[InfoT]]
 
     async def get(
-        self, name: str, *, revision: int = 0, serializable: bool = False, max_staleness: float = 0
+        self,
+        name: str,
+        *,
+        revision: int = 0,
+        serializable: bool = False,
+        max_staleness: Duration = 0,
     ) -> InfoT:
         """Read its state: the holders, the waiters in queue order, and how past runs ended.
 

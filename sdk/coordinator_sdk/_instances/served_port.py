@@ -7,10 +7,11 @@ import contextlib
 import logging
 import platform
 import random
+from datetime import timedelta
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 
-from .._base.arguments import check_ttl, to_str_dict, to_str_list
+from .._base.arguments import Duration, check_ttl, to_str_dict, to_str_list
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ..errors import CoordinatorError, InvalidRequest
 from ..protocol.services import DRAINING, Instance, ServiceRegister, ServiceResult
@@ -128,14 +129,14 @@ class ServedPort:
         *,
         address: str = "",
         instance: str = "",
-        ttl: float = DEFAULT_TTL,
+        ttl: Duration = DEFAULT_TTL,
         tags: Sequence[str] = (),
         metadata: Mapping[str, str] | None = None,
         zone: str = "",
         version: str = "",
         weight: int = 1,
         check: Check | None = None,
-        every: float = CHECK_EVERY,
+        every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> None:
         """Prepare a registration.
@@ -161,7 +162,7 @@ class ServedPort:
             InvalidRequest: An argument is invalid.
         """
         check_port(port)
-        check_ttl(ttl)
+        ttl = check_ttl(ttl)
         self.registration: SharedRegistration | None = None
         self._client = client
         self._ttl = ttl
@@ -182,7 +183,7 @@ class ServedPort:
             weight=weight,
         )
 
-    async def drain(self, seconds: float) -> None:
+    async def drain(self, seconds: Duration) -> None:
         """Stop getting new traffic, and give clients time to notice.
 
         Returns at once if the port was never registered. If the cluster does not answer, it gives
@@ -192,6 +193,8 @@ class ServedPort:
             seconds: How long to keep serving after the instance is marked as draining; 0 does
                 nothing.
         """
+        if isinstance(seconds, timedelta):
+            seconds = seconds.total_seconds()
         if self._task is not None:
             if self._is_registering and seconds:
                 # Cancelling it half-way would also remove the other processes' registration.

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from .._base.arguments import lease_id, to_milliseconds
+from .._base.arguments import Duration, lease_id, to_milliseconds
 from .._blocking.wrappers import unwrap
 from .._version import __version__
 from ..errors import ConnectFailed, InvalidRequest
@@ -45,7 +45,7 @@ class VirtualClock:
     def __init__(self, members: Sequence[EmbeddedCoordinator]) -> None:
         self._members = members
 
-    def advance(self, seconds: float) -> None:
+    def advance(self, seconds: Duration) -> None:
         """Advance the clock at once, running everything that becomes due on the way.
 
         Leases that nobody renews expire, schedules run, and rate limits refill. Clients in this

@@ -1,0 +1,136 @@
+"""Identifies the flow of control that holds a grant through the synchronous client.
+
+Re-entry and deadlock detection must know whether a request comes from the code that already holds a
+grant. A thread does not answer that in a pool: a call can return while its ``with`` is still open,
+as a generator does, and the thread then serves somebody else. The flow is therefore:
+
+* in AnyIO's pool, the task that awaits the call. FastAPI runs the dependencies and the endpoint of
+  one request as separate calls, one after another, and these may nest.
+* in a pool of the standard library, the submitted call.
+* otherwise, the thread.
+
+Context variables cannot tell these apart: the standard pools run all calls in one context, and
+AnyIO discards what a call sets. No pool has an API for its current call either, so it is read from
+the frame of the pool's worker. References to it are weak, because they would otherwise keep an
+abandoned generator, and so its grant, alive.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+import threading
+import weakref
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from types import FrameType
+
+_AWAIT_SECONDS_MAX = 1.0
+"""How long to wait for a blocked event loop to start awaiting the call that it has submitted."""
+_WORKERS = {
+    "_WorkItem.run": ("concurrent.futures.thread", "self"),
+    "WorkerThread.run": ("anyio._backends._asyncio", "future"),
+    "worker": ("multiprocessing.pool", "task"),
+}
+"""For each pool's worker function: its module, and the variable with the current call."""
+
+_thread = threading.local()
+
+
+@dataclass(frozen=True, slots=True)
+class ThreadCaller:
+    """A caller of the synchronous client; callers of one flow of control are equal.
+
+    Attributes:
+        flow: Identifies the flow.
+        call: The future of the AnyIO call that it runs in, if any.
+        task: The task that it runs in, if its thread has an event loop.
+    """
+
+    flow: object
+    call: weakref.ref[asyncio.Future[Any]] | None = field(default=None, compare=False)
+    task: weakref.ref[asyncio.Task[Any]] | None = field(default=None, compare=False)
+
+
+def current_caller() -> ThreadCaller:
+    """Identify the code that is calling the synchronous client; runs in the calling thread."""
+    call = _pool_call()
+    if isinstance(call, asyncio.Future):
+        return _anyio_caller(call)
+    if call is None:
+        # Unlike a thread's id, this object is not reused once the thread has ended.
+        flow = vars(_thread).setdefault("flow", object())
+    else:
+        flow = call[:2] if isinstance(call, tuple) else weakref.ref(call)
+    hash(flow)  # A weak reference can be hashed only while its referent lives, and then keeps that.
+    task = None
+    with contextlib.suppress(RuntimeError):  # No event loop runs in this thread.
+        task = asyncio.current_task()
+    return ThreadCaller(flow, task=None if task is None else weakref.ref(task))
+
+
+def waits_for(holder: object, caller: object) -> bool:
+    """Return whether a holder cannot continue while an equal caller waits.
+
+    It can if it is a pool call that its task has abandoned, as that runs on in its own thread.
+    """
+    if not isinstance(holder, ThreadCaller) or not isinstance(caller, ThreadCaller):
+        return True
+    if holder.call is caller.call:
+        return True
+    calls = [each.call() for each in (holder, caller) if each.call is not None]
+    return not any(call is not None and call.cancelled() for call in calls)
+
+
+def encloses(holder: object, caller: object) -> bool:
+    """Return whether an equal caller runs inside the holder's body, and so may re-enter.
+
+    It does not if the holder is another task on the event loop of the caller's thread.
+    """
+    if not isinstance(holder, ThreadCaller) or not isinstance(caller, ThreadCaller):
+        return True
+    task = None if holder.task is None or holder.task is caller.task else holder.task()
+    return task is None or task.done()
+
+
+def _pool_call() -> object:
+    """Return the call that this thread is running for a pool; None if it is not a pool's."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None:
+        worker = _WORKERS.get(frame.f_code.co_qualname)
+        if worker is not None and frame.f_globals.get("__name__") == worker[0]:
+            variables = frame.f_locals
+            call = variables.get(worker[1])
+            if type(variables) is dict:  # Before Python 3.13, a copy that the frame would keep.
+                variables.clear()
+            return call
+        frame = frame.f_back
+    return None
+
+
+def _anyio_caller(future: asyncio.Future[Any]) -> ThreadCaller:
+    """Return the caller for an AnyIO call; it stays the same if the call is abandoned later."""
+    call = weakref.ref(future)
+    caller: ThreadCaller | None = getattr(_thread, "anyio_caller", None)
+    if caller is None or caller.call is not call:
+        task = _awaiting_task(future)
+        caller = _thread.anyio_caller = ThreadCaller(weakref.ref(task or future), call)
+        hash(caller)
+    return caller
+
+
+def _awaiting_task(future: asyncio.Future[Any]) -> asyncio.Task[Any] | None:
+    """Return the task that awaits a future of another thread's event loop."""
+    if not getattr(future, "_callbacks", True) and not future.done():
+        # The worker can start before the task has reached its `await`.
+        has_turned = threading.Event()
+        with contextlib.suppress(RuntimeError):  # The loop has been closed.
+            future.get_loop().call_soon_threadsafe(has_turned.set)
+            has_turned.wait(_AWAIT_SECONDS_MAX)
+    for callback, _ in getattr(future, "_callbacks", None) or ():
+        if isinstance(task := getattr(callback, "__self__", None), asyncio.Task):
+            return task
+    return None

@@ -1,0 +1,192 @@
+"""Grants in FastAPI dependencies and thread pools, whose threads serve one caller after another."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from multiprocessing.pool import ThreadPool
+from typing import Any
+
+import anyio.to_thread
+import httpx
+import pytest
+from fastapi import Depends, FastAPI
+
+from coordinator_sdk import Client, WouldDeadlock, sync
+from coordinator_sdk.testing import CoordinatorProcess
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
+
+GRANTS: dict[str, tuple[str, Callable[[Any, str], Any]]] = {
+    "lock": ("locks", lambda client, name: client.locks.lock(name)),
+    "reentrant": ("locks", lambda client, name: client.locks.lock(name, reentrant=True)),
+    "set": ("locks", lambda client, name: client.locks.all(name, f"{name}-2")),
+    "permit": ("semaphores", lambda client, name: client.locks.semaphore(name, limit=1)),
+    "leadership": ("elections", lambda client, name: client.elections.lead(name)),
+}
+
+
+@pytest.fixture
+def blocking(server: CoordinatorProcess) -> Iterator[sync.Client]:
+    """Connect a synchronous client."""
+    with sync.Client(server.url) as made:
+        yield made
+
+
+def web_client(app: FastAPI) -> httpx.AsyncClient:
+    """Return an HTTP client that calls an application."""
+    return httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://shop")
+
+
+async def until_queued(domain: Any, name: str, count: int, caller: asyncio.Future[Any]) -> None:
+    """Wait until so many are queued, and fail if the newest caller ends instead."""
+    while (await domain.get(name)).waiting != count:
+        assert not caller.done(), caller.result()
+        await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["sync", "async"])
+@pytest.mark.parametrize("kind", GRANTS)
+async def test_requests_take_turns_in_a_dependency(
+    client: Client, blocking: sync.Client, kind: str, is_async: bool
+) -> None:
+    """Requests that arrive while one is inside wait in the queue, and none is refused."""
+    domain, make = GRANTS[kind]
+    name, app = f"{kind}-{is_async}", FastAPI()
+    entered, may_leave, tokens = asyncio.Event(), asyncio.Event(), []
+
+    def in_threads() -> Iterator[Any]:
+        with make(blocking, name) as grant:
+            yield grant.token
+
+    async def in_a_task() -> AsyncIterator[Any]:
+        async with make(client, name) as grant:
+            yield grant.token
+
+    @app.get("/")
+    async def view(token: int = Depends(in_a_task if is_async else in_threads)) -> None:
+        tokens.append(token)
+        entered.set()
+        await may_leave.wait()
+
+    async with web_client(app) as web:
+        requests = [asyncio.create_task(web.get("/"))]
+        await entered.wait()
+        try:
+            for count in (1, 2):
+                requests.append(asyncio.create_task(web.get("/")))
+                await until_queued(getattr(client, domain), name, count, requests[-1])
+                assert len(tokens) == 1
+        finally:
+            may_leave.set()
+        assert [answer.status_code for answer in await asyncio.gather(*requests)] == [200] * 3
+    assert len(set(tokens)) == 3
+
+
+async def test_requests_share_a_shared_lock_in_a_dependency(blocking: sync.Client) -> None:
+    """A second reader is not refused because its thread has served the first."""
+    app, entered, both = FastAPI(), asyncio.Event(), asyncio.Barrier(2)
+
+    def reading() -> Iterator[None]:
+        with blocking.locks.lock("read", shared=True):
+            yield
+
+    @app.get("/", dependencies=[Depends(reading)])
+    async def view() -> None:
+        entered.set()
+        await both.wait()
+
+    async with web_client(app) as web:
+        first = asyncio.create_task(web.get("/"))
+        await entered.wait()
+        assert (await web.get("/")).status_code == (await first).status_code == 200
+
+
+async def test_an_endpoint_nests_in_the_dependency_of_its_request(blocking: sync.Client) -> None:
+    """It re-enters or is refused, in whichever threads of the pool the two run."""
+    app = FastAPI()
+
+    def locked() -> Iterator[int]:
+        with blocking.locks.lock("nested", reentrant=True) as lock:
+            yield lock.token
+
+    @app.get("/")
+    def view(token: int = Depends(locked)) -> int:
+        with pytest.raises(WouldDeadlock), blocking.locks.lock("nested"):
+            pass
+        with blocking.locks.lock("nested", reentrant=True) as again:
+            assert again.token == token
+        return token
+
+    async with web_client(app) as web:
+        answers = await asyncio.gather(*[web.get("/") for _ in range(10)])
+    assert len({answer.json() for answer in answers}) == 10
+
+
+@pytest.mark.parametrize("pool", ["futures", "multiprocessing"])
+def test_calls_in_one_thread_of_a_pool_are_separate_holders(
+    blocking: sync.Client, pool: str
+) -> None:
+    """A later call does not re-enter what an earlier one has left open; nesting in a call does."""
+
+    def lock() -> sync.Lock:
+        return blocking.locks.lock(pool, reentrant=True)
+
+    @contextmanager
+    def locked() -> Iterator[None]:
+        with lock():
+            yield
+
+    def nest() -> None:
+        with locked(), locked(), pytest.raises(WouldDeadlock), blocking.locks.lock(pool):
+            pass
+
+    with ThreadPoolExecutor(1) as executor, closing(ThreadPool(1)) as threads:
+
+        def run(call: Callable[[], object]) -> object:
+            return executor.submit(call).result() if pool == "futures" else threads.apply(call)
+
+        block = locked()
+        run(block.__enter__)
+        assert run(lock().try_acquire) is False
+        block.__exit__(None, None, None)
+        run(nest)
+    threads.join()
+
+
+async def test_a_task_does_not_reenter_the_lock_of_a_call_that_it_abandoned(
+    blocking: sync.Client,
+) -> None:
+    """The abandoned call still runs in its thread."""
+    loop, entered, may_leave = asyncio.get_running_loop(), asyncio.Event(), threading.Event()
+    other = blocking.locks.lock("abandoned", reentrant=True)
+
+    def hold() -> None:
+        with blocking.locks.lock("abandoned", reentrant=True):
+            loop.call_soon_threadsafe(scope.cancel)
+            may_leave.wait()
+        loop.call_soon_threadsafe(entered.set)
+
+    with anyio.CancelScope() as scope:
+        await anyio.to_thread.run_sync(hold, abandon_on_cancel=True)
+    try:
+        assert not await anyio.to_thread.run_sync(other.try_acquire)
+    finally:
+        may_leave.set()
+    await entered.wait()
+
+
+async def test_tasks_of_one_thread_do_not_share_a_blocking_lock(blocking: sync.Client) -> None:
+    """Waiting would block the holder's event loop, so the second task is refused."""
+
+    async def enter() -> None:
+        with blocking.locks.lock("tasks", reentrant=True):
+            pass
+
+    with blocking.locks.lock("tasks", reentrant=True):
+        await enter()
+        with pytest.raises(WouldDeadlock, match="another task of this thread"):
+            await asyncio.create_task(enter())
