@@ -28,8 +28,9 @@ from tests.engines.postgres.servers import (
 )
 
 SECONDS = 600.0
-TTL = 30.0
-"""Longer than it takes until a new primary has a standby: so long nothing is acknowledged."""
+TTL = 60.0
+"""A session is renewed after a third of its TTL, so it survives an outage of the other two thirds.
+The longest outage here is the longest of `WAIT_SECONDS` plus a failover, more than 20 seconds."""
 STILL_SECONDS = (0.5, 2.0, 5.0)
 WAIT_SECONDS = (4.0, 8.0, 15.0)
 """How long the database makes the replicas wait; each is longer than the timeout of a call."""
