@@ -21,14 +21,17 @@ heading() {
 
 # tested PART TARGET ARGS [VARIABLE=VALUE...]: runs a make target of tests, and keeps its report.
 # What fails is run once more, alone; the summary names it, and limits how many may need that.
+# It also fails the run for every collected test that has no result.
 tested() {
     local part=$1 target=$2 arguments=$3
-    local options="-o junit_family=xunit1 -o cache_dir=$reports/$part-cache --junitxml=$reports/$part"
+    local options="-p tools.ci_plugin -o junit_family=xunit1 -o cache_dir=$reports/$part-cache"
+    options+=" --junitxml=$reports/$part"
     heading "$part"
     if ! make "$target" ARGS="$arguments $options.xml" "${@:4}" </dev/null; then
         heading "$part: the failed tests once more, alone"
         make "$target" "${@:4}" </dev/null \
-            ARGS="$arguments -n 0 --last-failed --last-failed-no-failures=none $options-rerun.xml"
+            ARGS="$arguments -n 0 --last-failed --last-failed-no-failures=none $options-rerun.xml" ||
+            { summarize; exit 1; }
     fi
 }
 

@@ -2,6 +2,7 @@
 
 A skipped test fails the run unless its reason is in ``tests/allowed_skips.toml``. A test that
 passed only when it was run again is named, and more than `RERUNS_MAX` of those fail the run.
+So does a collected test without a result; `tools.ci_plugin` lists those.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from xml.etree import ElementTree
 
 ALLOWED_SKIPS: Final = Path(__file__).resolve().parent.parent / "tests" / "allowed_skips.toml"
 RERUN_SUFFIX: Final = "-rerun"
+NOT_RUN_SUFFIX: Final = ".not-run"
 RERUNS_MAX: Final = 3
 
 
@@ -26,16 +28,20 @@ class Summary:
 
     Attributes:
         rerun: Tests that failed, and then passed alone.
+        not_run: Tests that were collected, but have no result.
         skipped: The reason of each skipped test.
     """
 
     passed: int = 0
     failed: list[str] = field(default_factory=list)
     rerun: list[str] = field(default_factory=list)
+    not_run: list[str] = field(default_factory=list)
     skipped: dict[str, str] = field(default_factory=dict)
 
     def add_part(self, report: Path) -> None:
         """Add the report of one part, and that of its rerun if there is one."""
+        not_run = report.with_suffix(NOT_RUN_SUFFIX).read_text(encoding="utf-8")
+        self.not_run += [f"{report.stem}: {test}" for test in not_run.splitlines()]
         rerun_report = report.with_stem(report.stem + RERUN_SUFFIX)
         reruns = _outcomes(rerun_report) if rerun_report.exists() else {}
         for test, (outcome, reason) in _outcomes(report).items():
@@ -55,6 +61,8 @@ def _outcomes(report: Path) -> dict[str, tuple[str, str]]:
     """Return the outcome of each test in a report, and the reason if it was skipped."""
     outcomes: dict[str, tuple[str, str]] = {}
     for case in ElementTree.parse(report).iter("testcase"):
+        if case.get("name") is None:  # An interrupted test leaves an empty element.
+            continue
         test = f"{case.get('classname')}::{case.get('name')}"
         if case.find("failure") is not None or case.find("error") is not None:
             outcomes[test] = "failed", ""
@@ -76,6 +84,7 @@ def main(folder: Path) -> int:
             summary.add_part(report)
     allowed = tomllib.loads(ALLOWED_SKIPS.read_text(encoding="utf-8"))["skip"]
     problems = [f"failed: {name}" for name in summary.failed]
+    problems += [f"never ran: {name}" for name in summary.not_run]
     explained: Counter[str] = Counter()
     for name, reason in summary.skipped.items():
         entries = (
@@ -97,7 +106,10 @@ def main(folder: Path) -> int:
         print(f"passed only in a rerun: {name}")
     for problem in problems:
         print(problem)
-    print(f"{summary.passed} passed, {len(summary.failed)} failed, {len(summary.skipped)} skipped")
+    print(
+        f"{summary.passed} passed, {len(summary.failed)} failed, {len(summary.skipped)} skipped, "
+        f"{len(summary.not_run)} never ran"
+    )
     return 1 if problems else 0
 
 

@@ -1,12 +1,21 @@
-"""The summary of a CI run fails it for unlisted skips, failures, and too many reruns."""
+"""The summary of a CI run fails it for unlisted skips, failures, missing results and reruns."""
 
+import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 from tools.ci_report import RERUNS_MAX, main
 
+ROOT = Path(__file__).resolve().parents[2]
+PYTEST = [sys.executable, "-m", "pytest", "-p", "tools.ci_plugin"]
+ENVIRONMENT = {
+    "PATH": os.environ["PATH"],
+    "PYTHONPATH": str(ROOT),
+    "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+}
 SUITE = """
 import os, pytest
 
@@ -34,9 +43,9 @@ def test_the_summary_says_what_was_proved(tmp_path, capsys, flaky, other, status
     (tmp_path / "test_suite.py").write_text(SUITE.format(flaky=flaky, other=other))
     for report, rerun in (("quick", ""), ("quick-rerun", "1")):
         subprocess.run(
-            [sys.executable, "-m", "pytest", "--last-failed", f"--junitxml={report}.xml"],
+            [*PYTEST, "--last-failed", f"--junitxml={report}.xml"],
             cwd=tmp_path,
-            env={"RERUN": rerun, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+            env={"RERUN": rerun, **ENVIRONMENT},
             capture_output=True,
             check=False,
         )
@@ -47,3 +56,50 @@ def test_the_summary_says_what_was_proved(tmp_path, capsys, flaky, other, status
 def test_a_run_without_reports_fails(tmp_path):
     """A summary never reports success for tests that it has not seen."""
     assert main(tmp_path) == 1
+
+
+DISTURBED_SUITE = """
+import os, pathlib
+
+def test_before(): pass
+
+def test_disturbs():
+    is_first = not os.path.exists("mark")
+    pathlib.Path("mark").touch()
+    {disturbance}
+
+def test_after(): pass
+"""
+NEVER_RAN = "never ran: quick: test_suite.py::test_after"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("disturbance", "status", "line"),
+    [
+        ("if 'PYTEST_XDIST_WORKER' in os.environ: os._exit(137)", 1, NEVER_RAN),
+        ("if is_first: raise KeyboardInterrupt", 1, NEVER_RAN),
+        ("if is_first: os._exit(1)", 0, "passed only in a rerun: quick: test_suite::test_disturbs"),
+        ("pass\nimport no_such_module", 1, "failed: quick: ::test_suite"),
+    ],
+    ids=["workers always crash", "interrupt", "one worker crashes", "collection fails"],
+)
+def test_a_disturbed_run_is_summarized(tmp_path, disturbance, status, line):
+    """The steps of CI pass only if every test has a result, and always print the summary."""
+    (tmp_path / "test_suite.py").write_text(DISTURBED_SUITE.format(disturbance=disturbance))
+    (tmp_path / ".venv").symlink_to(sys.prefix)
+    (tmp_path / "Makefile").write_text(
+        "test:\n\t.venv/bin/python -m pytest -p xdist.plugin -n 1 --max-worker-restart=1"
+        " --dist loadfile $(ARGS)\n"
+    )
+    script = 'set -euo pipefail; . "$0"; tested quick test ""; summarize'
+    run = subprocess.run(
+        ["bash", "-c", script, ROOT / ".ci" / "steps.sh"],
+        cwd=tmp_path,
+        env=ENVIRONMENT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert line in run.stdout.partition("==== summary")[2], run.stdout + run.stderr
+    assert run.returncode == status

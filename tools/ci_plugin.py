@@ -1,0 +1,61 @@
+"""A pytest plugin for CI that records what a JUnit report leaves out.
+
+A session can end early, after an interrupt or when too many workers have crashed, and its report
+then lists only the tests that ran. The others are written beside it, for `tools.ci_report`.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from tools.ci_report import NOT_RUN_SUFFIX
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+LAST_FAILED: Final = "cache/lastfailed"
+"""The key under which pytest keeps the tests that ``--last-failed`` selects."""
+
+
+class Recorder:
+    """Compares the tests that were collected with those that have a result."""
+
+    def __init__(self) -> None:
+        self._collected: set[str] = set()
+        self._finished: set[str] = set()
+        self._failed: set[str] = set()
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        """Note the tests that this process has collected."""
+        self._collected.update(item.nodeid for item in session.items)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_node_collection_finished(self, ids: Sequence[str]) -> None:
+        """Note the tests that a worker has collected."""
+        self._collected.update(ids)
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        """Note a result; a setup or teardown that has passed is none."""
+        if report.when == "call" or not report.passed:
+            self._finished.add(report.nodeid)
+        if report.failed:
+            self._failed.add(report.nodeid)
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        """Write the tests without a result, and select every failed test for the rerun."""
+        config = session.config
+        not_run = "\n".join(sorted(self._collected - self._finished))
+        Path(config.option.xmlpath).with_suffix(NOT_RUN_SUFFIX).write_text(not_run, "utf-8")
+        # xdist may repeat a test that crashed its worker, and pytest then forgets the failure.
+        failed = config.cache.get(LAST_FAILED, {}) | dict.fromkeys(self._failed, True)
+        config.cache.set(LAST_FAILED, failed)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Record in the process that writes the report, not in its workers."""
+    if not hasattr(config, "workerinput"):
+        config.pluginmanager.register(Recorder())
