@@ -84,7 +84,9 @@ class _Udp(asyncio.DatagramProtocol):
 
 
 @asynccontextmanager
-async def name_server(records: Mapping[str, Sequence[Srv]]) -> AsyncIterator[NameServer]:
+async def name_server(
+    records: Mapping[str, Sequence[Srv]], host: str = "127.0.0.1"
+) -> AsyncIterator[NameServer]:
     """Run a name server."""
     server = NameServer(records)
 
@@ -95,7 +97,7 @@ async def name_server(records: Mapping[str, Sequence[Srv]]) -> AsyncIterator[Nam
         await writer.drain()
         writer.close()
 
-    stream = await asyncio.start_server(serve, "127.0.0.1", 0)
+    stream = await asyncio.start_server(serve, host, 0)
     server.address = stream.sockets[0].getsockname()[:2]
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
         lambda: _Udp(server), local_addr=server.address

@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qs, quote, urlsplit
 
+import msgspec
+
 from coordinator.config import ConfigError
 from coordinator.node.membership.initial_cluster import InitialCluster, member_id, peer_url
 from coordinator.node.membership.srv import advertised_peer_urls, discover_srv
@@ -122,6 +124,24 @@ def parse_discovery_url(url: str) -> DiscoveryToken:
 # ---------------------------------------------------------------- registration
 
 
+class _Registration(msgspec.Struct):
+    name: str
+    peer_urls: list[str]
+
+
+class _TokenState(msgspec.Struct):
+    """The part of an endpoint's answer that a member needs."""
+
+    size: int
+    complete: bool
+    members: list[_Registration]
+
+    def cluster(self, token: str) -> InitialCluster:
+        """Return the registered members; raise ValueError if they do not form a cluster."""
+        urls = {each.name: each.peer_urls for each in self.members}
+        return InitialCluster.of(urls, token)
+
+
 async def meet(
     discovery: DiscoveryToken,
     name: str,
@@ -165,13 +185,11 @@ async def meet(
             logged = str(error)
             await asyncio.sleep(retry_s)
             continue
-        names = [entry["name"] for entry in state["members"]]
-        if state["complete"]:
+        names = [entry.name for entry in state.members]
+        if state.complete:
             _log.info("discovery: the cluster is %s", ", ".join(names))
-            return InitialCluster.of(
-                {entry["name"]: entry["peer_urls"] for entry in state["members"]}, discovery.token
-            )
-        progress = f"{len(names)} of {state['size']} members have registered: {', '.join(names)}"
+            return state.cluster(discovery.token)
+        progress = f"{len(names)} of {state.size} members have registered: {', '.join(names)}"
         if progress != logged:
             _log.info("discovery: %s", progress)
         logged = progress
@@ -180,7 +198,7 @@ async def meet(
 
 async def _ask(
     discovery: DiscoveryToken, method: str, path: str, body: bytes, tls: ssl.SSLContext | None
-) -> dict[str, Any]:
+) -> _TokenState:
     """Try the endpoints in order; return the state of the token."""
     target = f"{PATH}{quote(discovery.token, safe='')}{path}"
     if discovery.namespace != "default":
@@ -196,8 +214,15 @@ async def _ask(
         except (OSError, ValueError, EOFError, http.client.HTTPException) as error:
             reasons.append(f"{endpoint} can't be queried: {error}")
             continue
-        if status == 200 and isinstance(answer, dict) and "members" in answer:
-            return answer
+        if status == 200:
+            try:
+                state = msgspec.convert(answer, _TokenState)
+                if state.complete:
+                    state.cluster(discovery.token)
+            except (msgspec.ValidationError, ValueError) as error:
+                reasons.append(f"{endpoint} does not answer with a discovery token: {error}")
+                continue
+            return state
         reason = _reason(answer) or f"it answers {status}"
         if status in (400, 404, 409, 410) and _reason(answer):
             raise DiscoveryRefused([f"discovery at {endpoint}: {reason}"])
@@ -235,7 +260,7 @@ async def _request(
         raise ValueError("the answer is too long")
     try:
         return status, json.loads(text)
-    except ValueError:
+    except (ValueError, RecursionError):
         return status, None
 
 

@@ -11,7 +11,7 @@ import contextlib
 import socket
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -23,6 +23,7 @@ DNS_PORT: Final = 53
 ATTEMPTS: Final = 3
 ATTEMPT_SECONDS: Final = 2.0
 """How long one name server may take to answer."""
+MESSAGE_BYTES_MAX: Final = 65_535
 
 Server = tuple[str, int]
 
@@ -93,7 +94,10 @@ class Resolver:
                     reason = f"{where} does not answer"
                     continue
                 except (OSError, EOFError, ValueError, DNSException) as error:
-                    reason = f"{where}: {str(error) or 'not an IP address'}"
+                    reason = f"{where}: {error}"
+                    continue
+                if _is_referral(answer):
+                    reason = f"{where} neither knows the name nor looks it up"
                     continue
                 if answer.rcode() in (rcode.NOERROR, rcode.NXDOMAIN):
                     return _records_of(answer)
@@ -114,24 +118,70 @@ def _query_for(name: str) -> Message:
 
 
 async def _ask(server: Server, query: Message) -> Message:
-    from dns import asyncbackend, asyncquery, inet
+    # The sockets are ours, because dnspython's take no host names, drop answers whose sender is
+    # spelled differently from the configured address, and refuse a message for any bad record.
+    addresses = await asyncio.get_running_loop().getaddrinfo(*server, type=socket.SOCK_DGRAM)
+    for family, _, _, _, address in addresses[:-1]:
+        with contextlib.suppress(OSError):
+            return await _ask_over_udp(family, address, query) or await _ask_over_tcp(server, query)
+    family, _, _, _, address = addresses[-1]
+    return await _ask_over_udp(family, address, query) or await _ask_over_tcp(server, query)
 
-    host, port = server
-    family = inet.af_for_address(host)
-    backend = asyncbackend.get_backend("asyncio")
-    # On a connected socket, a port on which nothing listens fails at once instead of timing out.
-    udp = await backend.make_socket(family, socket.SOCK_DGRAM, destination=server)  # type: ignore[no-untyped-call]
-    async with udp:
-        answer, _ = await asyncquery.udp_with_fallback(
-            query,
-            host,
-            port=port,
-            udp_sock=udp,
-            backend=backend,
-            ignore_trailing=True,
-            ignore_errors=True,  # The real answer may still follow a stray datagram.
-        )
+
+async def _ask_over_udp(family: int, address: tuple[Any, ...], query: Message) -> Message | None:
+    """Return the answer to a query, or None if it was truncated."""
+    from dns import flags
+    from dns.exception import DNSException
+
+    loop = asyncio.get_running_loop()
+    with socket.socket(family, socket.SOCK_DGRAM) as udp:
+        udp.setblocking(False)
+        # A connected socket receives only from that server, and fails at once on a closed port.
+        udp.connect(address)
+        await loop.sock_sendall(udp, query.to_wire())
+        while True:
+            wire = await loop.sock_recv(udp, MESSAGE_BYTES_MAX)
+            # A truncated answer may end anywhere, so only its header is read.
+            if int.from_bytes(wire[:2]) == query.id and int.from_bytes(wire[2:4]) & flags.TC:
+                return None
+            with contextlib.suppress(DNSException):  # The answer may follow a stray datagram.
+                return _parse(wire, query)
+            await asyncio.sleep(0)  # A flood of such datagrams must not hold off the timeout.
+
+
+async def _ask_over_tcp(server: Server, query: Message) -> Message:
+    reader, writer = await asyncio.open_connection(*server)
+    with contextlib.closing(writer):
+        writer.write(query.to_wire(prepend_length=True))
+        size = int.from_bytes(await reader.readexactly(2))
+        return _parse(await reader.readexactly(size), query)
+
+
+def _parse(wire: bytes, query: Message) -> Message:
+    """Parse the sections of an answer that are used, so that a fault in another does no harm.
+
+    Raises:
+        DNSException: The message is malformed, or does not answer the query.
+    """
+    from dns.message import from_wire
+    from dns.query import BadResponse
+
+    # Bytes 6 to 11 hold the numbers of answer, authority and additional records.
+    authority_count = wire[8:10] if wire[6:8] == bytes(2) else bytes(2)
+    answer = from_wire(wire[:8] + authority_count + bytes(2) + wire[12:], ignore_trailing=True)
+    if not query.is_response(answer):
+        raise BadResponse
     return answer
+
+
+def _is_referral(answer: Message) -> bool:
+    """Whether an empty answer says nothing about the name, so that another server must be asked."""
+    from dns import flags, rcode, rdatatype
+
+    kinds = {record_set.rdtype for record_set in answer.authority}
+    if answer.rcode() != rcode.NOERROR or answer.answer or answer.flags & flags.AA:
+        return False
+    return rdatatype.SOA not in kinds and (rdatatype.NS in kinds or not answer.flags & flags.RA)
 
 
 def _records_of(answer: Message) -> tuple[Srv, ...]:

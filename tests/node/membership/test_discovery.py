@@ -187,6 +187,23 @@ async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptu
     assert f"{server}: the cluster has no leader; retrying" in told[1]
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        '{"members": []}',
+        '{"size": 1, "complete": true, "members": []}',
+        '{"size": 1, "complete": true, "members": [{"name": "m1"}]}',
+        '{"size": 1, "complete": false, "members": [{"name": 1, "peer_urls": []}]}',
+        pytest.param("[" * 5000, id="deeply nested"),
+    ],
+)
+async def test_an_answer_that_describes_no_token_is_retried(body: str):
+    """A body of another shape counts as no answer, even with status 200."""
+    async with answering(http(200, body), http(200, COMPLETE)) as server:
+        cluster = await come(DiscoveryToken((server,), TOKEN), 1)
+    assert cluster.names_to_urls == {"m1": (url(1),)}
+
+
 async def test_cancelled_discovery_closes_its_connection():
     """Cancelling discovery ends a request that a silent server never answers."""
     accepted: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]] = asyncio.Queue()

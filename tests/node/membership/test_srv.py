@@ -8,7 +8,9 @@ import socket
 from typing import Any
 
 import pytest
-from dns.message import make_query
+import uvloop
+from dns import flags, rrset
+from dns.message import from_wire, make_query, make_response
 
 from coordinator.config import Config, ConfigError
 from coordinator.node.membership.bootstrap import founder
@@ -160,6 +162,73 @@ async def test_one_answering_server_is_enough():
         broken.is_silent = True
         with pytest.raises(DnsFailed, match="does not answer"):
             await Resolver([broken.address], attempt_s=0.01).srv(PLAIN)
+
+
+@pytest.mark.parametrize("is_truncating", [False, True])
+@pytest.mark.parametrize(
+    ("bound", "written"),
+    [("::1", "0:0:0:0:0:0:0:1"), ("::1", "::1%1"), ("127.0.0.1", "localhost")],
+)
+def test_a_name_server_may_be_written_in_any_form(bound: str, written: str, is_truncating: bool):
+    """An IPv6 address may be uncompressed or have a scope, and a host name is resolved."""
+    if bound == "::1":
+        try:
+            socket.create_server((bound, 0), family=socket.AF_INET6).close()
+        except OSError:
+            pytest.skip("NO IPV6 HERE")
+
+    async def look_up() -> tuple[Srv, ...]:
+        async with name_server({PLAIN: LOOPBACK}, bound) as server:
+            server.is_truncating = is_truncating
+            return await Resolver([(written, server.address[1])]).srv(PLAIN)
+
+    # Members run on uvloop, which treats addresses differently from the standard loop.
+    assert uvloop.run(look_up()) == tuple(LOOPBACK)
+
+
+@pytest.mark.parametrize("counts", [b"\0\0\0\1", b"\0\1\0\0"], ids=["additional", "authority"])
+async def test_a_malformed_record_after_the_answer_is_ignored(
+    counts: bytes, monkeypatch: pytest.MonkeyPatch
+):
+    """An address record of three bytes in an unused section does not discard the SRV records."""
+    async with name_server({PLAIN: LOOPBACK}) as server:
+        intact = server.answer
+
+        def answer(question: bytes, how: str) -> bytes:
+            wire = intact(question, how)
+            return wire[:8] + counts + wire[12:] + b"\xc0\x0c\0\1\0\1\0\0\0\1\0\3abc"
+
+        monkeypatch.setattr(server, "answer", answer)
+        assert await Resolver([server.address]).srv(PLAIN) == tuple(LOOPBACK)
+
+
+@pytest.mark.parametrize(
+    ("flag", "authority", "is_final"),
+    [
+        (0, "NS a.test.", False),
+        (flags.RA, "NS a.test.", False),
+        (0, "", False),
+        (flags.RA, "", True),
+        (flags.AA, "NS a.test.", True),
+        (0, "SOA a.test. b.test. 1 1 1 1 1", True),
+    ],
+)
+async def test_a_referral_is_not_taken_for_missing_records(
+    flag: int, authority: str, is_final: bool, monkeypatch: pytest.MonkeyPatch
+):
+    """After an empty answer the next server is asked, unless the first knows that there is none."""
+
+    def answer(question: bytes, how: str) -> bytes:
+        response = make_response(from_wire(question))
+        response.flags |= flag
+        if authority:
+            response.authority.append(rrset.from_text("test.", 60, "IN", *authority.split(" ", 1)))
+        return response.to_wire()
+
+    async with name_server({}) as first, name_server({PLAIN: LOOPBACK}) as second:
+        monkeypatch.setattr(first, "answer", answer)
+        found = await Resolver([first.address, second.address]).srv(PLAIN)
+    assert found == (() if is_final else tuple(LOOPBACK))
 
 
 async def test_discovery_retries_until_dns_answers(caplog: pytest.LogCaptureFixture):
