@@ -171,12 +171,10 @@ class _TestedNode(Node):
         Args:
             renewed: Leases to ignore, because their clients renew them.
         """
-        replica, clock = self.replica, self.replica.clock
+        replica = self.replica
         if not replica.is_leader:
             return None
-        leases, timers = clock._leases._deadline, clock._timers._deadline
-        deadlines = [deadline for lease, deadline in leases.items() if lease not in renewed]
-        due_ms = [deadline - clock._now_ms for deadline in [*deadlines, *timers.values()]]
+        due_ms = replica.clock.times_left_ms(renewed)
         later_runs = schedules.due_until(replica.wall_ms)[1], schedules.all_due()[1]
         due_ms += [
             int(systemkey.unpack(run.key)[3]) - replica.wall_ms
@@ -193,11 +191,9 @@ class _TestedNode(Node):
         """
         self._test_environment.ahead_ms += duration_ms
         clock = self.replica.clock
-        heard_ms = self.cluster._peers.heard_ms if isinstance(self.cluster, RaftClusterView) else {}
-        clock._reported_ms += duration_ms
-        clock._now_ms += duration_ms
-        for member in heard_ms:
-            heard_ms[member] += duration_ms
+        clock.skip(duration_ms)
+        if isinstance(self.cluster, RaftClusterView):
+            self.cluster.skip(duration_ms)
         now_ms = self._test_environment.monotonic_ns() // 1_000_000
         for lease in renewed:
             clock.renew(lease, now_ms)

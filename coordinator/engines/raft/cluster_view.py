@@ -72,6 +72,12 @@ class RaftClusterView(ClusterView):
             boottime_ns=host.environment.boottime_ns,
         )
 
+    def skip(self, duration_ms: int) -> None:
+        """Do not count a jump of the clock as silence of the other members."""
+        heard_ms = self._peers.heard_ms
+        for member in heard_ms:
+            heard_ms[member] += duration_ms
+
     def _build_forwarding(self, draw: random.Random) -> None:
         timeout_ms = 2 * self._election_timeout_ms + LEADER_WAIT_MS
         self._forwarding = Forwarding(

@@ -23,7 +23,7 @@ from coordinator.state.machine.timers import DeadlineClock, TimerRecord
 from coordinator.wire.command import LeaseContinue, LeaseExpire, Sweep, TimerFire
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Collection, Iterator
 
     from coordinator.state.machine.machine import Machine
     from coordinator.state.machine.requests import Outcome
@@ -96,6 +96,16 @@ class LeaderClock:
             self._must_read_input = True
         self._reported_ms = now_ms
         self._now_ms = now_ms - self._stalled_ms
+
+    def skip(self, duration_ms: int) -> None:
+        """Advance the time by a duration that counts in full, instead of as a stall."""
+        self._reported_ms += duration_ms
+        self._now_ms += duration_ms
+
+    def times_left_ms(self, ignored_leases: Collection[int]) -> list[int]:
+        """Return the time until the deadline of each timer, and of each lease not ignored."""
+        deadlines = self._leases.deadlines(ignored_leases) + self._timers.deadlines()
+        return [deadline - self._now_ms for deadline in deadlines]
 
     def start_leading(self, now_ms: int) -> None:
         """Start the clock: give every lease and timer its full time from now on."""

@@ -8,10 +8,13 @@ timer. It proposes an entry for whatever is due.
 from __future__ import annotations
 
 import heapq
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 from msgspec import Struct
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
 
 STALE_MAX = 1024
 """Stale entries that a heap of deadlines may always have, however small it is."""
@@ -115,6 +118,10 @@ class DeadlineClock:
         self._deadline[name] = deadline_ms
         if deadline is None or deadline_ms < deadline:
             self._push(deadline_ms, name)
+
+    def deadlines(self, ignored: Collection[object] = ()) -> list[int]:
+        """Return all deadlines except those of the ignored names."""
+        return [deadline for name, deadline in self._deadline.items() if name not in ignored]
 
     def discard(self, name: object) -> None:
         """Forget a deadline, if there is one."""

@@ -297,6 +297,15 @@ class Http2Connection(asyncio.Protocol):
             self._replenish()
             self.flush()
 
+    def hold_partial(self, size: int) -> bool:
+        """Count the bytes of a stream's partial message; return whether all fit into the limit."""
+        self.held_bytes += size
+        return self.held_bytes <= self.limits.output_bytes
+
+    def release_partial(self, size: int) -> None:
+        """Stop counting the bytes of a partial message."""
+        self.held_bytes -= size
+
     def count_held(self) -> None:
         """Report the bytes buffered for partial frames, header blocks and messages."""
         held = self.held_bytes + len(self._unparsed) + (self._block_bytes if self._block else 0)
@@ -562,6 +571,29 @@ class Http2Connection(asyncio.Protocol):
         if not self._is_flushing and not self._is_reading:
             self._is_flushing = True
             self.node.soon(self.flush)
+
+    def write_response(self, data: bytes, body_bytes: int) -> None:
+        """Queue the three frames of a whole response, whose body fits into the send window."""
+        self.send_window -= body_bytes
+        self.write(data)
+        # This is `credit_useful_frames`, inlined because every unary call comes here.
+        self._frame_budget = min(self._frame_budget + 3 * BUDGET_PER_USEFUL_FRAME, FRAME_BUDGET_MAX)
+
+    def write_queued(self, frame: bytes, body_bytes: int) -> None:
+        """Queue a DATA frame whose body was counted by `add_queued`, and fits into the window."""
+        self.send_window -= body_bytes
+        self.queued_bytes -= body_bytes
+        self.ahead_bytes += body_bytes
+        self.write(frame)
+        self.credit_useful_frames(1)
+
+    def add_queued(self, size: int) -> None:
+        """Count response bytes that wait in a stream."""
+        self.queued_bytes += size
+
+    def drop_queued(self, size: int) -> None:
+        """Stop counting response bytes that will never be sent."""
+        self.queued_bytes -= size
 
     def write_headers(self, flags: int, stream: int, block: bytes) -> None:
         """Queue a header frame."""

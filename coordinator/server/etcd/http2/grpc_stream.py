@@ -205,7 +205,7 @@ class GrpcStream(Call):
     def _collect(self, data: bytes) -> None:
         """Buffer data, and handle every message that it completes."""
         connection = self._connection
-        connection.held_bytes -= len(self._partial)
+        connection.release_partial(len(self._partial))
         part = self._partial + data if self._partial else data
         self._partial = b""
         at = 0
@@ -227,8 +227,7 @@ class GrpcStream(Call):
             if self.is_closed:
                 return
         self._partial = part[at:]
-        connection.held_bytes += len(self._partial)
-        if connection.held_bytes > connection.limits.output_bytes:
+        if not connection.hold_partial(len(self._partial)):
             raise etcd_error(TOO_MANY_REQUESTS)
         self._replenish()
 
@@ -320,9 +319,8 @@ class GrpcStream(Call):
             and not connection.queued_bytes
             and not connection.owes_table_size
         ):
-            connection.send_window -= body  # The fast path: all three frames in one write.
-            id = self._id_bytes
-            connection.write(
+            id = self._id_bytes  # The fast path: all three frames in one write.
+            connection.write_response(
                 b"".join(
                     (
                         grpc_responses.HEADERS_START,
@@ -337,9 +335,9 @@ class GrpcStream(Call):
                         id,
                         grpc_responses.OK_END,
                     )
-                )
+                ),
+                body,
             )
-            connection.credit_useful_frames(3)
             self._code = Code.OK
             self._close()
             return
@@ -375,7 +373,7 @@ class GrpcStream(Call):
         size = sum(map(len, parts))
         self._pending.extend(parts)
         self._pending_bytes += size
-        connection.queued_bytes += size
+        connection.add_queued(size)
         if len(self._pending) == len(parts):
             while connection.has_room and self.pump():
                 pass
@@ -397,13 +395,10 @@ class GrpcStream(Call):
                 pending[0], data = rest[size:], rest[:size]
             else:
                 pending.popleft()
-            connection.send_window -= size
             self.send_window -= size
             self._pending_bytes -= size
-            connection.queued_bytes -= size
-            connection.ahead_bytes += size
-            connection.write(size.to_bytes(3, "big") + grpc_responses.DATA + self._id_bytes + data)
-            connection.credit_useful_frames(1)
+            frame = size.to_bytes(3, "big") + grpc_responses.DATA + self._id_bytes + data
+            connection.write_queued(frame, size)
         if not pending:
             if self._deferred:
                 deferred, self._deferred = self._deferred, None
@@ -518,12 +513,12 @@ class GrpcStream(Call):
             self.served.metrics.ended(self._code, monotonic() - self._began_s)
         connection = self._connection
         if self._pending_bytes:
-            connection.queued_bytes -= self._pending_bytes
+            connection.drop_queued(self._pending_bytes)
             self._pending_bytes = 0
         if self._large_bytes and not self.is_in_flight:
             self._release_large()
         if self._partial:
-            connection.held_bytes -= len(self._partial)
+            connection.release_partial(len(self._partial))
             self._partial = b""
             connection.count_held()
         self._pending = None

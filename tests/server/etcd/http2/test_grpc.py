@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
 from coordinator.server.etcd.calls import NO_METHOD
+from coordinator.server.etcd.http2.connection import Http2Connection
 from coordinator.server.etcd.http2.grpc_stream import GrpcStream
 
 
@@ -26,6 +28,8 @@ def test_a_large_answer_is_not_copied_for_each_frame() -> None:
         credit_useful_frames=lambda count: None,
         block=lambda stream: None,
     )
+    connection.add_queued = partial(Http2Connection.add_queued, connection)
+    connection.write_queued = partial(Http2Connection.write_queued, connection)
     stream = GrpcStream(connection, 1, NO_METHOD)
     payload = bytes(range(256)) * 4096
     stream.send(payload)
