@@ -2,21 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
 
-from coordinator.node.clients import connected_clients
 from tests.support.member import Running, few, running
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _goodbyes_wait() -> Iterator[None]:
-    """Hold back client goodbyes: their entry would land seconds later, in another test's count."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(connected_clients, "GOODBYE_MS", 3_600_000)
-        yield
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

@@ -86,7 +86,7 @@ async def test_every_field_of_every_operation_is_validated(
     """A value of the wrong type or range fails only its own request, and the field is named."""
     index = member.node.status().index
     async with member.web_socket() as socket:
-        before = member.node.status().index
+        before = await member.quiet_index()
         requests = list(enumerate(rows, 100))
         await socket.inner.send(msgspec.msgpack.encode([0, [*requests, [99, ["ping"]]]]))
         answers: dict[int, Any] = {}
@@ -130,7 +130,7 @@ RANGES: list[tuple[Struct, str]] = [
 async def test_values_out_of_range_are_rejected(member: Running, body: Struct, field: str) -> None:
     """A value out of range is refused before it reaches the log."""
     async with member.web_socket() as socket:
-        index = member.node.status().index
+        index = await member.quiet_index()
         refused = await socket.call(body)
         assert isinstance(refused, Failure)
         assert (refused.code, refused.details["field"]) == ("invalid_request", field)

@@ -70,7 +70,7 @@ WRONG = [
 @pytest.mark.parametrize(("urls", "field"), WRONG)
 async def test_invalid_peer_urls_are_rejected(member: Running, urls: list[str], field: str) -> None:
     """Invalid peer URLs are rejected with the field's name before they reach the log."""
-    index = member.node.machine.index
+    index = await member.quiet_index()
     answer = await member.ask("POST", "/v1/cluster/members", {"peer_urls": urls})
     assert answer.status == 400
     assert answer.json["error"]["details"]["field"] == field

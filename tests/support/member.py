@@ -16,11 +16,13 @@ from coordinator.api.limits.settings import Limits
 from coordinator.app import build_app
 from coordinator.config import Config
 from coordinator.engines.raft.engine import RaftEngine
+from coordinator.node.clients.connected_clients import GOODBYE_MS
 from coordinator.node.node import Node
 from coordinator.server.server import Server, listen, listen_for_probes
 from coordinator.server.serving import Serving
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
 from tests.support.raw_clients import Answer, Raw, Socket
+from tests.support.waiting import until
 
 
 class Running:
@@ -46,6 +48,19 @@ class Running:
         self.task = task
         self.app = app
         self.serving: Serving = app.state.serving
+
+    async def quiet_index(self) -> int:
+        """Log the goodbyes of earlier clients now, and return the index of the last entry.
+
+        Otherwise their entry would follow seconds later, between a test's two looks at the log.
+        """
+        clients = self.node.connected_clients
+        await until(lambda: not clients._is_reporting)
+        now_ms = self.node.replica.now_ms
+        clients.tick(now_ms)
+        clients.tick(now_ms + GOODBYE_MS)
+        await until(lambda: not clients._is_reporting)
+        return self.node.status().index
 
     @contextlib.asynccontextmanager
     async def raw(self) -> AsyncIterator[Raw]:

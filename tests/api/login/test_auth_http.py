@@ -144,7 +144,7 @@ async def test_enabling_authentication_ends_anonymous_streams(
             assert refused.code == "unauthenticated"
             (ping,) = await socket.send(Ping())
             assert isinstance((await socket.answers([ping]))[ping], Result)
-        index = turned.node.status().index
+        index = await turned.quiet_index()
         async with turned.web_socket(greet=False) as late:
             (hello,) = await late.send(Hello())
             answer = (await late.answers([hello]))[hello]

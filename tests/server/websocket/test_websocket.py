@@ -223,7 +223,7 @@ async def test_transactions_write_and_read_only_ones_skip_the_log(member: Runnin
         first = await socket.call(op, TxnResult)
         second = await socket.call(op, TxnResult)
         assert (first.succeeded, second.succeeded) == (True, False)
-        index = member.node.status().index
+        index = await member.quiet_index()
         read = await socket.call(Txn([], [Range(b"txn")]), TxnResult)
         assert read.responses[0].kvs[0].value == b"1"
         assert member.node.status().index == index
@@ -272,7 +272,7 @@ async def test_large_transactions_are_served_in_slices(member: Running) -> None:
             Txn([], [Range(b"many/", half), Range(half, end)]),
             Txn([Compare(0, 1, b"many/", 0, b"", end)], [Range(b"many/00000")]),
         ):
-            index = member.node.status().index
+            index = await member.quiet_index()
             read = await socket.call(op, TxnResult)
             assert read.succeeded
             assert member.node.status().index == index + 1
