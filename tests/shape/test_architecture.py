@@ -33,6 +33,19 @@ def test_architecture_references_exist() -> None:
     assert sorted(c for c in found if c) == []
 
 
+def test_the_tree_shows_every_package() -> None:
+    """The tree has a line for each package of the server, except those of single domains."""
+    text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
+    shown: set[str] = set()
+    path: list[str] = []
+    for indent, name in re.findall(r"^( *)(\S+)/(?: |$)", text, re.MULTILINE):
+        path[len(indent) // 2 :] = [name]
+        shown.add("/".join(path))
+    packages = {p.removesuffix("/__init__.py") for p in files() if p.endswith("/__init__.py")}
+    expected = {p for p in packages if re.match(r"coordinator/(?!domains/)", p)}
+    assert {p for p in shown if p.startswith("coordinator/")} == expected
+
+
 @pytest.mark.parametrize(
     ("reference", "good"),
     [
