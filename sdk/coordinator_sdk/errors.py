@@ -266,10 +266,9 @@ class AcquireTimeout(NotApplied, code="acquire_timeout", http=408):
     """The wait for a grant timed out; the ticket has left the queue."""
 
     @property
-    def retry_after(self) -> float | None:
+    def retry_after(self) -> Any:
         """Seconds until a rate limit is expected to have the units; None for other grants."""
-        seconds: float | None = self.details.get("retry_after")
-        return seconds
+        return self.details.get("retry_after")
 
 
 class UnknownOperation(NotApplied, code="unknown_operation", http=501):

@@ -30,12 +30,13 @@ def name_argument(error: ErrorT) -> ErrorT:
         return error
     field = str(field)
     argument = _ARGUMENTS.get(field.removesuffix("_ms"), field.removesuffix("_ms"))
-    rule = _FIELD.sub(r"\1", error.message.removeprefix(f"{field}: "))
-    if field.rpartition(".")[2] not in _INSTANTS:
-        rule = _MILLISECONDS.sub(_as_seconds, rule.replace("a whole number ", ""))
-    error.message = f"{argument}: {rule}"
-    error.args = (error.message,)
     error.details["field"] = argument
+    if error.message.startswith(f"{field}: "):  # etcd's texts do not, and programs compare them.
+        rule = _FIELD.sub(r"\1", error.message.removeprefix(f"{field}: "))
+        if field.rpartition(".")[2] not in _INSTANTS:
+            rule = _MILLISECONDS.sub(_as_seconds, rule.replace("a whole number ", ""))
+        error.message = f"{argument}: {rule}"
+        error.args = (error.message,)
     return error
 
 

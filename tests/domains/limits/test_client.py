@@ -272,6 +272,8 @@ def test_the_sync_client_and_coordctl_support_rate_limits(server: CoordinatorPro
             assert ctl.ok("limit", "show", "none") == "none is not in use\n"
             client.limits.resize("threads", 1)
             assert [info.burst for info in client.limits.list("threads")] == [1]
+            refused = ctl.run("limit", "set", "threads", "1", "--per", "48h")
+            assert refused.stderr.startswith("Error: --per: must be from 0.001 s to 86400 s")
             client.limits.resize("unused", 1)
             assert ctl.ok("limit", "rm", "unused") == "limit unused removed\n"
             assert not client.limits.remove("unused").changed
