@@ -23,7 +23,7 @@ from coordinator.domains.schedules.model import ScheduleRecord
 from coordinator.domains.services import commands as service_commands
 from coordinator.domains.services import model as service_model
 from coordinator.domains.topics.consumers import commands as consumer_commands
-from coordinator.domains.topics.consumers import open_group
+from coordinator.domains.topics.consumers import open_batch, taking
 from coordinator.domains.topics.plain_publishes import TopicEnd
 from coordinator.domains.topics.planned.due_messages import DueMessages
 from coordinator.engines.raft.cluster_view import RaftClusterView
@@ -372,6 +372,18 @@ MUTANTS: dict[str, Mutant] = {
     "silent after a wrong clock": Mutant(
         DueRuns, "_plan_earlier", schedules.believe_the_last_leader, TOGETHER, WRONG_CLOCKS
     ),
+    "outage leaves no record": Mutant(
+        OpenSchedule, "record_passed", schedules.pass_over_silently, profile=WRONG_CLOCKS
+    ),
+    "long outage is undercounted": Mutant(
+        OpenSchedule, "record_passed", schedules.count_only_records, profile=WRONG_CLOCKS
+    ),
+    "run begins unconfirmed": Mutant(
+        OpenSchedule, "assign", schedules.begin_unconfirmed, profile=WRONG_CLOCKS
+    ),
+    "run begins in a pause": Mutant(
+        OpenSchedule, "_skip_waiting", schedules.run_during_a_pause, profile=WRONG_CLOCKS
+    ),
     # Jobs.
     "outcome of a lost run": Mutant(
         model, "end_run", jobs.end_whichever_run_lives, profile=JOBS_FOR_ALL
@@ -395,14 +407,14 @@ MUTANTS: dict[str, Mutant] = {
         profile=MESSAGES_FOR_ALL,
     ),
     "acknowledge and keep": Mutant(
-        open_group.OpenBatch,
+        open_batch.OpenBatch,
         "pop",
         consumers.settle_what_others_have,
         profile=MESSAGES_FOR_ALL,
     ),
     "a message for two": Mutant(
-        open_group.OpenGroup,
-        "take_redeliveries",
+        taking.Selection,
+        "_redeliver",
         consumers.give_out_again_twice,
         profile=MESSAGES_FOR_ALL,
     ),

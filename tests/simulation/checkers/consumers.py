@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from coordinator.domains.topics.consumers.records import decode_dead, decode_items
+from coordinator.domains.topics.consumers.records import Item, decode_dead, decode_items
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.consumers import MessageComplete
@@ -18,15 +18,22 @@ HANDLED = b"handled/"
 """Below it lies a key for each message that was completed, written in the same revision."""
 REWOUND = "rewound"
 """The group that begins anew again and again: what it had goes then."""
+LOSSY = "lossy"
+"""The group whose messages retention removes; it has a checker of its own."""
 Message = tuple[str, str, int]
 """The group that has it, its topic and its sequence."""
 
 
+def items_in(kind: str, stored: KeyValue) -> list[Item]:
+    """Return the messages in a record of a group."""
+    if stored.version and kind == "dead":
+        return [decode_dead(stored.value).item]
+    kinds = ("batch", "again", "later", "parked", "aside", "stray", "overflow")
+    return decode_items(stored.value) if stored.version and kind in kinds else []
+
+
 def _messages(name: str, kind: str, stored: KeyValue) -> list[Message]:
-    if not stored.version or kind not in ("batch", "again", "later", "parked", "dead"):
-        return []
-    items = [decode_dead(stored.value).item] if kind == "dead" else decode_items(stored.value)
-    return [(name, item.topic, item.sequence) for item in items]
+    return [(name, item.topic, item.sequence) for item in items_in(kind, stored)]
 
 
 def _message_of(key: bytes) -> Message:
@@ -52,7 +59,7 @@ def check_consumers(record: Record) -> list[str]:
                         found.append(f"revision {revision.number}: {key!r} was handled twice")
                 continue
             parts = systemkey.unpack(key)
-            if parts[1:2] != ("topics",) or parts[3] == REWOUND:
+            if parts[1:2] != ("topics",) or parts[3] in (REWOUND, LOSSY):
                 continue
             before, now = contents.pop(key, []), _messages(str(parts[3]), str(parts[2]), event.kv)
             if now:

@@ -81,7 +81,10 @@ async def settle(
     choice = rng.random()
     if choice < 0.3:
         back = [GivenBack(number, "again", rng.choice((0, 300)))]
-        await client.change(MessageSettle("default", name, session.id, token, back=back))
+        at_once = [number] if delivery.tries else []  # Longer backoffs would outlast the run.
+        await client.change(
+            MessageSettle("default", name, session.id, token, back=back, at_once=at_once)
+        )
         return
     work.record.acknowledged.add(message)
     if choice < 0.5:

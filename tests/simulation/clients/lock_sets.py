@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from coordinator_sdk.errors import GuardFailed
+from coordinator_sdk.errors import GuardFailed, NoSpace
 from coordinator_sdk.protocol.kv import Guard, Put, Txn
 from coordinator_sdk.protocol.locks import (
     LockAcquire,
@@ -92,7 +92,7 @@ async def _write(client: Client, guard: Guard) -> None:
         key = b"guarded/" + guard.name.encode()
         await client.change(Put(key, b"%d" % guard.token, guard=guard))
     except Refused as refused:
-        if not isinstance(refused.error, GuardFailed):
+        if not isinstance(refused.error, (GuardFailed, NoSpace)):
             raise
 
 

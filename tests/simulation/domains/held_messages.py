@@ -133,6 +133,6 @@ DOMAIN = SimulatedDomain(
     check_held_messages,
     mistakes={
         "retention overlooks a group": (holding.HoldingGroup, "holds", hold_nothing),
-        "let go of what is taken": (open_group.OpenGroup, "_hold", hold_what_is_new),
+        "let go of what is taken": (open_group.OpenGroup, "hold", hold_what_is_new),
     },
 )

@@ -17,14 +17,15 @@ def settle_what_others_have(pop: Any) -> Any:
     ]
 
 
-def give_out_again_twice(take_redeliveries: Any) -> Any:
-    """What comes again goes to two members."""
+def give_out_again_twice(redeliver: Any) -> Any:
+    """A redelivery stays in its queue, and so goes to two consumers."""
 
-    def mutant(group: Any, limit: int) -> Any:
-        stored = group.txn.scan(*group.all_of("again"), limit=1)
-        taken = take_redeliveries(group, limit)
+    def mutant(selection: Any, queue: tuple[bytes, bytes]) -> Any:
+        txn = selection._group.txn
+        stored = txn.scan(*queue, limit=1)
+        has_room = redeliver(selection, queue)
         if stored:
-            group.txn.put(stored[0].key, stored[0].value)
-        return taken
+            txn.put(stored[0].key, stored[0].value)
+        return has_room
 
     return mutant
