@@ -115,6 +115,8 @@ def _set_with_patterns(
         group.bury_overflow()
     is_changed = group.save()
     differences = [] if old is None else _differences(old, record)
+    if old is not None and command.joins and old.pattern != record.pattern:
+        differences[0] = f"pattern is {record.pattern!r}, in addition to {old.pattern!r}"
     revision = txn.revision if is_changed else txn.revision - 1
     return ConsumerGroupSetResult(
         revision, is_changed, record.ack_within_ms, differences, record.tries
