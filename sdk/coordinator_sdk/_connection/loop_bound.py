@@ -17,8 +17,6 @@ from .process import PROCESS
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .._workers.registry import Workers
-
 _begun: weakref.WeakSet[LoopBound] = weakref.WeakSet()
 _inherited: list[LoopBound] = []
 """The parent's connections in a forked process. They are kept alive, because freeing them would
@@ -37,8 +35,8 @@ class LoopBound:
     """
 
     entered_by = "async with"
-    workers: Workers
-    """The background work that uses this connection; set by the client."""
+    workers: Any
+    """The `Workers` that use this connection; set by the client, as they are a layer above."""
 
     def __init__(self) -> None:
         self.closing = False

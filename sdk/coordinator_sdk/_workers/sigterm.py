@@ -18,6 +18,7 @@ import sys
 import threading
 import time
 import weakref
+from types import BuiltinFunctionType
 from typing import TYPE_CHECKING, Any
 
 from .._connection.process import PROCESS
@@ -154,10 +155,7 @@ class _Handler:
                 if drained:  # The kernel does not let the signal end process 1 of a container.
                     os._exit(128 + signal.SIGTERM)
         finally:
-            for each in drained:
-                if (loop := each.running_loop) is not None:
-                    with contextlib.suppress(RuntimeError):  # The loop has just been closed.
-                        loop.call_soon_threadsafe(each.signal_passed)
+            _release_readers(drained)
 
 
 def _drain(active: list[Workers], is_fatal: bool) -> None:
@@ -169,7 +167,22 @@ def _drain(active: list[Workers], is_fatal: bool) -> None:
             _wait(_submit(active, lambda each: each.end_sessions()), 0.0)
     finally:
         _state.is_drained = True
-        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+        is_replaced = not isinstance(signal.getsignal(signal.SIGTERM), _Handler)
+        if isinstance(_thread.get_ident, BuiltinFunctionType):
+            # Sent to the process, it might reach another thread, and leave the main one blocked.
+            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+        else:  # gevent has replaced threads with greenlets, whose ids mean nothing to the system.
+            os.kill(os.getpid(), signal.SIGTERM)
+        if is_replaced:  # The program has set another handler meanwhile, which gets the signal.
+            _state.draining, _state.is_drained = [], False
+            _release_readers(active)
+
+
+def _release_readers(drained: list[Workers]) -> None:
+    for each in drained:
+        if (loop := each.running_loop) is not None:
+            with contextlib.suppress(RuntimeError):  # The loop has just been closed.
+                loop.call_soon_threadsafe(each.signal_passed)
 
 
 def _submit(

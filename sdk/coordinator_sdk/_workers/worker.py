@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from .._connection.connection import ClusterConnection
+    from .registry import Workers
 
 TURN_SECONDS = 0.005
 """How long handlers may run back to back before the event loop gets a turn.
@@ -40,7 +41,7 @@ class Worker:
             on_stop: Called once, when `is_stopping` becomes true later. It stops taking, returns
                 the items that have not started, and wakes waiting readers.
         """
-        self._workers = link.workers
+        self._workers: Workers = link.workers
         self._on_stop = on_stop
         self._slots: set[Slot] = set()
         self._lanes: dict[asyncio.Task[None] | None, list[Slot]] = {}

@@ -291,6 +291,9 @@ def test_an_unresponsive_member_is_asked_last() -> None:
         def present(self) -> list[int]:
             return [1, 2]
 
+        def is_cut_off(self) -> bool:
+            return False
+
         def ask(self, member: int, request: Any) -> bool:
             asked.append(member)
             return True

@@ -1,4 +1,4 @@
-"""A program whose work ends when a key appears; arguments: form, handler, URL, namespace."""
+"""A program whose work ends once it is stopping; arguments: form, handler, URL, namespace."""
 
 from __future__ import annotations
 
@@ -8,8 +8,13 @@ import signal
 import sys
 import threading
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
 
 from coordinator_sdk import Client, sync
+from coordinator_sdk.testing import free_port
+from coordinator_sdk.web import coordinated
 
 FORM, HANDLER, URL, NAMESPACE = sys.argv[1:]
 
@@ -33,7 +38,7 @@ async def run_async() -> None:
         return "done"
 
     stop = asyncio.Event()
-    if HANDLER.startswith("loop"):
+    if HANDLER == "loop":
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     async with (
         Client(URL, namespace=NAMESPACE) as other,
@@ -85,9 +90,34 @@ def run_sync() -> None:
             threading.Event().wait()
 
 
+def run_uvicorn() -> None:
+    import uvicorn
+    from starlette.applications import Starlette
+
+    async def work(_: object) -> None:
+        say("begun")
+        while not orders.client._link.workers.is_stopping:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        say("finished")
+
+    @asynccontextmanager
+    async def lifespan(app: object) -> AsyncIterator[None]:
+        async with orders(app):
+            await orders.client.locks.lock("held", ttl=600).acquire()
+            orders.client.topics.handler("work", group="work")(work)
+            say(f"ready {os.getpid()}")
+            yield
+
+    port, make = free_port(), partial(Client, URL, namespace=NAMESPACE)
+    orders = coordinated(service="orders", port=port, drain=0.01, client=make)
+    uvicorn.run(Starlette(lifespan=lifespan), port=port, log_level="error")
+
+
 if HANDLER == "before":
     signal.signal(signal.SIGTERM, exit_on_signal)
 if FORM == "async":
     asyncio.run(run_async())
+elif FORM == "uvicorn":
+    run_uvicorn()
 else:
     run_sync()

@@ -33,6 +33,7 @@ PROGRAM = Path(__file__).with_name("program.py")
         ("sync", "before", 3),
         ("handler", "none", -signal.SIGTERM),
         ("job", "none", -signal.SIGTERM),
+        ("uvicorn", "none", -signal.SIGTERM),
         ("fork", "none", signal.SIGTERM),
     ],
 )
@@ -50,7 +51,7 @@ async def test_a_program_finishes_its_work(
         pid = int((await process.stdout.readline()).removeprefix(b"ready "))
         try:
             asking = None
-            if form == "handler":
+            if form in ("handler", "uvicorn"):
                 await client.topics.publish("work", "x")
             elif form != "job":
                 asking = asyncio.ensure_future(client.topics.request("work", timeout=60))

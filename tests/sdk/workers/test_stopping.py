@@ -279,6 +279,22 @@ def test_a_client_with_a_handler_that_never_connects_warns(
     client.close()
 
 
+async def test_a_cancelled_close_leaves_no_failed_task(
+    new_client: NewClient, caller: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The requests that end its sessions fail with the connection, and nobody awaits them."""
+    client = await new_client().connect()
+    session = await client.sessions.open()
+    closing = asyncio.ensure_future(client.close())
+    await until(lambda: not session.alive)
+    closing.cancel()
+    await asyncio.wait([closing])
+    del closing
+    await caller.kv.get("a round trip")
+    gc.collect()
+    assert "never retrieved" not in caplog.text
+
+
 @pytest.mark.parametrize("error", [ValueError, asyncio.CancelledError])
 async def test_leaving_by_an_exception_leaves_no_failed_task(
     new_client: NewClient, caller: Client, caplog: pytest.LogCaptureFixture, error: type[Exception]
@@ -310,7 +326,7 @@ async def test_leaving_by_an_exception_leaves_no_failed_task(
                 client.services.register("c", port=1),
                 client.limits.rate("c", 100).take(),
             ):
-                await left_open.enter_async_context(each)  # type: ignore[arg-type]
+                await left_open.enter_async_context(each)
             await client.locks.lock("c").acquire()
             await client.elections.lead("c").campaign()
             await anext(client.groups.share("d", 2))
