@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from coordinator.domains.schedules.model import ACCOUNTING_FORMAT
 from coordinator.engines.raft.order import RaftOrder
 from coordinator.node import node as node_module
 from coordinator.node.peers.outbox import Outbox
@@ -74,6 +75,7 @@ class Record:
         circles: What of that was refused because of a circle, and the revision of then.
         last_unjudged: The last revision before the members of the cluster knew of each other that
             all refuse circles.
+        last_unaccounted: The last revision before the cluster accounted for every planned time.
         latch_waits: Who has waited for latches.
         acknowledged: Messages that members of consumer groups have acknowledged, or tried to.
         violations: Broken promises found while it ran.
@@ -89,6 +91,7 @@ class Record:
     nested: dict[str, LockAcquire] = field(default_factory=dict)
     circles: list[tuple[int, LockAcquire]] = field(default_factory=list)
     last_unjudged: int = 0
+    last_unaccounted: int = 0
     latch_waits: list[LatchWait] = field(default_factory=list)
     acknowledged: set[tuple[str, str, int]] = field(default_factory=set)
     violations: list[str] = field(default_factory=list)
@@ -123,6 +126,8 @@ class Record:
         self.consensus.applied(replica, entry)
         if replica.machine.format < CIRCLES_REFUSED_SINCE:
             self.last_unjudged = max(self.last_unjudged, number)
+        if replica.machine.format < ACCOUNTING_FORMAT:
+            self.last_unaccounted = max(self.last_unaccounted, number)
         if replica.standing.id not in replica.machine.removed:
             # With the removal of the last older member the others go over to the next format.
             self._compare_chain(replica.standing.id, entry.index, chain)

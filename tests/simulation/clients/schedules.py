@@ -14,10 +14,12 @@ from coordinator_sdk.protocol.schedules import (
     SKIP,
     STOPPED,
     WAIT,
+    ScheduleBegin,
     ScheduleCancel,
     ScheduleFinish,
     ScheduleJoin,
     SchedulePause,
+    ScheduleResume,
     ScheduleRun,
     ScheduleSet,
 )
@@ -91,7 +93,14 @@ class Worker:
         ticket = f"{rng.getrandbits(60):x}"
         if rng.random() < 0.1:
             await self._change(ScheduleRun("default", name))
-        state = await self._change(ScheduleJoin("default", name, session.id, owner, ticket))
+        confirms = rng.random() < 0.7
+        join = ScheduleJoin("default", name, session.id, owner, ticket, confirms=confirms)
+        is_pausing = rng.random() < 0.05
+        if is_pausing:
+            await self._change(SchedulePause("default", name))
+        state = await self._change(join)
+        if is_pausing:
+            await self._change(ScheduleResume("default", name))
         patience = client.loop.now + rng.choice((0.5, 3.0))
         while state is not None and state.state == QUEUED:
             if session.is_lost:
@@ -103,6 +112,10 @@ class Worker:
             state = await client.read(lambda node: ticket_state(node, name, ticket))
         if state is None or state.state != GRANTED:
             return
+        if confirms:
+            if rng.random() < 0.1:
+                return  # It hangs, and never confirms.
+            await self._change(ScheduleBegin("default", name, session.id, owner, state.token))
         self.work.counts["runs"] += 1
         guard = Guard("schedules", "default", name, state.token, session.id, owner)
         for _ in range(rng.randrange(3)):
