@@ -101,6 +101,7 @@ latch show warm
 latch arrive warm 3
 latch wait warm 3 --timeout 60s
 latch reset warm
+latch rm warm
 schedule ls
 schedule show nightly
 schedule run nightly

@@ -177,7 +177,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Runs of {{ $labels.domain }} were {{ $labels.outcome }} in the last 15 minutes"
-          description: "failed: the program said so; lost: it ended without a word; missed: no worker was ready."
+          description: "failed: the program said so; lost: its worker disappeared; missed: no worker was ready, or the cluster was unavailable."
           action: "Look at the run's error, and at the worker."
           page: howto/alerts.md#coordinatorrunsfail
       - alert: CoordinatorSessionsExpire
