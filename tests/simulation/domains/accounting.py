@@ -210,7 +210,7 @@ DOMAIN = SimulatedDomain(
     mistakes={
         "count no gap": (open_group.OpenGroup, "report_missed", count_no_gap),
         "drop a removed message silently": (open_group.OpenGroup, "miss", drop_removed_messages),
-        "drop another pattern's message": (taking.Selection, "_set_aside", drop_foreign_messages),
+        "drop messages of other patterns": (taking.Selection, "_set_aside", drop_foreign_messages),
         "queue no topic": (backlog, "on_publish", queue_no_topic),
         "deliver topics by name": (model, "place_of", order_by_topic),
     },
