@@ -13,6 +13,7 @@ from ._base.arguments import (
     Duration,
     Guarding,
     check_non_negative_int,
+    check_ttl,
     since_ms,
     to_bytes,
     to_guard,
@@ -432,8 +433,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             backoff=backoff,
             backoff_max=backoff_max,
         )
-        options = consumer_options(ttl, time_limit, prefetch, prefetch_bytes)
-        return warn_if_unused(self._new_consumer(settings, options))
+        options = consumer_options(time_limit, prefetch, prefetch_bytes)
+        return warn_if_unused(self._new_consumer(settings, check_ttl(ttl), options))
 
     async def get(
         self,

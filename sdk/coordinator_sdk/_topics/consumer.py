@@ -43,7 +43,7 @@ from ..protocol.consumers import (
 from .batch import UNSTARTED_SECONDS, ReceivedBatch
 from .isolation import ISOLATION, POLL_SECONDS
 from .received import ReceivedMessage
-from .settings import matches, set_group
+from .settings import ConsumerOptions, matches, set_group
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -55,7 +55,6 @@ if TYPE_CHECKING:
     from ..protocol.requests import BaseRequest
     from ..protocol.topics import TopicGap
     from ..sessions import Session, Sessions
-    from .settings import ConsumerOptions
 
 _log = logging.getLogger("coordinator_sdk")
 
@@ -119,7 +118,8 @@ class Consumer(WarnsIfUnused):
         link: ClusterConnection,
         sessions: Sessions,
         settings: ConsumerGroupSet,
-        options: ConsumerOptions,
+        ttl: float,
+        options: ConsumerOptions | None = None,
     ) -> None:
         self.group: str = settings.name
         self.gaps: deque[TopicGap] = deque(maxlen=GAPS_KEPT)
@@ -127,8 +127,9 @@ class Consumer(WarnsIfUnused):
         self._sessions = sessions
         self._namespace = settings.namespace
         self._settings = replace(settings, joins=True)
-        self._options = options
-        self._time_limit = options.time_limit
+        self._ttl = ttl
+        self._options = options or ConsumerOptions()
+        self._time_limit = self._options.time_limit
         # A reference cycle would delay the warning about a consumer that was never opened.
         self._worker = Worker(link, partial(_stop_taking, weakref.ref(self)))
         self._ack_within = 0.0
@@ -179,7 +180,7 @@ class Consumer(WarnsIfUnused):
         """
         if not self._is_closed:
             await self._open()
-        if self._link.closed:
+        if self._stream is None and self._link.closed:
             raise ClientClosed("the client has been closed")
         if self._is_closed:
             raise ClientClosed(f"the consumer of group {self.group!r} was closed")
@@ -262,7 +263,7 @@ class Consumer(WarnsIfUnused):
         check_function(function, is_async=True)
         self._creation_site = None
         await self._worker.serve(partial(self._handle_next, function), workers)
-        await self._worker.end_of_items()
+        await self._end_of_items()
 
     async def _handle_next(self, function: Callable[[ReceivedMessage], Awaitable[object]]) -> None:
         message = await self._next()
@@ -297,8 +298,15 @@ class Consumer(WarnsIfUnused):
         try:
             return await self._next()
         except StopAsyncIteration:
-            await self._worker.end_of_items()
+            await self._end_of_items()
             raise
+
+    async def _end_of_items(self) -> None:
+        try:
+            await self._worker.end_of_items()
+        except ClientClosed:
+            if not self._is_closed:  # The readers of a closed consumer end normally.
+                raise
 
     async def _next(self) -> ReceivedMessage:
         """Wait for a message, and start it."""
@@ -429,7 +437,7 @@ class Consumer(WarnsIfUnused):
     async def _join(self) -> None:
         """Attach to a session, unless it has one or is closed meanwhile."""
         while self._session is None and not self._worker.is_stopping:
-            session = await self._sessions.shared(self._options.ttl)
+            session = await self._sessions.shared(self._ttl)
             if session.alive and not self._worker.is_stopping:
                 session.attach(self)
                 self._session = session

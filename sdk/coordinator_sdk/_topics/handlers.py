@@ -9,6 +9,7 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
+from .._base.arguments import check_ttl
 from .._base.work import check_function, check_workers
 from .._connection.failures import TRANSIENT_ERRORS
 from .._parts.part import WorkerPart
@@ -44,8 +45,10 @@ class HandlerCalls(WorkerPart):
         super().__init__(link, sessions, namespace)
         self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
 
-    def _new_consumer(self, settings: ConsumerGroupSet, options: ConsumerOptions) -> Consumer:
-        consumer = Consumer(self._link, self._sessions, settings, options)
+    def _new_consumer(
+        self, settings: ConsumerGroupSet, ttl: float, options: ConsumerOptions
+    ) -> Consumer:
+        consumer = Consumer(self._link, self._sessions, settings, ttl, options)
         self._consumers.add(consumer)
         return consumer
 
@@ -133,11 +136,12 @@ class HandlerCalls(WorkerPart):
             backoff=backoff,
             backoff_max=backoff_max,
         )
-        options = consumer_options(ttl, time_limit, prefetch, prefetch_bytes)
+        ttl = check_ttl(ttl)
+        options = consumer_options(time_limit, prefetch, prefetch_bytes)
 
         def register(function: FunctionT) -> FunctionT:
             def start_task() -> asyncio.Task[None]:
-                handling = self._run_handler(function, workers, settings, options)
+                handling = self._run_handler(function, workers, settings, ttl, options)
                 task = self._link.loop.create_task(handling, name=f"handler-{group}")
                 task.add_done_callback(partial(_log_crash, group))
                 return task
@@ -149,13 +153,18 @@ class HandlerCalls(WorkerPart):
         return register
 
     async def _run_handler(
-        self, function: Any, workers: int, settings: ConsumerGroupSet, options: ConsumerOptions
+        self,
+        function: Any,
+        workers: int,
+        settings: ConsumerGroupSet,
+        ttl: float,
+        options: ConsumerOptions,
     ) -> None:
         """Handle messages until the client stops, or the cluster refuses the consumer for good."""
         link, attempt = self._link, 0
         while not (link.closing or link.workers.is_stopping):
             try:
-                async with self._new_consumer(settings, options) as consumer:
+                async with self._new_consumer(settings, ttl, options) as consumer:
                     attempt = 0
                     await consumer.handle(function, workers=workers)
             except CoordinatorError as error:

@@ -38,14 +38,13 @@ DEFAULT_PREFETCH_BYTES = 8 * 1024 * 1024
 class ConsumerOptions:
     """The settings that belong to one consumer, not to its group; see `Topics.consume`."""
 
-    ttl: float
-    time_limit: float | None
-    prefetch: int
-    prefetch_bytes: int
+    time_limit: float | None = None
+    prefetch: int = DEFAULT_PREFETCH
+    prefetch_bytes: int = DEFAULT_PREFETCH_BYTES
 
 
 def consumer_options(
-    ttl: Duration, time_limit: Duration | None, prefetch: int, prefetch_bytes: int
+    time_limit: Duration | None, prefetch: int, prefetch_bytes: int
 ) -> ConsumerOptions:
     """Validate the settings of one consumer.
 
@@ -57,7 +56,7 @@ def consumer_options(
     if not prefetch_bytes:
         raise InvalidRequest("prefetch_bytes: at least 1", field="prefetch_bytes")
     limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
-    return ConsumerOptions(check_ttl(ttl), limit, prefetch, prefetch_bytes)
+    return ConsumerOptions(limit, prefetch, prefetch_bytes)
 
 
 def start_position(start: str, since: datetime | timedelta | None) -> tuple[str, int]:

@@ -15,6 +15,7 @@ import pytest
 
 from coordinator.domains.topics import model
 from coordinator_sdk import Client, InvalidRequest, MessageLost, ReceivedMessage, sync
+from coordinator_sdk._blocking.wrappers import unwrap
 from coordinator_sdk._topics import consumer as _consumer
 from coordinator_sdk._topics import settings
 from coordinator_sdk._topics.isolation import ISOLATION
@@ -121,6 +122,19 @@ async def test_a_stop_finishes_the_running_message_and_returns_the_rest(
     assert (finished, group.under_way, group.waiting, group.dead) == ([1, 2], 0, 0, 0)
 
 
+async def test_handle_returns_if_its_consumer_is_closed_before_the_client(client: Client) -> None:
+    """A program that leaves both blocks in a row finds no error in its `handle` task."""
+
+    async def bill(message: ReceivedMessage) -> None:
+        pass
+
+    async with client.topics.consume("orders", group="billing") as consumer:
+        task = asyncio.create_task(consumer.handle(bill))
+        await until(lambda: consumer._readers)
+    await client.close()
+    await task
+
+
 def test_a_synchronous_consumer_finishes_its_message(
     member: CoordinatorProcess, namespace: str
 ) -> None:
@@ -131,7 +145,7 @@ def test_a_synchronous_consumer_finishes_its_message(
 
         def bill(message: sync.ReceivedMessage) -> None:
             is_running.set()
-            block_until("the stop", lambda: consumer._inner._worker.is_stopping)
+            block_until("the stop", lambda: unwrap(consumer)._worker.is_stopping)
             client.consumers.get("billing")
             message.publish("bills", "paid")
 
