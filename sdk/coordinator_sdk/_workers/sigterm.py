@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 MARGIN_SECONDS = 2.0
 """How long the signal is held beyond the grace period if an event loop does not respond."""
+RESEND_SECONDS = 0.5
 POLL_SECONDS = 0.1
 """How often a drain checks whether the event loop that it waits for has ended."""
 
@@ -167,6 +168,15 @@ def _drain(active: list[Workers], is_fatal: bool) -> None:
             _wait(_submit(active, lambda each: each.end_sessions()), 0.0)
     finally:
         _state.is_drained = True
+        _pass_on(active)
+
+
+def _pass_on(active: list[Workers]) -> None:
+    """Send the signal until the handler has run.
+
+    A signal that arrives just before the main thread blocks does not wake it.
+    """
+    while _state.draining is active:
         is_replaced = not isinstance(signal.getsignal(signal.SIGTERM), _Handler)
         if isinstance(_thread.get_ident, BuiltinFunctionType):
             # Sent to the process, it might reach another thread, and leave the main one blocked.
@@ -176,6 +186,7 @@ def _drain(active: list[Workers], is_fatal: bool) -> None:
         if is_replaced:  # The program has set another handler meanwhile, which gets the signal.
             _state.draining, _state.is_drained = [], False
             _release_readers(active)
+        time.sleep(RESEND_SECONDS)
 
 
 def _release_readers(drained: list[Workers]) -> None:

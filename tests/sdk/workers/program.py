@@ -11,6 +11,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
+from typing import Any, cast
 
 from coordinator_sdk import Client, sync
 from coordinator_sdk.testing import free_port
@@ -62,7 +63,7 @@ async def run_async() -> None:
 def run_sync() -> None:
     def work(_: object) -> str:
         say("begun")
-        while not client._inner._link.workers.is_stopping:
+        while not cast(Any, client)._inner._link.workers.is_stopping:
             time.sleep(0.01)
         with client.locks.lock("late"):
             say("finished")

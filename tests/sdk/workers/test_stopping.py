@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
 from datetime import timedelta
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
@@ -165,7 +165,8 @@ async def test_a_thread_that_overruns_keeps_its_slot(
         with pytest.raises(AnswerFailed, match=r"time_limit=0\.05"):
             await ask(caller)
         second = ask(caller)
-        await until(lambda: questions._inner._stream.items, interval=0.001)
+        inner = cast(Any, questions)._inner
+        await until(lambda: inner._stream.items, interval=0.001)
         await caller.kv.get("a round trip")
         may_end.set()
         await asyncio.gather(second, return_exceptions=True)
