@@ -140,7 +140,7 @@ class Consumers(Grants[ConsumerGroupInfo]):
         return await fetch_all_pages(self._link, request, "messages")
 
     async def oldest_waiting(self, name: str) -> OldestWaiting | None:
-        """Return the oldest message that is unread or awaits redelivery; None if none does.
+        """Return the oldest message that is unread or due for redelivery, or None.
 
         Args:
             name: Name of the group.

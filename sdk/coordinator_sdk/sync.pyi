@@ -291,7 +291,7 @@ class Consumers:
             max_staleness: See `KV.get`.
         """
     def oldest_waiting(self, name: str) -> OldestWaiting | None:
-        """Return the oldest message that is unread or awaits redelivery; None if none does.
+        """Return the oldest message that is unread or due for redelivery, or None.
 
         Args:
             name: Name of the group.
