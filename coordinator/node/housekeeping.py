@@ -98,7 +98,7 @@ class Housekeeping:
         self._steady = SteadyClock(machine.clock_ms)
         self._retention = retention
         self._quota_bytes = quota_bytes
-        self._next_ms = 0
+        self._last_ms: int | None = None
 
     @classmethod
     def of(cls, machine: Machine, config: Config) -> Housekeeping:
@@ -117,11 +117,10 @@ class Housekeeping:
                 call this to keep sampling the cluster's clock.
         """
         self._steady.sample(now_ms, self._machine.clock_ms)
-        if now_ms < self._next_ms or not is_leader:
+        pause_ms = self.PAUSE_WHEN_FULL_MS if self._machine.is_full else self.PAUSE_MS
+        if not is_leader or (self._last_ms is not None and now_ms < self._last_ms + pause_ms):
             return []
-        self._next_ms = now_ms + (
-            self.PAUSE_WHEN_FULL_MS if self._machine.is_full else self.PAUSE_MS
-        )
+        self._last_ms = now_ms
         commands: list[tuple[object, str]] = []
         if self._machine.quota_bytes != self._quota_bytes:
             commands.append((QuotaSet(self._quota_bytes), "configuration"))

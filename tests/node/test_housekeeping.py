@@ -85,6 +85,17 @@ def test_compaction_at_the_quota_reaches_the_last_revision() -> None:
             machine.keyspace.sweep(1000)
 
 
+def test_a_quota_that_fills_shortens_the_running_pause() -> None:
+    """Writes are not refused for the rest of the long pause."""
+    machine = machine_with(50, clock_step_ms=1)
+    keeping = Housekeeping(machine, HistoryRetention(age_ms=0, history_bytes=0), 20_000)
+    assert keeping.due(0) == [(QuotaSet(20_000), "configuration")]
+    machine.quota_bytes = 20_000
+    assert keeping.due(Housekeeping.PAUSE_WHEN_FULL_MS - 1) == []
+    [(compact, _)] = keeping.due(Housekeeping.PAUSE_WHEN_FULL_MS)
+    assert isinstance(compact, Compact)
+
+
 def test_halving_ignores_skipped_revisions() -> None:
     """After a failover, compaction by size drops half of the revisions that exist."""
     machine = machine_with(10, clock_step_ms=1)

@@ -85,7 +85,7 @@ def test_a_clock_jump_causes_no_early_compaction():
     )
 
     def compacted_to() -> int:
-        housekeeping._next_ms = 0
+        housekeeping._last_ms = None
         bodies = [body for body, _ in housekeeping.due(member.now_ms)]
         return max([getattr(body, "revision", 0) for body in bodies], default=0)
 
