@@ -172,6 +172,14 @@ groups:
           description: "They are dead letters now: nobody gets them again by itself."
           action: "Read why, mend it, and have them handled again."
           page: howto/alerts.md#coordinatordeadletters
+      - alert: CoordinatorMessagesLost
+        expr: max by (job, reason) (increase(coordinator_consumer_messages_lost_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer groups have {{ $labels.reason }} messages in the last 15 minutes"
+          description: "missed: they were removed from their topic before they were handled; dropped: there was no room among the dead letters."
+          action: "Find the group. Add consumers, extend the retention, or clear its dead letters."
+          page: howto/alerts.md#coordinatormessageslost
       - alert: CoordinatorRunsFail
         expr: max by (job, domain, outcome) (increase(coordinator_runs_total{outcome=~"failed|lost|missed"}[15m])) > 0
         labels: {severity: warning}

@@ -89,6 +89,17 @@ def rejected_message(scene: Scene) -> Iterator[GoOn]:
 
 
 @contextmanager
+def missed_message(scene: Scene) -> Iterator[GoOn]:
+    """Retention removes a message before its group has taken it."""
+    scene.client.topics.create("brief", max_messages=1)
+    scene.client.consumers.set("late", "brief")
+    scene.client.topics.publish_many([("brief", b"x")] * 2)
+    with scene.client.topics.consume("brief", group="late") as consumer:
+        next(iter(consumer)).ack()
+    yield nothing
+
+
+@contextmanager
 def failing_job(scene: Scene) -> Iterator[GoOn]:
     """The work of a job raises."""
 
@@ -320,6 +331,7 @@ DRILLS: Final = {
     "CoordinatorSubscriberBehind": Drill(hanging_subscriber),
     "CoordinatorConsumersBehind": Drill(deserted_group),
     "CoordinatorDeadLetters": Drill(rejected_message),
+    "CoordinatorMessagesLost": Drill(missed_message),
     "CoordinatorRunsFail": Drill(failing_job),
     "CoordinatorSessionsExpire": Drill(lost_programs),
     "CoordinatorClientsRefused": Drill(greedy_client),

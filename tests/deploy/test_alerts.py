@@ -62,6 +62,7 @@ HEALTHY = {
     series("coordinator_subscription_lag_seconds"): "2x30",
     series("coordinator_consumer_oldest_seconds"): "20x30",
     series("coordinator_consumer_messages", state="dead"): "3x30",
+    series("coordinator_consumer_messages_lost_total", reason="missed"): "3x30",
     series("coordinator_consumer_messages", state="unread"): "0+60x30",
     series("coordinator_runs_total", domain="jobs", outcome="failed"): "4x30",
     series("coordinator_runs_total", domain="jobs", outcome="done"): "0+9x30",
@@ -100,6 +101,9 @@ DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorSubscriberBehind": {series("coordinator_subscription_lag_seconds"): "0+60x30"},
     "CoordinatorConsumersBehind": {series("coordinator_consumer_oldest_seconds"): "0+60x30"},
     "CoordinatorDeadLetters": {series("coordinator_consumer_messages", state="dead"): "3x25 4x5"},
+    "CoordinatorMessagesLost": {
+        series("coordinator_consumer_messages_lost_total", reason="missed"): "3x25 4x5"
+    },
     "CoordinatorRunsFail": {
         series("coordinator_runs_total", domain="jobs", outcome="failed"): "4x25 5x5"
     },

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from coordinator.domains.topics import batches, leftovers, message_ids, model
-from coordinator.domains.topics.consumers import backlog, deleted_topics
+from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
 from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups
@@ -143,9 +143,10 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         txn.meta.clock_ms, cumulative, bytes_before, revision, command.payload, command.headers
     )
     if txn.format >= 6 and txn.writes:
-        message = model.PlacedMessageRecord(*msgspec.structs.astuple(message), position=txn.writes)
+        fields = (*msgspec.structs.astuple(message), txn.writes)
+        message = model.PlacedMessageRecord(*fields)
     stored = txn.put(model.message_key(namespace, topic, sequence), model.encode(message))
-    backlog.on_publish(txn, namespace, topic, stored, command.headers)
+    deferred.on_publish(txn, namespace, topic, stored, command.headers)
     if last is None:
         _start_aging(txn, namespace, topic, record)
     elif txn.format >= 6 and record.is_dormant(model.sequence_of(last.key)):
@@ -188,6 +189,9 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     if kind in consumers.TIMERS:
         consumers.on_timer(txn, key)
         return
+    if kind == deferred.KIND:
+        deferred.on_timer(txn, key)
+        return
     if kind == deleted_topics.KIND:
         deleted_topics.on_timer(txn, key)
         return
@@ -225,6 +229,8 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
         consumers.on_return(txn, record)
     if kind == message_ids.KIND:
         message_ids.on_return(txn, record.key)
+    if kind == deferred.KIND:
+        deferred.start_timer(txn, namespace)
     if kind in (leftovers.KIND, deleted_topics.KIND):
         txn.set_timer(record.key, SLICE_PAUSE_MS)
     if kind == planned.OVERDUE:
@@ -484,6 +490,7 @@ DOMAIN = Domain(
         "age": SLICE_MAX,
         "remove": consumers.REMOVED_PER_ENTRY,
         "tidy": 2 * backlog.TOPICS_PER_SURVEY,
+        deferred.KIND: deferred.WRITES_PER_ENTRY,
         deleted_topics.KIND: deleted_topics.GROUPS_PER_ENTRY,
         message_ids.KIND: message_ids.SLICE_MAX,
         leftovers.KIND: leftovers.SLICE_MAX,

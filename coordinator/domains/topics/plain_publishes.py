@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers.backlog import caught_up_groups, changes_index
+from coordinator.domains.topics.consumers.deferred import must_defer
 from coordinator.domains.topics.consumers.holding import is_anything_held
 from coordinator.domains.topics.model import MessageRecord, TopicRecord
 from coordinator.wire import systemkey
@@ -46,7 +47,7 @@ class TopicEnd:
         self.sequence_max, self.cumulative_max = -1, 0
         self.caught_up = caught_up_groups(view, namespace, topic)
         stored = view.get(model.topic_key(namespace, topic))
-        if stored is None:
+        if stored is None or must_defer(view, namespace, topic):
             return
         self._record: TopicRecord = model.decode_topic(stored.value)
         first = self._record.first_sequence

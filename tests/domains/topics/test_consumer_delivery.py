@@ -8,13 +8,22 @@ from typing import Any
 import pytest
 
 from coordinator.domains.topics.commands import DOMAIN
-from coordinator.domains.topics.consumers import deleted_topics, progress, records
+from coordinator.domains.topics.consumers import (
+    deferred,
+    deleted_topics,
+    open_group,
+    progress,
+    records,
+)
 from coordinator.domains.topics.consumers.group_patterns import ABSENCES_MAX, PATTERNS_MAX
 from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PARKED_MAX
+from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
+from coordinator.domains.topics.plain_publishes import TopicEnd
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Exhausted, NotFound, TopicFull
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
+    ConsumerGroupRewind,
     ConsumerGroupSet,
     DeadLetterDrop,
     GivenBack,
@@ -140,8 +149,11 @@ def test_a_take_reads_no_more_with_more_topics() -> None:
     assert reads(10) == reads(300)
 
 
-def test_no_message_overtakes_one_behind_a_full_parking_queue(billing: Billing) -> None:
+def test_no_message_overtakes_one_behind_a_full_parking_queue(
+    billing: Billing, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Another topic may have a later message with the same ordering value."""
+    monkeypatch.setattr(open_group, "WAITING_MAX", PARKED_MAX)
     billing.set(ordered_by="customer")
     for _ in range(PARKED_MAX + 2):
         billing.publish(customer="a")
@@ -150,6 +162,106 @@ def test_no_message_overtakes_one_behind_a_full_parking_queue(billing: Billing) 
     assert billing.drain() == []
     billing.settle(first, 2, done=[0])
     assert [message for message in billing.drain() if message in expected] == expected
+
+
+def test_a_hot_ordering_value_does_not_stall_the_others(billing: Billing) -> None:
+    """Takes pass its messages in slices, even if they ask for a single message."""
+    billing.set(ordered_by="customer")
+    for _ in range(PARKED_MAX + 2):
+        billing.publish(customer="a")
+    other = billing.publish(customer="b")
+    billing.take(2, limit=1)
+    assert billing.take(limit=1).has_more
+    assert billing.group.waiting == PARKED_PER_TAKE
+    assert billing.drain(limit=1) == [other]
+
+
+def test_turning_the_order_off_releases_parked_messages(billing: Billing) -> None:
+    """They no longer wait for the message before them, which can still be acknowledged."""
+    billing.set(ordered_by="customer")
+    published = [billing.publish(customer="a") for _ in range(150)]
+    first = billing.take(2, limit=1)
+    assert billing.drain() == []
+    billing.set(ordered_by="")
+    billing.fire("tidy")
+    assert billing.drain() == published[1:]
+    billing.settle(first, 2, done=[0])
+    assert billing.group.waiting == 0
+    assert not {"parked", "busy"} & {*billing.kinds()}
+
+
+def publish_to_many_groups(billing: Billing, names: list[str]) -> list[Message]:
+    """Publish a batch for so many groups that its last messages are deferred."""
+    for number in range(20):
+        billing.apply(ConsumerGroupSet(NS, f"other-{number}", "orders.>"))
+    before = len(billing.keys)
+    drafts = [MessageDraft(name, b"", {"kind": "x"}) for name in names]
+    results = billing.apply(TopicPublishMany(NS, drafts)).messages
+    assert len(billing.keys) - before < deferred.WRITES_PER_ENTRY + 4 * len(names)
+    assert deferred.KIND in billing.kinds()
+    return [(name, result.sequence) for name, result in zip(names, results, strict=True)]
+
+
+def finish_deferred(billing: Billing) -> None:
+    while billing.timers_of(deferred.KIND) or billing.timers_of("tidy"):
+        billing.fire(deferred.KIND)
+        billing.fire("tidy")
+    assert deferred.KIND not in billing.kinds()
+
+
+@pytest.mark.parametrize("headers", [{}, {"kind": "x"}])
+def test_a_batch_for_many_groups_is_indexed_in_slices(
+    billing: Billing, headers: dict[str, str]
+) -> None:
+    """Meanwhile nothing overtakes a deferred message, neither from its topic nor from another."""
+    billing.set(headers=headers)
+    names = [f"orders.{number}" for number in (*range(120), 0, 119)]
+    published = publish_to_many_groups(billing, names)
+    seen = billing.drain()
+    assert 0 < len(seen) < len(published)
+    for topic in ("orders.1", "orders.118", "orders.new"):
+        published.append(billing.publish(topic, kind="x"))
+        seen += billing.drain()
+    finish_deferred(billing)
+    assert seen + billing.drain() == published
+    assert billing.group.missed == 0
+
+
+@pytest.mark.parametrize("passed_by", ["rewind", "take"])
+def test_a_deferred_message_is_not_queued_for_a_group_that_has_passed_it(
+    billing: Billing, passed_by: str
+) -> None:
+    """The group still gets the next message of that topic."""
+    billing.set()
+    published = publish_to_many_groups(billing, [f"orders.{number}" for number in range(90)])
+    if passed_by == "rewind":
+        billing.apply(ConsumerGroupRewind(NS, GROUP, "latest"))
+    else:
+        billing.set("orders.89", joins=True)
+        assert billing.drain(pattern="orders.89") == published[-1:]
+    finish_deferred(billing)
+    assert billing.drain() == ([] if passed_by == "rewind" else published[:-1])
+    later = billing.publish("orders.89")
+    assert billing.drain() == [later]
+
+
+def test_the_fast_path_leaves_deferred_publishes_alone(billing: Billing) -> None:
+    """Members batch entries differently, so it must not omit a record that a publish writes."""
+    billing.publish("other")
+    assert TopicEnd(billing, NS, "other").sequence_max > 0  # type: ignore[arg-type]
+    publish_to_many_groups(billing, [f"orders.{number}" for number in range(90)])
+    assert TopicEnd(billing, NS, "other").sequence_max == -1  # type: ignore[arg-type]
+
+
+def test_a_deferred_message_that_is_removed_is_a_gap(billing: Billing) -> None:
+    """Its record outlives it."""
+    billing.set()
+    billing.apply(TopicCreate(NS, "orders.89", Retention(0, 1, 0)))
+    published = publish_to_many_groups(billing, [f"orders.{number}" for number in range(90)])
+    later = billing.publish("orders.89")
+    finish_deferred(billing)
+    assert billing.drain() == [*published[:-1], later]
+    assert billing.group.missed == 1
 
 
 def test_unstarted_messages_return_to_the_front(billing: Billing) -> None:
@@ -299,6 +411,31 @@ def test_dead_letters_are_bounded_in_bytes(billing: Billing, extend: list[int] |
     assert billing.group.dropped == 3
     billing.apply(DeadLetterDrop(NS, GROUP))
     assert billing.group.dead_bytes == 0
+
+
+def test_the_dead_letters_of_a_namespace_are_bounded_together(billing: Billing) -> None:
+    """Each group keeps at least one, and a group that is removed frees its share."""
+    billing.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
+    for _ in range(2):
+        billing.publish(size=12_000)
+
+    def letters_kept(name: str) -> int:
+        billing.apply(ConsumerGroupSet(NS, name, "orders.>"))
+        token = billing.apply(MessageTake(NS, name, 1, 2)).token
+        back = [GivenBack(number, "no", is_dead=True) for number in range(2)]
+        billing.apply(MessageSettle(NS, name, 1, token, back=back))
+        group = records.group_record(billing, NS, name)
+        assert group is not None
+        assert group.dead + group.dropped == 2
+        return group.dead
+
+    assert [letters_kept(name) for name in "abcde"] == [2, 2, 2, 2, 1]
+    billing.apply(ConsumerGroupRemove(NS, "a"))
+    billing.apply(DeadLetterDrop(NS, "e"))
+    assert letters_kept("f") == 2
+    for name in "bcdf":
+        billing.apply(ConsumerGroupRemove(NS, name))
+    assert "dead_bytes" not in billing.kinds()
 
 
 def test_a_holding_group_stops_when_its_dead_letters_are_full(billing: Billing) -> None:

@@ -155,3 +155,18 @@ def test_unread_metrics_take_bounded_memory(monkeypatch: pytest.MonkeyPatch) -> 
         machine.apply(TopicPublish(NS, f"t{number}", b"x"))
         assert len(machine.tally.changed) <= 11
     assert machine.counted()["unread"] == 50
+
+
+def test_lost_messages_are_counted_beyond_the_life_of_their_group() -> None:
+    """A counter that fell with the removal of a group would hide the losses of others."""
+    machine = Counted()
+    machine.quota_bytes = 1
+    machine.apply(TopicCreate(NS, "orders", Retention(0, 2, 0)))
+    machine.apply(ConsumerGroupSet(NS, "billing", "orders"))
+    for _ in range(5):
+        machine.apply(TopicPublish(NS, "orders", b"x"))
+    token = machine.apply(MessageTake(NS, "billing", 1, 2)).token
+    back = [GivenBack(number, "no", is_dead=True) for number in range(2)]
+    machine.apply(MessageSettle(NS, "billing", 1, token, back=back))
+    machine.apply(ConsumerGroupRemove(NS, "billing"))
+    assert machine.tally.lost == {"missed": 3, "dropped": 1}

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from coordinator.domains.topics.commands import DOMAIN
-from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers import open_group, records
 from coordinator.domains.topics.consumers.commands import KINDS, REMOVED_PER_ENTRY
 from coordinator.domains.topics.consumers.open_group import (
     DELAY_STEP_MS,
@@ -54,6 +54,12 @@ def machine(request: pytest.FixtureRequest) -> FakeMachine:
     made = FakeMachine(DOMAIN, sessions=3)
     made.format = request.param
     return made
+
+
+@pytest.fixture
+def low_waiting_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make `PARKED_MAX` apply without 100,000 messages."""
+    monkeypatch.setattr(open_group, "WAITING_MAX", PARKED_MAX)
 
 
 def make(machine: FakeMachine, pattern: str = "orders.>", **options: Any) -> None:
@@ -339,7 +345,7 @@ def test_a_recreated_group_inherits_nothing(machine: FakeMachine) -> None:
     make(machine, ordered_by="customer")
     assert (info(machine).under_way, info(machine).waiting, info(machine).dead) == (0, 0, 0)
     assert whole(records.dead_list(machine, NS, GROUP, "")) == []
-    first = take(machine, 3, 3)
+    first = take(machine, 3, 3 if machine.format == 5 else 2)  # Format 5 counts the parked one.
     assert sequences(first) == [1, 3]
     machine.end_session(1)
     let_time_pass(machine, "later")
@@ -398,18 +404,20 @@ def test_restored_records_of_a_removed_group_are_deleted(machine: FakeMachine) -
     assert {systemkey.unpack(key)[2] for key in machine.timers} == {"age"}
 
 
+@pytest.mark.usefixtures("low_waiting_limit")
 def test_a_blocked_topic_is_not_polled_repeatedly(machine: FakeMachine) -> None:
     """While too many messages are parked behind one, a take reports that there are no more."""
     make(machine, "orders.new", ordered_by="customer")
     publish(machine, *["x"] * (PARKED_MAX + 3), customer="a")
     assert sequences(take(machine, 1, 100)) == [1]
-    parked = info(machine).waiting
-    for _ in range(PARKED_MAX - parked):
-        assert take(machine, 2, 1).has_more
+    while (parked := info(machine).waiting) < PARKED_MAX:
+        assert take(machine, 2, 1).has_more or info(machine).waiting == PARKED_MAX
+        assert info(machine).waiting > parked
     assert not take(machine, 2, 1).has_more
     assert info(machine).waiting == PARKED_MAX
 
 
+@ONLY_FORMAT_5
 def test_one_entry_parks_a_bounded_number_of_messages(machine: FakeMachine) -> None:
     """However many topics there are, an entry parks no more messages than it may take."""
     make(machine, ordered_by="customer")
@@ -469,6 +477,7 @@ def test_a_dead_letter_outlives_its_topic(machine: FakeMachine) -> None:
     assert not [key for key in machine.keys if systemkey.unpack(key)[2] in set(KINDS) - {"cursor"}]
 
 
+@pytest.mark.usefixtures("low_waiting_limit")
 def test_replayed_letters_keep_the_order(machine: FakeMachine) -> None:
     """They wait for the message before them, even if there are very many."""
     make(machine, ordered_by="customer")

@@ -194,7 +194,7 @@ def drop_foreign_messages(set_aside: Any) -> Any:
     return lambda selection, item: True
 
 
-def queue_no_topic(on_publish: Any) -> Any:
+def queue_no_topic(queue_for_groups: Any) -> Any:
     """A publish leaves the index as it is."""
     return lambda *arguments: None
 
@@ -211,7 +211,7 @@ DOMAIN = SimulatedDomain(
         "count no gap": (open_group.OpenGroup, "report_missed", count_no_gap),
         "drop a removed message silently": (open_group.OpenGroup, "miss", drop_removed_messages),
         "drop messages of other patterns": (taking.Selection, "_set_aside", drop_foreign_messages),
-        "queue no topic": (backlog, "on_publish", queue_no_topic),
+        "queue no topic": (backlog, "queue_for_groups", queue_no_topic),
         "deliver topics by name": (model, "place_of", order_by_topic),
     },
     clients=3,

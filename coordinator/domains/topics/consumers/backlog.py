@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 from heapq import heappop, heappush
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -42,6 +43,7 @@ SKIPPED_MIN: Final = 10
 """How many unwanted messages an entry may skip in each topic, beyond `FILTER_SCAN_MAX` in all."""
 FIRST_PAGE: Final = 4
 """How many messages of a topic are read at first; each further page is four times as long."""
+DEFERRED: Final = "deferred"
 _ALL: Final = 1 << 30
 
 Filters = dict[str, dict[str, str]]
@@ -56,6 +58,15 @@ class _IndexedPattern(Struct, array_like=True, gc=False):
     name: str
     created_revision: int
     pattern: str
+    headers: dict[str, str]
+
+
+class Published(Struct, array_like=True, gc=False):
+    """What the indexes need to know about a message, even after retention has removed it."""
+
+    topic: str
+    sequence: int
+    place: tuple[int, int]
     headers: dict[str, str]
 
 
@@ -169,9 +180,14 @@ class Backlog:
 
     def __iter__(self) -> Iterator[tuple[TopicReader, KeyValue]]:
         """Yield the next message and its reader, which the caller advances to get another."""
-        if self._pattern.is_indexed:
-            yield from self._merge()
-            return
+        if not self._pattern.is_indexed:
+            return self._read_topic()
+        end = first_deferred(self._group.txn, self._group.namespace)
+        if end is None:
+            return self._merge()
+        return takewhile(lambda found: topics.place_of(found[1]) < end, self._merge())
+
+    def _read_topic(self) -> Iterator[tuple[TopicReader, KeyValue]]:
         reader = self._open(self._pattern.pattern, self._limit + 1)
         while (message := reader.peek()) is not None:
             yield reader, message
@@ -318,13 +334,19 @@ def forget_topic(txn: DomainTxn, namespace: str, topic: str) -> None:
 # ---------------------------------------------------------------- publishing
 
 
+def may_need_queueing(view: topics.TopicRecords, namespace: str, topic: str) -> bool:
+    """Return False if it is known, without reading any group, that a publish changes no index."""
+    is_queued = view.get(_queued_key(namespace, topic)) is not None
+    return not is_queued and bool(view.scan(*_all_indexed(namespace), limit=1))
+
+
 def caught_up_groups(view: topics.TopicRecords, namespace: str, topic: str) -> Filters | None:
     """Return the groups that index a topic and do not have it queued.
 
     Returns:
         None if no group indexes the topic, or it is marked as queued by all of them.
     """
-    if view.get(_queued_key(namespace, topic)) or not view.scan(*_all_indexed(namespace), limit=1):
+    if not may_need_queueing(view, namespace, topic):
         return None
     prefixes = ["", *(topic[: at + 1] for at, letter in enumerate(topic) if letter == "."), topic]
     groups: Filters | None = None
@@ -340,23 +362,48 @@ def caught_up_groups(view: topics.TopicRecords, namespace: str, topic: str) -> F
 
 
 def changes_index(groups: Filters, headers: Mapping[str, str]) -> bool:
-    """Return whether `on_publish` writes anything for a message, given `caught_up_groups`."""
+    """Return whether `queue_for_groups` writes anything, given `caught_up_groups`."""
     return not groups or any(wanted.items() <= headers.items() for wanted in groups.values())
 
 
-def on_publish(
-    txn: DomainTxn, namespace: str, topic: str, message: KeyValue, headers: Mapping[str, str]
-) -> None:
+def queue_for_groups(txn: DomainTxn, namespace: str, message: Published) -> None:
     """Queue a topic for the groups that had caught up with it and want its new message."""
+    topic = message.topic
     groups = caught_up_groups(txn, namespace, topic)
     if groups is None:
         return
-    names = [name for name, wanted in groups.items() if wanted.items() <= headers.items()]
-    for name in names:
+    is_deferred = message.place[0] < txn.revision
+    is_queued_by_all = True
+    for name, wanted in groups.items():
+        if not wanted.items() <= message.headers.items():
+            is_queued_by_all = False
+            continue
         group = OpenGroup(txn, namespace, name)
-        if records.is_surveyed(group.record, topic):
-            _queue(group, topic, topics.sequence_of(message.key), topics.place_of(message))
+        if is_deferred and _has_passed(group, message):
+            is_queued_by_all = False
+        elif records.is_surveyed(group.record, topic):
+            _queue(group, topic, message.sequence, message.place)
         else:
             TopicReader(group, topic).queue()
-    if len(names) == len(groups):
+    if is_queued_by_all:
         txn.put(_queued_key(namespace, topic), b"")
+
+
+def _has_passed(group: OpenGroup, message: Published) -> bool:
+    """Return whether a group has read a deferred message, or leaves it to the group's survey."""
+    cursor, _ = records.read_cursor(group.txn, group.key("cursor", message.topic))
+    return cursor > message.sequence or group.record.created_revision >= message.place[0]
+
+
+@lru_cache(maxsize=256)
+def all_deferred(namespace: str) -> tuple[bytes, bytes]:
+    """Return the range of the messages that are yet to be queued; see `deferred`."""
+    return systemkey.children(namespace, records.DOMAIN, DEFERRED)
+
+
+def first_deferred(view: topics.TopicRecords, namespace: str) -> Place | None:
+    """Return the place from which the indexes of a namespace are incomplete, if any."""
+    for stored in view.scan(*all_deferred(namespace), limit=1):
+        *_, revision, position = systemkey.unpack(stored.key)
+        return int(revision), int(position)
+    return None

@@ -1,8 +1,8 @@
 """The commands that change consumer groups, as the state machine applies them. Pure.
 
-The messages that a member takes together are one record, the batch, which is attached to its
-session. They go back to the group when the session ends, or when the member is silent for longer
-than the group allows. That uses up a try only of messages that the member had begun to handle.
+The messages that a consumer takes together are one record, the batch, which is attached to its
+session. They go back to the group when the session ends, or when the consumer is silent for longer
+than the group allows. That uses up a try only of messages that the consumer had begun to handle.
 """
 
 from __future__ import annotations
@@ -196,6 +196,7 @@ def apply_remove(txn: DomainTxn, command: ConsumerGroupRemove) -> ConsumerGroupR
     group = OpenGroup(txn, command.namespace, command.name)
     txn.delete(records.key("group", command.namespace, command.name))
     holding.update_index(txn, command.namespace, command.name, None)
+    group.save_dead_bytes(0)
     for pattern in group.record.patterns:
         backlog.stop_reading(group, pattern)
     _stop_timers(group)
@@ -221,7 +222,7 @@ def _clear(txn: DomainTxn, namespace: str, name: str, created: int) -> None:
 
 
 def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | TakenBefore6:
-    """Hand the next messages to a member, as a new batch.
+    """Hand the next messages to a consumer, as a new batch.
 
     Raises:
         NotFound: There is no such group.
@@ -308,7 +309,7 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
 
     Raises:
         NotFound: There is no such group.
-        NotHeld: They are not the member's any more.
+        NotHeld: They are not the consumer's any more.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     batch = OpenBatch(group, command.session, command.token)
@@ -340,7 +341,7 @@ def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupRes
 
     Raises:
         NotFound: There is no such group.
-        NotHeld: The message is not the member's any more.
+        NotHeld: The message is not the consumer's any more.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     batch = OpenBatch(group, command.session, command.token)
@@ -405,7 +406,7 @@ def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResu
 
 
 def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
-    """Return the batch of a member whose session has ended to its group."""
+    """Return the batch of a consumer whose session has ended to its group."""
     namespace, _, _, name, created, token = systemkey.unpack(record.key)
     txn.cancel_timer(records.key("within", str(namespace), str(name), created, token))
     _take_back(txn, str(namespace), str(name), record, "its member was lost")
@@ -512,5 +513,5 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
 }
 """Part of the commands of the topics domain.
 
-Members can take and settle while the quota is used up: retention may be waiting for them.
+Consumers can take and settle while the quota is used up: retention may be waiting for them.
 """

@@ -122,11 +122,11 @@ def check_attendance(group: OpenGroup) -> None:
 
 
 def tidy(group: OpenGroup) -> None:
-    """Do a slice of the work that a change of patterns leaves, and set the timer for the next."""
+    """Do a slice of the work that a change of the group leaves, and set the timer for the next."""
     unsurveyed = [each for each in group.record.patterns if not each.is_surveyed]
     if unsurveyed:
         backlog.survey(group, unsurveyed[0])
-    is_done = _clear_abandoned(group) and _recall_strays(group)
+    is_done = _clear_abandoned(group) and _recall_strays(group) and _unpark(group)
     if is_done and all(each.is_surveyed for each in unsurveyed):
         group.txn.cancel_timer(group.key("tidy"))
     else:
@@ -150,6 +150,20 @@ def _clear_abandoned(group: OpenGroup) -> bool:
         if not room:
             return False
     return True
+
+
+def _unpark(group: OpenGroup) -> bool:
+    """Requeue the parked messages of a group that is no longer ordered."""
+    if group.record.ordered_by or not group.record.waiting:
+        return True
+    parked = group.txn.scan(*group.all_of("parked"), limit=MOVED_PER_ENTRY)
+    for stored in parked:
+        group.txn.delete(stored.key)
+        group.record.waiting -= 1
+        [item] = records.decode_items(stored.value)
+        item.order = ""
+        group.redeliver([item])
+    return len(parked) < MOVED_PER_ENTRY
 
 
 def _recall_strays(group: OpenGroup) -> bool:

@@ -26,10 +26,14 @@ TOPICS_PER_TAKE: Final = 100
 PARKED_MAX: Final = 1000
 """Most messages that may be parked, i.e. wait behind an unsettled one with the same value of the
 ordering header; at that limit the group continues only when one is settled."""
+WAITING_MAX: Final = 100_000
+"""From format 6 on, `PARKED_MAX` applies only while this many messages of the group are waiting."""
 DEAD_MAX: Final = 10_000
 """Most dead letters that a group keeps; beyond that it drops the oldest, or stops if it holds."""
 DEAD_QUOTA_SHARE: Final = 16
 """The dead letters of a group may use the quota divided by this; a single one always fits."""
+NAMESPACE_DEAD_QUOTA_SHARE: Final = 4
+"""Likewise for all groups of a namespace together."""
 DEAD_OVERHEAD_BYTES: Final = 200
 """What a dead letter counts beside its message and reason."""
 BURIED_PER_ENTRY: Final = 100
@@ -63,6 +67,7 @@ class OpenGroup:
         self.txn, self.namespace, self.name = txn, namespace, name
         self.record: ConsumerGroupRecord = record
         self._stored = b"" if stored is None else stored.value
+        self._saved_dead_bytes = record.dead_bytes
         self.is_current = txn.format >= records.ORDERED_FORMAT
         """Whether the behaviour of format 6 applies."""
         self.has_more = False
@@ -80,11 +85,28 @@ class OpenGroup:
             delay_ms, items = self._backing_off.popitem()
             self.redeliver(items, delay_ms)
         del self.record.gaps[:-GAPS_MAX]
+        self.save_dead_bytes(self.record.dead_bytes)
         value = records.encode_group(self.record)
         if value == self._stored:
             return False
         self.txn.put(self._key, value)
         return True
+
+    def save_dead_bytes(self, dead_bytes: int) -> None:
+        """Set the group's part in the size of all dead letters of its namespace."""
+        if dead_bytes == self._saved_dead_bytes:
+            return
+        key = records.key("dead_bytes", self.namespace, "")
+        if total := self._dead_bytes_of_others() + dead_bytes:
+            self.txn.put(key, records.encode(total))
+        else:
+            self.txn.delete(key)
+        self._saved_dead_bytes = dead_bytes
+
+    def _dead_bytes_of_others(self) -> int:
+        stored = self.txn.get(records.key("dead_bytes", self.namespace, ""))
+        total = 0 if stored is None else records.decode_size(stored.value)
+        return max(0, total - self._saved_dead_bytes)
 
     def encode(self, items: list[Item]) -> bytes:
         """Encode messages in the cluster's format."""
@@ -215,6 +237,8 @@ class OpenGroup:
 
     def may_park(self, order: str) -> bool:
         """Return whether there is room to park one more message with this ordering value."""
+        if self.is_current and self.record.waiting < WAITING_MAX:
+            return True
         parked = self.all_of("parked", order)
         return self.txn.count(*parked, limit=PARKED_MAX) < PARKED_MAX
 
@@ -402,7 +426,9 @@ class OpenGroup:
 
     def _has_room(self, letters: int, total_bytes: int) -> bool:
         """Return whether one more letter fits beside others, given their size together."""
-        bytes_max = self.txn.quota_bytes // DEAD_QUOTA_SHARE
+        quota = self.txn.quota_bytes
+        left_by_others = quota // NAMESPACE_DEAD_QUOTA_SHARE - self._dead_bytes_of_others()
+        bytes_max = min(quota // DEAD_QUOTA_SHARE, left_by_others)
         return not letters or (letters < DEAD_MAX and total_bytes <= bytes_max)
 
     def _make_room(self, size: int) -> bool:

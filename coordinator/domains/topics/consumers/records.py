@@ -7,7 +7,8 @@
 ``(ns, topics, ready, name, id, place, topic)``  the index of a pattern; see `backlog`
 ``(ns, topics, indexed, prefix, name, …)``       an indexed pattern, for publishes to find
 ``(ns, topics, queued, topic)``                  marks a topic that is in all its groups' indexes
-``(ns, topics, batch, name, token)``             what a member has taken, attached to its session
+``(ns, topics, deferred, place)``                a message that is yet to be added to the indexes
+``(ns, topics, batch, name, token)``             what a consumer has taken, attached to its session
 ``(ns, topics, again, name, revision, number)``  messages to redeliver
 ``(ns, topics, later, name, revision, number)``  messages to redeliver after a delay
 ``(ns, topics, aside, name, id, …)``             a message to redeliver to a certain pattern
@@ -21,6 +22,7 @@
 ``(ns, topics, held, name, topic, sequence)``    marks an unsettled message, if the group
                                                  holds retention
 ``(ns, topics, holders, "")``                    the groups that hold retention, and their patterns
+``(ns, topics, dead_bytes, "")``                 the size of the dead letters of all groups
 ``(ns, topics, within, name, token)``            key of the timer of a batch; no record
 ===============================================  ===================================================
 
@@ -167,8 +169,8 @@ class Item(Struct, array_like=True, gc=False, omit_defaults=True):
 
     Attributes:
         number: Its number in the batch; 0 while nobody has it.
-        tries: How often a member has begun to handle it.
-        is_begun: Whether its member has begun to handle it.
+        tries: How often a consumer has begun to handle it.
+        is_begun: Whether its consumer has begun to handle it.
         order: Its value of the ordering header; empty for none.
         reason: Why it was last given back.
         is_kept: Whether the group has a copy of its content, because it was a dead letter.
@@ -207,6 +209,7 @@ encode = msgspec.msgpack.Encoder().encode
 decode_group = msgspec.msgpack.Decoder(ConsumerGroupRecord).decode
 decode_items = msgspec.msgpack.Decoder(list[Item]).decode
 decode_dead = msgspec.msgpack.Decoder(DeadRecord).decode
+decode_size = msgspec.msgpack.Decoder(int).decode
 _decode_cursor = msgspec.msgpack.Decoder(int | tuple[int, Place]).decode
 _encode_group = record_encoder(ConsumerGroupRecord, fields=14)
 

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 PASSED_OVER_MAX: Final = 100
 """Most redeliveries that one take sets aside for other patterns, or finds removed."""
+PARKED_PER_TAKE: Final = 100
+"""Most messages that one take parks, however few it asks for."""
 
 
 class Selection:
@@ -147,10 +149,9 @@ class Selection:
                 reader.advance()
                 continue
             size = len(message.value)
-            if not room or (size > bytes_left and items):
+            if not room or (size > bytes_left and items) or group.parked == PARKED_PER_TAKE:
                 group.has_more = True
                 break
-            room -= 1
             order = (
                 topics.decode_message(message.value).headers.get(ordered_by) if ordered_by else ""
             )
@@ -162,6 +163,7 @@ class Selection:
                 group.hold(item)
             if is_free:
                 items.append(item)
+                room -= 1
                 bytes_left -= size
             else:
                 group.park(item)

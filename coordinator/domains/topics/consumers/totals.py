@@ -67,6 +67,7 @@ class ConsumerTally(NamedTally):
 
     Attributes:
         recounted: How many pairs of group and topic it has recounted.
+        lost: How many messages groups have lost since counting began, by reason.
         changed: The places that are to be recounted, in order.
     """
 
@@ -77,6 +78,7 @@ class ConsumerTally(NamedTally):
 
     def __init__(self) -> None:
         self.recounted = 0
+        self.lost = {"missed": 0, "dropped": 0}
         self.clear()
 
     def clear(self) -> None:
@@ -96,10 +98,17 @@ class ConsumerTally(NamedTally):
         metrics.gauge("coordinator_consumer_groups", "Consumer groups.", lambda: len(self._groups))
         metrics.gauge(
             "coordinator_consumer_messages",
-            "Messages of consumer groups, by state: unread, under_way (taken by a member), "
+            "Messages of consumer groups, by state: unread, under_way (taken by a consumer), "
             "waiting (for redelivery, or for an earlier message) and dead.",
             self.by_state,
             ("state",),
+        )
+        metrics.counter(
+            "coordinator_consumer_messages_lost_total",
+            "Messages that consumer groups lost, by reason: missed (removed from the topic before "
+            "they were handled) and dropped (no room among the dead letters).",
+            lambda: [((("reason", reason),), count) for reason, count in self.lost.items()],
+            ("reason",),
         )
         metrics.gauge(
             "coordinator_consumer_oldest_seconds",
@@ -160,8 +169,12 @@ class ConsumerTally(NamedTally):
             if record is not None:
                 self._waiting += sign * record.waiting
                 self._dead += sign * record.dead
-        if old is not None and new is not None and _selection(old) == _selection(new):
-            return
+        if old is not None and new is not None:
+            # A restore can take a group's counts back.
+            self.lost["missed"] += max(0, new.missed - old.missed)
+            self.lost["dropped"] += max(0, new.dropped - old.dropped)
+            if _selection(old) == _selection(new):
+                return
         stored = after or before
         assert stored is not None
         namespace, _, _, name = map(str, systemkey.unpack(stored.key))
