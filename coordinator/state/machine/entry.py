@@ -138,6 +138,9 @@ class EntryTxn:
         timers = self.machine.timers
         self._timers_undo.append((key, timers.records.get(key)))
         domain = str(systemkey.unpack(key)[1])
+        if not -(1 << 63) <= duration_ms < 1 << 64:
+            # Fail this entry now: a timer that can't be stored would stop the member later.
+            raise OverflowError(f"the duration of a timer must fit into 64 bits: {duration_ms}")
         timers.start(key, TimerRecord(domain, self.meta.index, duration_ms))
 
     def cancel_timer(self, key: bytes) -> None:
