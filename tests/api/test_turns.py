@@ -52,6 +52,7 @@ VALUES: dict[str, Any] = {
     "session": SESSION,
     "lease": LEASE,
     "ticket": "t",
+    "stream": 1,
     "clock_ms": 1,
     "token": "0" * 32,
     "leases": [LEASE],
@@ -175,15 +176,19 @@ def large() -> Small:
     rejected = [GivenBack(number, is_dead=True) for number in range(TAKE_MAX)]
     taken = execute(MessageTake(NS, NAME, SESSION))
     execute(MessageSettle(NS, NAME, SESSION, taken.token, back=rejected))
+    execute(TopicPublish(NS, NAME, b"in flight"))
+    execute(MessageTake(NS, NAME, SESSION))
     copy_records(small, NAME)
     execute(ServiceRegister(NS, WIDE, SESSION, PART))
     copy_records(small, PART)
-    for _ in range(COUNT):
+    for _ in range(2 * COUNT):
         execute(TopicPublish(NS, WIDE, b"x"))
     execute(ConsumerGroupSet(NS, WIDE, ">"))
     for _ in range(COUNT // TAKE_MAX):
         taken = execute(MessageTake(NS, WIDE, SESSION, TAKE_MAX, [WIDE]))
         execute(MessageSettle(NS, WIDE, SESSION, taken.token, back=rejected))
+    for _ in range(COUNT // TAKE_MAX):
+        execute(MessageTake(NS, WIDE, SESSION, TAKE_MAX, [WIDE]))
     txn = small.node.keyspace.begin()
     for number in range(COUNT):
         txn.put(USER, b"k%05d" % number, b"%05d" % (-number % COUNT), LEASE)

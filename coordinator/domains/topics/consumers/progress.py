@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from coordinator.state.domain import ListableRecords, Records
     from coordinator_sdk.protocol.kv import KeyValue
 
-EXAMINED_MAX: Final = 1000
+EXAMINED_MAX: Final = 200
 """Most topics, and most messages of each queue, among which the oldest is looked for."""
 _QUEUES: Final = ("again", "later", "aside", "stray", "overflow", "parked")
 
@@ -83,7 +83,7 @@ def oldest_waiting(
 def _unread(
     view: Records, namespace: str, name: str, group: ConsumerGroupRecord
 ) -> Iterator[tuple[str, int, KeyValue]]:
-    limit = EXAMINED_MAX // 10 // max(1, len(group.patterns))
+    limit = EXAMINED_MAX // max(1, len(group.patterns))
     names = [
         topic
         for pattern in group.patterns
