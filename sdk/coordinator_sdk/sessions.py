@@ -344,8 +344,8 @@ class Sessions:
             for session in list(self._live_sessions.values())
             if session.alive and self._link.connected
         ]
-        for task in closing:  # Before waiting, because the wait may be cancelled.
-            task.add_done_callback(note_failure)
+        for request in closing:  # Before waiting, because the wait may be cancelled.
+            request.add_done_callback(note_failure)
         if openings or closing:
             _, late = await asyncio.wait([*openings, *closing], timeout=within)
             for unfinished in late:

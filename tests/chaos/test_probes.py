@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client, Instance
+from coordinator_sdk._base.arguments import to_seconds
 from coordinator_sdk.probes import Http
 from tests.support.processes import leader_of, running, start
 
@@ -48,7 +49,8 @@ async def test_the_next_leader_continues_the_probes(tmp_path: Path) -> None:
             second = await leader_of(cluster)
             second.kill()
             status[0] = b"200 OK"
-            while client.age < 3 * probe.every:  # With a leader it would have been noticed.
+            # With a leader it would have been noticed by then.
+            while client.age < 3 * to_seconds(probe.every, "every"):
                 assert [one.status for one in await stored()] == ["critical"]
             await start(first)
             await until_status("passing")

@@ -165,7 +165,7 @@ async def test_the_duty_of_rate_limits(rig, plant):
 
 async def test_a_planned_message(rig, plant, monkeypatch):
     """Messages behind a broken one are published, and it follows once it works."""
-    plant(planned, "_publish")
+    plant(planned, "_try_publish")
     for topic in ("bad", "good"):
         await rig.call(TopicPublish(NS, topic, b"x", delay_ms=1000))
     await rig.assert_reported("topics")
@@ -285,7 +285,7 @@ async def test_the_feed_of_subscriptions(rig, plant):
 
 async def test_the_feed_of_consumer_groups(rig, plant):
     """Another group of the same topic is still notified."""
-    plant(FollowedGroup, "_find")
+    plant(FollowedGroup, "_notify_by_pattern")
     async with contextlib.AsyncExitStack() as stack:
         _, working = [
             await stack.enter_async_context(rig.client.topics.consume("orders", group=group))

@@ -322,7 +322,8 @@ def test_planned_messages_keep_their_order_in_a_full_topic(machine: FakeMachine)
     assert [message.id for message in planned(machine)] == ["close", "open"]
     run_timer(machine, "overdue")
     assert payloads(machine) == "first open close"
-    assert planned(machine) == machine.scan(*records.overdue(NS, TOPIC)) == []
+    assert planned(machine) == []
+    assert machine.scan(*records.overdue(NS, TOPIC)) == []
     assert publish(machine, "open", id="open").sequence == 2
 
 
