@@ -8,6 +8,8 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
+from msgspec.structs import replace
+
 from ._base.arguments import (
     Bytes,
     Duration,
@@ -20,17 +22,26 @@ from ._base.arguments import (
 )
 from ._base.unused_warnings import warn_if_unused
 from ._base.work import check_function, check_workers, error_text
+from ._connection.calls import note_failure
 from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
 from ._parts.part import ClientPart
 from ._streaming.reader import Reader
 from ._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from ._workers.worker import Worker, grace_after
-from .errors import AnswerTimeout, ConnectFailed, ConnectionLost, NotHeld, OutcomeUnknown
+from .errors import (
+    AnswerTimeout,
+    ConnectFailed,
+    ConnectionLost,
+    NotHeld,
+    OutcomeUnknown,
+    Unavailable,
+)
 from .protocol.signals import (
     SignalSend,
     SignalsLost,
     TopicAnswer,
+    TopicDrain,
     TopicListen,
     TopicQuestion,
     TopicReply,
@@ -56,6 +67,8 @@ GRACE_SECONDS = 1.0
 
 This is shorter than for locks and jobs: an answer that comes after the timeout is of no use.
 """
+_RETRY_SECONDS = 0.2
+"""The pause before a request that has reached no server is sent again."""
 
 
 class SignalStream(ClientStream[TopicSignal]):
@@ -266,6 +279,17 @@ def _pass_on(
     Question(link, namespace, question, until)._pass_on()
 
 
+async def _contain_cancellation(call: Awaitable[Bytes | None]) -> Bytes | None:
+    """Await a handler; a cancellation from within it is its failure, and stops no server."""
+    try:
+        return await call
+    except asyncio.CancelledError as error:
+        task = asyncio.current_task()
+        if task is not None and task.cancelling():
+            raise
+        raise RuntimeError("the handler awaited something that was cancelled") from error
+
+
 class Questions(Reader[Question]):
     """An iterator over the requests for this process to answer; created by `Topics.serve`.
 
@@ -327,10 +351,26 @@ class Questions(Reader[Question]):
                 pass_on(*unread)
         if stream.wake is not None:
             stream.wake()
+        self._drain_stream()
         current = self._current
         if current is not None and not current.answered and not self._link.closed:
             # The program may have dropped it, and nobody waits for it beyond its deadline.
             self._link.loop.call_later(current.remaining, current._end_reader_slot)
+
+    def _drain_stream(self) -> None:
+        """Have the member send no more requests, and delay the stop until it has confirmed that.
+
+        Requests that are in transit when the stream ends would fail with `OutcomeUnknown`.
+        """
+        link, stream = self._link, self._stream
+        if not stream.id or stream.done() or not link.connected or link.is_elsewhere():
+            return
+        answer = link.call_once(
+            TopicDrain(self._namespace, self._pattern, stream.id), GRACE_SECONDS
+        )
+        slot = self._worker.begin(answer.cancel, is_here=False)
+        answer.add_done_callback(note_failure)  # Members before 0.6.0 lack the operation.
+        answer.add_done_callback(lambda _: slot.end())
 
     async def handle(
         self,
@@ -363,7 +403,7 @@ class Questions(Reader[Question]):
             self._worker.begin()
             try:
                 async with question:
-                    answer = await run_limited(function(question), limit)
+                    answer = await run_limited(_contain_cancellation(function(question)), limit)
                     if not question.answered:
                         await question.reply(b"" if answer is None else answer)
             except Exception as error:
@@ -462,7 +502,7 @@ class SignalCalls(ClientPart):
     ) -> TopicAnswer:
         """Send a request to a server of a topic, and wait for the answer.
 
-        One of the topic's servers gets the request, at most once: it is never resent.
+        One of the topic's servers gets the request, at most once.
 
         Args:
             topic: Name of the topic.
@@ -472,6 +512,7 @@ class SignalCalls(ClientPart):
 
         Raises:
             NotServed: The topic has no server; raised at once.
+            Unavailable: Until the timeout no server was found, and some member was out of reach.
             AnswerFailed: The server raised an error.
             AnswerTimeout: No answer came in time; the server may still be working on it.
             OutcomeUnknown: A connection broke, or the server has gone; the request may have been
@@ -486,11 +527,18 @@ class SignalCalls(ClientPart):
             to_milliseconds(timeout, "timeout"),
         )
         deadline = now() + timeout
-        try:
-            return await self._link.call_once(body, timeout + GRACE_SECONDS)
-        except ConnectionLost as error:
-            kind = OutcomeUnknown if now() < deadline else AnswerTimeout
-            raise kind(f"{error}; the request may have been handled") from error
+        while True:
+            try:
+                return await self._link.call_once(body, timeout + GRACE_SECONDS)
+            except ConnectionLost as error:
+                kind = OutcomeUnknown if now() < deadline else AnswerTimeout
+                raise kind(f"{error}; the request may have been handled") from error
+            except Unavailable:  # No server has seen it, so it is still handled at most once.
+                timeout = deadline - now() - _RETRY_SECONDS
+                if timeout < _RETRY_SECONDS:
+                    raise
+            await asyncio.sleep(_RETRY_SECONDS)
+            body = replace(body, timeout_ms=to_milliseconds(timeout, "timeout"))
 
     def serve(self, pattern: str, *, name: str = "", credit: int = CREDIT_ITEMS) -> Questions:
         """Answer the requests of topics, sharing them with the topics' other servers.

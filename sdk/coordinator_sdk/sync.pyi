@@ -3114,7 +3114,7 @@ class Topics:
     ) -> TopicAnswer:
         """Send a request to a server of a topic, and wait for the answer.
 
-        One of the topic's servers gets the request, at most once: it is never resent.
+        One of the topic's servers gets the request, at most once.
 
         Args:
             topic: Name of the topic.
@@ -3124,6 +3124,7 @@ class Topics:
 
         Raises:
             NotServed: The topic has no server; raised at once.
+            Unavailable: Until the timeout no server was found, and some member was out of reach.
             AnswerFailed: The server raised an error.
             AnswerTimeout: No answer came in time; the server may still be working on it.
             OutcomeUnknown: A connection broke, or the server has gone; the request may have been

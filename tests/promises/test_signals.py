@@ -63,6 +63,9 @@ class OwnLinks:
         self._links = links
         self._own = own
 
+    def is_stopped(self, member: int) -> bool:
+        return False
+
     def is_linked(self, member: int) -> bool:
         return self._links.lives[self._own, member] > 0
 

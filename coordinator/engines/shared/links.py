@@ -105,6 +105,10 @@ class LogLinks:
         """Return whether a replica has been heard from recently."""
         return member in self._heard_ms
 
+    def is_stopped(self, member: int) -> bool:
+        """Return whether a replica is silent; the log cannot tell that from having stopped."""
+        return not self.is_linked(member)
+
     def waiting_bytes(self, member: int) -> int:
         """Return the bytes that wait for a batch; the same for all recipients."""
         return self._waiting_bytes

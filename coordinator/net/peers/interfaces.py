@@ -148,6 +148,9 @@ class Links(Protocol):
     def is_linked(self, member: int) -> bool:
         """Whether the outgoing link is up."""
 
+    def is_stopped(self, member: int) -> bool:
+        """Whether a member counts as not running, as opposed to running out of reach."""
+
     def waiting_bytes(self, member: int) -> int:
         """Return the number of bytes in the write buffer of a member's link."""
 

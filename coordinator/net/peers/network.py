@@ -246,6 +246,11 @@ class StreamNetwork:
         """Whether the outgoing link is up."""
         return member in self._links
 
+    def is_stopped(self, member: int) -> bool:
+        """Whether the member's host refuses connections to its peer URLs."""
+        link = self._outgoing.get(member)
+        return link is not None and link.dialler.is_stopped
+
     def waiting_bytes(self, member: int) -> int:
         """Return the number of bytes in the write buffer of a member's link."""
         connection = self._links.get(member)

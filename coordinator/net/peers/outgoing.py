@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from coordinator.net.peers.dialling import ConnectionsRefused
 from coordinator.net.peers.errors import PeerRefused, PeerUnreachable
 from coordinator.net.peers.hello import problem_of_answer
 from coordinator.net.peers.interfaces import PeerHandler, PeerHello, Purpose
@@ -39,6 +40,13 @@ class MemberDialler:
         self.limits = dialler.limits
         self._dialler = dialler
         self._tries = 0
+        self._refusals = 0
+        """How many attempts in a row have found nothing listening."""
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the last attempt at each URL has found nothing listening."""
+        return self._refusals >= max(len(self.urls), 1)
 
     def hello(self, purpose: Purpose) -> PeerHello:
         """Make our hello to this member."""
@@ -58,7 +66,12 @@ class MemberDialler:
             raise PeerUnreachable(f"no address of member {self.member:x} is known")
         url = self.urls[self._tries % len(self.urls)]
         self._tries += 1
-        connection, answer = await self._dialler.dial(url, self.hello(purpose), on_frame)
+        try:
+            connection, answer = await self._dialler.dial(url, self.hello(purpose), on_frame)
+        except PeerUnreachable as error:
+            self._refusals = self._refusals + 1 if isinstance(error, ConnectionsRefused) else 0
+            raise
+        self._refusals = 0
         problem = answer.refusal or problem_of_answer(answer, self.member)
         if problem := problem or self.handler.admit(answer):
             connection.abort()

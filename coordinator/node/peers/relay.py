@@ -50,6 +50,10 @@ class Relay:
         """Whether there is a link to a member."""
         return self._network.is_linked(member)
 
+    def is_stopped(self, member: int) -> bool:
+        """Whether a member counts as not running, as opposed to running out of reach."""
+        return self._network.is_stopped(member)
+
     def send(self, members: Iterable[int], domain: str, data: bytes) -> int:
         """Send data to members; return for how many of them it was dropped."""
         frame = encode_frame(PeerFrame(relayed=[Relayed(domain, data)]))

@@ -56,6 +56,18 @@ class TopicServe(StreamRequest["TopicQuestion"], tag="topics.serve"):
     name: str = ""
 
 
+class TopicDrain(PassingRequest[None], tag="topics.drain"):
+    """Send no more requests to a `TopicServe` stream of this connection, but keep it open.
+
+    All requests of the stream arrive before the answer, so the server can settle each of them
+    before it ends the stream. ``namespace`` and ``pattern`` are those of the stream.
+    """
+
+    namespace: str
+    pattern: str
+    stream: int
+
+
 class TopicReply(PassingRequest[None], tag="topics.reply"):
     """Answer a request received from `TopicServe`; any member accepts the answer.
 

@@ -20,6 +20,7 @@ ONLY_WEB_SOCKET = {
     "ping",
     "stream.cancel",
     "stream.credit",
+    "topics.drain",
     "watch.progress",
 }
 """Operations that steer a connection; over HTTP there is nothing to steer."""

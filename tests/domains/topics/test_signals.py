@@ -291,7 +291,7 @@ def test_an_unresponsive_member_is_asked_last() -> None:
         def present(self) -> list[int]:
             return [1, 2]
 
-        def is_cut_off(self) -> bool:
+        def is_any_out_of_reach(self) -> bool:
             return False
 
         def ask(self, member: int, request: Any) -> bool:

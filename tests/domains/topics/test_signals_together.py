@@ -139,7 +139,7 @@ async def test_signals_and_requests_survive_a_lost_member(
     clients: Clients, cluster: Together
 ) -> None:
     """They continue without that member; a request in flight to it fails with an unknown
-    outcome. The member itself does not claim that a topic of the others has no server."""
+    outcome. Neither side claims that a topic served at the other has no server."""
     lost = cluster.follower()
     here, there = (clients[name] for name in NAMES if name != lost)
     stream = clients[lost].send_request(TopicServe(NS, "only"))
@@ -157,7 +157,7 @@ async def test_signals_and_requests_survive_a_lost_member(
         await until(lambda: not exchange_of(cluster.members[lost].node)._present)
         await until(lambda: asked in here.failures)
         assert type(here.failures[asked]) is OutcomeUnknown
-        assert isinstance(await ask(here, "only"), NotServed)
+        assert type(await ask(here, "only")) is Unavailable
         there.send_request(TopicServe(NS, "elsewhere"))
         assert type(await ask(clients[lost], "elsewhere")) is Unavailable
         async with httpx.AsyncClient(base_url=cluster.url(lost)) as http:
@@ -168,3 +168,13 @@ async def test_signals_and_requests_survive_a_lost_member(
     await all_linked(cluster)
     asked = here.send_request(TopicRequest(NS, "only"))
     await until(lambda: len(questions(clients[lost], stream)) == 2)
+
+
+async def test_a_request_that_a_full_link_drops_is_not_called_unserved(
+    clients: Clients, cluster: Together, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The member behind that link has not been asked."""
+    clients["b"].send_request(TopicServe(NS, "behind"))
+    links = cluster.members["a"].node.cluster.relay._network
+    monkeypatch.setattr(links, "waiting_bytes", lambda member: 1 << 30)
+    assert type(await ask(clients["a"], "behind")) is Unavailable

@@ -234,6 +234,11 @@ class MemoryNetwork:
         """See `PeerNetwork.is_linked`."""
         return member in self._outgoing
 
+    def is_stopped(self, member: int) -> bool:
+        """See `PeerNetwork.is_stopped`."""
+        reached = [self.switchboard.reach(self.place, url) for url in self._peers.get(member, ())]
+        return bool(reached) and all(is_open and target is None for is_open, target in reached)
+
     def waiting_bytes(self, member: int) -> int:
         """See `PeerNetwork.waiting_bytes`."""
         return 0

@@ -16,6 +16,9 @@ class Links:
         self.waiting = {int(member[1:]): size for member, size in waiting.items()}
         self.sent: list[tuple[int, list[Relayed]]] = []
 
+    def is_stopped(self, member: int) -> bool:
+        return False
+
     def is_linked(self, member: int) -> bool:
         return member in self.waiting
 

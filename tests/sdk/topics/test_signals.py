@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,9 +20,10 @@ from coordinator_sdk import (
     NotServed,
     OutcomeUnknown,
     Question,
+    Unavailable,
     sync,
 )
-from coordinator_sdk.testing import CoordinatorProcess, running
+from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess, running
 
 
 @pytest.fixture(scope="module")
@@ -234,3 +236,38 @@ def test_threads_signal_and_answer(member: CoordinatorProcess) -> None:
         serving.join()
         with pytest.raises(NotServed):
             client.topics.request("h", timeout=30)
+
+
+@pytest.mark.process
+@pytest.mark.timeout(120)
+async def test_not_served_waits_for_a_member_that_is_out_of_reach(tmp_path: Path) -> None:
+    """A silent member may have servers, so the request is retried; a stopped one has none."""
+    cluster = ClusterProcess(tmp_path, 3)
+    try:
+        await asyncio.to_thread(cluster.start)
+        leader = await asyncio.to_thread(cluster.leader)
+        silent = next(one for one in cluster.members if one is not leader)
+        async with Client(leader.url) as client:
+
+            async def until_unavailable() -> None:
+                while True:
+                    try:
+                        await client.topics.request("nobody", timeout=0.3)
+                    except (AnswerTimeout, OutcomeUnknown):
+                        continue  # The link to the member has not timed out yet.
+                    except Unavailable:
+                        return
+
+            with pytest.raises(NotServed):
+                await client.topics.request("nobody", timeout=100)
+            silent.pause()
+            await until_unavailable()
+            patient = asyncio.ensure_future(client.topics.request("nobody", timeout=100))
+            await until_unavailable()
+            await until_unavailable()
+            assert not patient.done()
+            await asyncio.to_thread(silent.kill)
+            with pytest.raises(NotServed):
+                await patient
+    finally:
+        await asyncio.to_thread(cluster.kill)

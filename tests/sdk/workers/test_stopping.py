@@ -17,7 +17,6 @@ from typing import Any, cast
 import pytest
 
 from coordinator_sdk import AnswerFailed, Client, ClientClosed, JobLost, NotServed, Question, sync
-from coordinator_sdk._blocking import unconnected
 from coordinator_sdk._workers.worker import TURN_SECONDS, Worker
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from coordinator_sdk.web import coordinated
@@ -75,6 +74,39 @@ async def test_closing_answers_what_is_begun(
         await closing
         [ended] = await asyncio.gather(serving, return_exceptions=True)
         assert ended is None if closed == "server" else isinstance(ended, ClientClosed)
+
+
+async def test_a_request_in_transit_goes_to_another_server(
+    new_client: NewClient, caller: Client
+) -> None:
+    """The member has chosen a server that closes before the request arrives."""
+    async with new_client() as other:
+        closing = await caller.topics.serve("work").open()
+        staying = await other.topics.serve("work").open()
+        asking = ask(caller)
+        await asyncio.sleep(0)  # The request is now queued, ahead of everything that close sends.
+        await closing.close()
+        reading = asyncio.ensure_future(anext(staying))
+        await asyncio.wait([asking, reading], return_when=asyncio.FIRST_COMPLETED)
+        assert not asking.done(), asking.exception()
+        await reading.result().reply("done")
+        assert (await asking).payload == b"done"
+
+
+async def test_a_cancellation_within_a_handler_fails_only_its_request(caller: Client) -> None:
+    async def answer(question: Question) -> str:
+        if not question.payload:
+            cancelled = asyncio.get_running_loop().create_future()
+            cancelled.cancel()
+            await cancelled
+        return "done"
+
+    async with caller.topics.serve("work") as questions:
+        serving = asyncio.ensure_future(questions.handle(answer))
+        with pytest.raises(AnswerFailed, match="cancelled"):
+            await ask(caller)
+        assert (await caller.topics.request("work", "next", timeout=NEVER)).payload == b"done"
+    await serving
 
 
 @pytest.mark.parametrize("end", ["grace", "cancelled"])
@@ -271,9 +303,8 @@ async def test_sigterm_is_handled_only_while_there_are_workers(caller: Client) -
 
 
 def test_a_client_with_a_handler_that_never_connects_warns(
-    member: CoordinatorProcess, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(unconnected, "WARN_AFTER_SECONDS", 0.01)
     client = sync.Client(member.url)
     client.topics.handler("work", group="work")(print)
     block_until("the warning", lambda: "is not connected, so they do not run" in caplog.text)

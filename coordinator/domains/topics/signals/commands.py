@@ -8,6 +8,7 @@ from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.state.permissions.rules import Rule, allowed
 from coordinator_sdk.protocol.signals import (
     SignalSend,
+    TopicDrain,
     TopicListen,
     TopicReply,
     TopicRequest,
@@ -19,5 +20,6 @@ QUERIES: dict[type[Any], Rule] = {
     TopicListen: allowed("topic:subscribe", on="pattern", prefix_of=pattern_prefix),
     TopicRequest: allowed("topic:publish", on="topic"),
     TopicServe: allowed("topic:subscribe", on="pattern", prefix_of=pattern_prefix),
+    TopicDrain: allowed("topic:subscribe", on="pattern", prefix_of=pattern_prefix),
     TopicReply: allowed("topic:subscribe", on="topic"),
 }

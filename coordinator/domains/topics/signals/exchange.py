@@ -158,15 +158,14 @@ class Exchange:
         """Return the members that can be asked now."""
         return [member for member in self._present if self._relay.is_linked(member)]
 
-    def is_cut_off(self) -> bool:
-        """Return whether some member cannot be asked while this one is out of touch with a leader.
-
-        A member that is in touch takes unreachable ones for stopped, as their clients move on.
-        """
-        reached = {self._own, *self.present()}
-        if reached.issuperset(self._node.machine.members):
+    def is_any_out_of_reach(self) -> bool:
+        """Return whether a member that cannot be asked may be running, and so may have servers."""
+        unreached = set(self._node.machine.members) - {self._own, *self.present()}
+        if not unreached:
             return False
-        return bool(self._cluster.leader_watch.leaderless_ms) or not self._cluster.reaches_leader()
+        if self._cluster.leader_watch.leaderless_ms or not self._cluster.reaches_leader():
+            return True  # To a member that is cut off, the others may all look stopped.
+        return not all(map(self._relay.is_stopped, unreached))
 
     def ask(self, member: int, request: PassedRequest) -> bool:
         """Forward a request to a member; False if there is no link to it."""
@@ -207,7 +206,7 @@ class Exchange:
     def _decline_unsent(self, member: int, items: list[Any]) -> None:
         for item in items:
             if isinstance(item, PassedRequest):
-                self.requests.declined(member, item.number, is_busy=False)
+                self.requests.unsent(member, item.number)
 
     # ------------------------------------------------------------- from other members
 

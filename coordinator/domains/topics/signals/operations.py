@@ -11,6 +11,7 @@ from coordinator.api.route import Route
 from coordinator.domains.topics.patterns import check_pattern
 from coordinator.domains.topics.publishing import check_publish
 from coordinator.domains.topics.signals.exchange import exchange_of
+from coordinator.domains.topics.signals.servers import QuestionServer
 from coordinator_sdk.errors import (
     AnswerFailed,
     AnswerTimeout,
@@ -21,6 +22,7 @@ from coordinator_sdk.errors import (
 from coordinator_sdk.protocol.signals import (
     SignalSend,
     TopicAnswer,
+    TopicDrain,
     TopicListen,
     TopicReply,
     TopicRequest,
@@ -104,6 +106,13 @@ def _open_stream(
     connection.answer(id, connection.node.keyspace.revision, None)
 
 
+def _serve_drain(connection: Connection, id: int, request: TopicDrain) -> None:
+    server = connection.streams.get(request.stream)
+    if isinstance(server, QuestionServer):
+        server.is_leaving = True
+    connection.answer(id, connection.node.keyspace.revision, None)
+
+
 def _serve_reply(connection: Connection, id: int, request: TopicReply) -> None:
     exchange_of(connection.node).reply(request)
     connection.answer(id, connection.node.keyspace.revision, None)
@@ -150,6 +159,7 @@ OPERATIONS: dict[type[Any], Operation] = {
             "Stream requests of every topic that matches a pattern, to answer them",
         ),
     ),
+    TopicDrain: Live(_serve_drain, check_pattern, at_once=True),
     TopicReply: Live(
         _serve_reply,
         _check_message,

@@ -2,9 +2,8 @@
 
 A request goes to one server of its topic, at this member or another. Which members have such
 servers is not known beforehand: each is asked, and one that has none is remembered for a moment.
-The caller gets "not served" only when every reachable member has declined, and this member is not
-cut off from the cluster. No request is sent to a second server unless the first one has returned it
-unread.
+The caller gets "not served" only when every other member has declined or is stopped. No request
+is sent to a second server unless the first one has returned it unread.
 """
 
 from __future__ import annotations
@@ -65,8 +64,8 @@ class Others(Protocol):
     def present(self) -> list[int]:
         """Return the members that can be asked now."""
 
-    def is_cut_off(self) -> bool:
-        """Return whether the cluster may be serving requests through members out of reach."""
+    def is_any_out_of_reach(self) -> bool:
+        """Return whether a member that cannot be asked may be running, and so may have servers."""
 
     def ask(self, member: int, request: PassedRequest) -> bool:
         """Forward a request to a member; False if it can't be sent."""
@@ -80,6 +79,7 @@ class _OpenRequest:
         at: The other member that has it; 0 if none has.
         tried: The members that were asked.
         is_busy: Whether the topic was found to have servers, all of them busy.
+        is_unsent: Whether the link to some member could not carry it.
     """
 
     caller: Asker
@@ -90,6 +90,7 @@ class _OpenRequest:
     at: int = 0
     tried: set[int] = field(default_factory=set)
     is_busy: bool = False
+    is_unsent: bool = False
 
 
 class Requests:
@@ -186,8 +187,8 @@ class Requests:
         topic = question.request.topic
         if question.is_busy:
             return "busy", Exhausted(f"all servers of {topic!r} are busy", limit="credit")
-        if self._others.is_cut_off():
-            text = f"this member is cut off from the cluster, and reaches no server of {topic!r}"
+        if question.is_unsent or self._others.is_any_out_of_reach():
+            text = f"no server of {topic!r} was found, but some members cannot be reached"
             return "unavailable", Unavailable(text)
         return "not_served", NotServed(f"nobody serves {topic!r}", topic=topic)
 
@@ -227,6 +228,13 @@ class Requests:
         if not is_busy:
             self._ask_last(member, question.request, DECLINED_SECONDS)
         self._dispatch(number)
+
+    def unsent(self, member: int, number: int) -> None:
+        """Handle a request that the link to a member has dropped: ask the next one."""
+        question = self._open.get(number)
+        if question is not None:
+            question.is_unsent = True
+            self.declined(member, number, is_busy=False)
 
     def _ask_last(self, member: int, request: TopicRequest, seconds: float) -> None:
         """For some time, ask a member last for requests of this topic."""

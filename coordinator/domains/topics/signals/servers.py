@@ -29,7 +29,7 @@ class QuestionServer:
     Attributes:
         pattern: The topics whose requests it takes.
         questions: The names of its unanswered questions, oldest first.
-        is_leaving: Whether it has returned a question unread, and so gets no more.
+        is_leaving: Whether it gets no more questions: it is draining, or has returned one unread.
     """
 
     __slots__ = ("_budget", "_servers", "id", "is_leaving", "outlet", "pattern", "questions")
