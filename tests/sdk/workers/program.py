@@ -79,7 +79,10 @@ def run_sync() -> None:
             sys.exit(os.WTERMSIG(status))
     if FORM == "handler":
         client.topics.handler("work", group="work")(work)
+    if FORM == "schedule":
+        client.schedules.every("@yearly", "work")(work)
     with client:
+        client.schedules.ready()
         client.locks.lock("held", ttl=600).acquire()
         questions = client.topics.serve("work").open() if FORM in ("sync", "fork") else None
         say(f"ready {os.getpid()}")
@@ -114,11 +117,42 @@ def run_uvicorn() -> None:
     uvicorn.run(Starlette(lifespan=lifespan), port=port, log_level="error")
 
 
+def run_gunicorn() -> None:
+    from gunicorn.app.base import BaseApplication  # type: ignore[import-untyped]
+
+    client = sync.Client(URL, namespace=NAMESPACE)
+
+    @client.schedules.every("@yearly", "work")
+    def work() -> None:
+        say("begun")
+        while not cast(Any, client)._inner._link.workers.is_stopping:
+            time.sleep(0.01)
+        say("finished")
+
+    def post_worker_init(_: object) -> None:
+        client.schedules.ready()
+        say(f"ready {os.getppid()}")
+
+    class Application(BaseApplication):  # type: ignore[misc]
+        def load_config(self) -> None:
+            self.cfg.set("bind", f"127.0.0.1:{free_port()}")
+            self.cfg.set("loglevel", "error")
+            self.cfg.set("control_socket_disable", True)
+            self.cfg.set("post_worker_init", post_worker_init)
+
+        def load(self) -> object:
+            return lambda environ, start_response: []
+
+    Application().run()
+
+
 if HANDLER == "before":
     signal.signal(signal.SIGTERM, exit_on_signal)
 if FORM == "async":
     asyncio.run(run_async())
 elif FORM == "uvicorn":
     run_uvicorn()
+elif FORM == "gunicorn":
+    run_gunicorn()
 else:
     run_sync()

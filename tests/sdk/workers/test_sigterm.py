@@ -33,6 +33,8 @@ PROGRAM = Path(__file__).with_name("program.py")
         ("sync", "before", 3),
         ("handler", "none", -signal.SIGTERM),
         ("job", "none", -signal.SIGTERM),
+        ("schedule", "none", -signal.SIGTERM),
+        ("gunicorn", "none", 0),
         ("uvicorn", "none", -signal.SIGTERM),
         ("fork", "none", signal.SIGTERM),
     ],
@@ -53,6 +55,8 @@ async def test_a_program_finishes_its_work(
             asking = None
             if form in ("handler", "uvicorn"):
                 await client.topics.publish("work", "x")
+            elif form in ("schedule", "gunicorn"):
+                await client.schedules.run("work")
             elif form != "job":
                 asking = asyncio.ensure_future(client.topics.request("work", timeout=60))
             assert await process.stdout.readline() == b"begun\n"
@@ -66,6 +70,8 @@ async def test_a_program_finishes_its_work(
         assert (process.returncode, set(out.split()), err) == (status, said, b"")
         if asking is not None:
             assert (await asking).payload == b"done"
+        elif form in ("schedule", "gunicorn"):
+            assert [run.state for run in (await client.schedules.get("work")).runs] == ["done"]
         elif form == "job":
             assert (await client.jobs.get("work")).state == "done"
         else:
