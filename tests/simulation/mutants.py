@@ -389,6 +389,7 @@ MUTANTS: dict[str, Mutant] = {
         model, "end_run", jobs.end_whichever_run_lives, profile=JOBS_FOR_ALL
     ),
     "run what is done": Mutant(model, "job_view", jobs.forget_what_is_done, profile=JOBS_FOR_ALL),
+    "outcome expires early": Mutant(EntryTxn, "set_timer", jobs.expire_early, profile=JOBS_FOR_ALL),
     # Groups.
     "arrivals count twice": Mutant(
         MemberTicket, "has_arrived", groups.count_every_arrival, profile=GROUPS_FOR_ALL

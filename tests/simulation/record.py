@@ -78,6 +78,7 @@ class Record:
         last_unaccounted: The last revision before the cluster accounted for every planned time.
         latch_waits: Who has waited for latches.
         acknowledged: Messages that members of consumer groups have acknowledged, or tried to.
+        forgotten_runs: The name and token of each job run that a client has asked to forget.
         violations: Broken promises found while it ran.
         altered: Members whose state has been altered, and is not the right one again.
         consensus: What the members' logs and leaders have been.
@@ -94,6 +95,7 @@ class Record:
     last_unaccounted: int = 0
     latch_waits: list[LatchWait] = field(default_factory=list)
     acknowledged: set[tuple[str, str, int]] = field(default_factory=set)
+    forgotten_runs: set[tuple[str, int]] = field(default_factory=set)
     violations: list[str] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     altered: dict[int, None] = field(default_factory=dict)

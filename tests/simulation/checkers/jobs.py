@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 
 NOTED = b"once/"
 """Below it lies the token of the run of a job that wrote last under its guard."""
+EXPIRY_SHARE = 0.5
+"""How much of its expiry a record must last at least; the members' clocks run at other speeds."""
 
 
 @dataclass
@@ -26,11 +29,15 @@ class _Job:
         token: That of the live run, 0 for none.
         last_token: That of the last run that began.
         is_done: Whether an outcome is kept.
+        kept_token: The token of the run whose outcome or error is kept.
+        kept_until: The time before which that record must not expire.
     """
 
     token: int = 0
     last_token: int = 0
     is_done: bool = False
+    kept_token: int = 0
+    kept_until: float = 0.0
 
 
 def check_jobs(record: Record) -> list[str]:
@@ -64,8 +71,15 @@ def check_jobs(record: Record) -> list[str]:
                         f"{before.get(name, 0)} was live, {job.token} is"
                     )
                 job.is_done = not run.error
+                job.kept_token = run.token
+                job.kept_until = (
+                    revision.at + EXPIRY_SHARE * (run.expire_after_ms or math.inf) / 1000
+                )
                 ended.add((name, run.token))
             else:
+                is_forgotten = (name, job.kept_token) in record.forgotten_runs
+                if not is_forgotten and revision.at < job.kept_until:
+                    found.append(f"revision {revision.number}: {name} has expired too early")
                 job.is_done = False
     for told in record.told:
         if type(told.body) is JobStart and told.result.token:

@@ -39,6 +39,7 @@ async def _ask(work: Workload, client: Client, session: Session) -> None:
         return
     if not answer.token:
         if answer.job.state == "done" and rng.random() < 0.5:
+            client.record.forgotten_runs.add((name, answer.job.last.token))
             await _quietly(client, JobForget("default", name, answer.job.last.token))
         await work.pause()
         return

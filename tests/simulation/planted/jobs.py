@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from coordinator.domains.jobs.model import RUNNERS
+from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotHeld
 from coordinator_sdk.protocol.jobs import PENDING
 
@@ -28,5 +29,15 @@ def forget_what_is_done(job_view: Any) -> Any:
         job = job_view(records, namespace, name)
         job.state = PENDING
         return job
+
+    return mutant
+
+
+def expire_early(set_timer: Any) -> Any:
+    """The outcome of a job expires after a hundredth of its time."""
+
+    def mutant(txn: Any, key: bytes, duration_ms: int) -> None:
+        is_job = systemkey.unpack(key)[1] == RUNNERS.domain
+        set_timer(txn, key, duration_ms // 100 if is_job else duration_ms)
 
     return mutant
