@@ -9,7 +9,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -54,7 +54,8 @@ class Lines:
 
     def _way_to(self, port: int):
         async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with suppress(OSError):
+            # Close also if the member refuses, or a dead member would look like a silent one.
+            with suppress(OSError), closing(writer):
                 await self._passable.wait()
                 inner_reader, inner_writer = await asyncio.open_connection("127.0.0.1", port)
                 await asyncio.gather(
