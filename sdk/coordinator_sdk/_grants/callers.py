@@ -9,6 +9,9 @@ as a generator does, and the thread then serves somebody else. The flow is there
 * in a pool of the standard library, the submitted call.
 * otherwise, the thread.
 
+Within one call or thread, `CallStack` separates the calls of any other pool. It is also the
+fallback if a known pool changes its internals.
+
 Context variables cannot tell these apart: the standard pools run all calls in one context, and
 AnyIO discards what a call sets. No pool has an API for its current call either, so it is read from
 the frame of the pool's worker. References to it are weak, because they would otherwise keep an
@@ -22,8 +25,10 @@ import contextlib
 import sys
 import threading
 import weakref
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
+
+from .call_stacks import CallStack
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -48,18 +53,20 @@ class ThreadCaller:
         flow: Identifies the flow.
         call: The future of the AnyIO call that it runs in, if any.
         task: The task that it runs in, if its thread has an event loop.
+        stack: Where it has called the client.
     """
 
     flow: object
     call: weakref.ref[asyncio.Future[Any]] | None = field(default=None, compare=False)
     task: weakref.ref[asyncio.Task[Any]] | None = field(default=None, compare=False)
+    stack: CallStack = field(default=CallStack((), may_be_pooled=False), compare=False)
 
 
 def current_caller() -> ThreadCaller:
     """Identify the code that is calling the synchronous client; runs in the calling thread."""
     call = _pool_call()
     if isinstance(call, asyncio.Future):
-        return _anyio_caller(call)
+        return replace(_anyio_caller(call), stack=CallStack.current())
     if call is None:
         # Unlike a thread's id, this object is not reused once the thread has ended.
         flow = vars(_thread).setdefault("flow", object())
@@ -69,18 +76,22 @@ def current_caller() -> ThreadCaller:
     task = None
     with contextlib.suppress(RuntimeError):  # No event loop runs in this thread.
         task = asyncio.current_task()
-    return ThreadCaller(flow, task=None if task is None else weakref.ref(task))
+    reference = None if task is None else weakref.ref(task)
+    return ThreadCaller(flow, task=reference, stack=CallStack.current())
 
 
 def waits_for(holder: object, caller: object) -> bool:
     """Return whether a holder cannot continue while an equal caller waits.
 
-    It can if it is a pool call that its task has abandoned, as that runs on in its own thread.
+    It can if it may be another call of a pool, or if it is a call that its task has abandoned, as
+    that runs on in its own thread.
     """
     if not isinstance(holder, ThreadCaller) or not isinstance(caller, ThreadCaller):
         return True
     if holder.call is caller.call:
-        return True
+        # A task that waits blocks all other tasks of its event loop.
+        are_tasks = holder.task is not None and caller.task is not None
+        return are_tasks or caller.stack.continues(holder.stack)
     calls = [each.call() for each in (holder, caller) if each.call is not None]
     return not any(call is not None and call.cancelled() for call in calls)
 

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import queue
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from multiprocessing.pool import ThreadPool
 from typing import Any
 
 import anyio.to_thread
+import greenlet  # type: ignore[import-untyped]
 import httpx
 import pytest
+from asgiref.sync import async_to_sync, sync_to_async
 from fastapi import Depends, FastAPI
 
-from coordinator_sdk import Client, WouldDeadlock, sync
+from coordinator_sdk import AcquireTimeout, Client, WouldDeadlock, sync
 from coordinator_sdk.testing import CoordinatorProcess
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
@@ -190,3 +193,102 @@ async def test_tasks_of_one_thread_do_not_share_a_blocking_lock(blocking: sync.C
         await enter()
         with pytest.raises(WouldDeadlock, match="another task of this thread"):
             await asyncio.create_task(enter())
+
+
+def run_in_own_pool(calls: list[Callable[[], object]]) -> None:
+    """Run calls in the one thread of a pool that the SDK does not know."""
+    waiting: queue.SimpleQueue[Callable[[], object]] = queue.SimpleQueue()
+
+    def work() -> None:
+        while not waiting.empty():
+            waiting.get()()
+
+    for call in calls:
+        waiting.put(call)
+    with ThreadPoolExecutor(1) as executor:
+        executor.submit(work).result()
+
+
+def run_in_asgiref(calls: list[Callable[[], object]]) -> None:
+    """Run calls in the main thread, as asgiref does below `async_to_sync`."""
+
+    async def serve() -> None:
+        for call in calls:
+            await asyncio.create_task(sync_to_async(call)())
+
+    async_to_sync(serve)()
+
+
+def run_in_greenlets(calls: list[Callable[[], object]]) -> None:
+    """Run each call in a greenlet of the main thread."""
+    for call in calls:
+        greenlet.greenlet(call).switch()
+
+
+@pytest.mark.parametrize("how", ["generator", "with", "acquire", "function", "stack"])
+@pytest.mark.parametrize("run", [run_in_own_pool, run_in_asgiref, run_in_greenlets])
+def test_calls_of_any_pool_are_separate_holders(
+    blocking: sync.Client, run: Callable[[list[Callable[[], object]]], None], how: str
+) -> None:
+    """The second call finds the lock taken, although it runs in the thread of the first."""
+    name = f"{run.__name__}-{how}"
+    first, second = (blocking.locks.lock(name, reentrant=True, timeout=0) for _ in range(2))
+
+    @contextmanager
+    def locked(lock: sync.Lock) -> Iterator[None]:
+        with lock:
+            yield
+
+    def call_of(lock: sync.Lock) -> Callable[[], object]:
+        calls: dict[str, Callable[[], object]] = {
+            "generator": locked(lock).__enter__,
+            "with": lock.__enter__,
+            "acquire": lock.acquire,
+            "function": lambda: lock.acquire(0),
+            "stack": lambda: ExitStack().enter_context(lock),
+        }
+        return calls[how]
+
+    calls = [call_of(first), call_of(second)]
+    with pytest.raises(AcquireTimeout):
+        run(calls)
+    assert (first.held, second.held) == (True, False)
+
+
+def test_one_piece_of_code_reenters_in_any_thread(blocking: sync.Client) -> None:
+    """Helpers, loops, decorators and generators are not mistaken for the calls of a pool."""
+
+    def lock() -> sync.Lock:
+        return blocking.locks.lock("own", reentrant=True, timeout=0)
+
+    def begin() -> sync.Lock:
+        return lock().acquire()
+
+    @lock()
+    def recurse(depth: int) -> None:
+        if depth:
+            recurse(depth - 1)
+
+    def resumed() -> Iterator[None]:
+        with lock():
+            yield
+            with lock():
+                yield
+
+    def work() -> None:
+        recurse(2)
+        outer = begin()
+        recurse(0)
+        outer.release()
+        with ExitStack() as stack:
+            for _ in range(2):
+                stack.enter_context(lock())
+        for _ in range(2):
+            outer.acquire()
+        for _ in range(2):
+            outer.release()
+        steps = resumed()
+        for step in (lambda: next(steps), lambda: list(steps)):
+            step()
+
+    run_in_own_pool([work])
