@@ -23,6 +23,7 @@ from .errors import (
     LockLost,
     NotApplied,
     NotHeld,
+    PermissionDenied,
     UnknownOperation,
     UpgradeNeeded,
     WouldDeadlock,
@@ -511,14 +512,21 @@ class Semaphore(_Acquirable):
     _cluster_limit = 0
     """The limit in force, if it was read for this request."""
 
+    async def _read_limit(self) -> int:
+        """Return the limit in force; 0 if the semaphore is neither resized nor in use."""
+        return (await self._link.call(SemaphoreGet(self._namespace, self.name))).limit
+
     async def _acquire(self, timeout: Duration | None = None, caller: object = None) -> None:
         self._creation_site, self._cluster_limit = None, 0
         held = [grant for grant in self._held_by(caller) if self._overlaps(grant)]
-        if timeout is None and self._timeout is None and self._is_blocked_by(held):
+        if self.permits > self.limit:  # Only a resize can allow this.
+            with contextlib.suppress(PermissionDenied):
+                self._cluster_limit = await self._read_limit()
+            check_permits(self._cluster_limit or self.limit, self.permits)
+        elif timeout is None and self._timeout is None and self._is_blocked_by(held):
             # The semaphore may have been resized, so the declared limit proves no deadlock.
             try:
-                info = await self._link.call(SemaphoreGet(self._namespace, self.name))
-                self._cluster_limit = info.limit
+                self._cluster_limit = await self._read_limit()
             except CoordinatorError:
                 self._cluster_limit = LIMIT_MAX  # Leave it to the cluster's deadlock detection.
         await super()._acquire(timeout, caller)
@@ -533,7 +541,7 @@ class Semaphore(_Acquirable):
             name=self.name,
             session=session,
             owner=self._owner,
-            limit=self.limit,
+            limit=self.limit if self.permits <= self.limit else self._cluster_limit,
             permits=self.permits,
             ticket=self._ticket,
             timeout_ms=timeout_ms,
@@ -689,7 +697,9 @@ class Locks(HandsOver[LockInfo]):
         Raises:
             InvalidRequest: ``limit`` or ``permits`` is out of range.
         """
-        check_permits(limit, permits)
+        check_permits(limit)
+        if not 1 <= permits <= LIMIT_MAX:  # The limit in force is checked when they are acquired.
+            check_permits(limit, permits)
         semaphore = Semaphore(self, name, timeout, ttl, owner, session)
         semaphore.limit, semaphore.permits, semaphore._reason = limit, permits, reason
         return warn_if_unused(semaphore)

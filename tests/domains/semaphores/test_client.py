@@ -74,7 +74,7 @@ async def test_a_different_limit_is_rejected_with_advice(client: Client) -> None
             LimitDiffers, match="has a limit of 4, not 8: use one number everywhere"
         ):
             await client.locks.semaphore("differs", limit=8).acquire()
-    for limit, permits in ((0, 1), (4, 0), (4, 5), (2_000_000, 1)):
+    for limit, permits in ((0, 1), (4, 0), (4, 2_000_000), (2_000_000, 1)):
         with pytest.raises(InvalidRequest, match=r"limit: must be|permits: must be"):
             client.locks.semaphore("differs", limit=limit, permits=permits)
 
@@ -130,6 +130,19 @@ async def test_after_a_resize_the_clusters_limit_decides_on_deadlocks(client: Cl
             for declared in (2, 9):
                 with pytest.raises(WouldDeadlock):
                     await client.locks.semaphore("nested", limit=declared).acquire()
+
+
+async def test_after_a_resize_the_clusters_limit_bounds_a_request(client: Client) -> None:
+    """A program can take more permits than its own limit, but only once there are that many."""
+    permits = client.locks.semaphore("grown", limit=2, permits=4)
+    with pytest.raises(InvalidRequest, match="which is 2, not 4"):
+        await permits.acquire()
+    await client.semaphores.resize("grown", 3)
+    with pytest.raises(InvalidRequest, match="which is 3, not 4"):
+        await permits.acquire()
+    await client.semaphores.resize("grown", 8)
+    async with permits:
+        assert (await client.semaphores.get("grown")).taken == 4
 
 
 async def test_a_resized_semaphore_can_be_removed(client: Client) -> None:
