@@ -66,7 +66,7 @@ def message_of(error: Exception, words: Sequence[str] = ()) -> str:
         return str(error).replace(error.details["field"], flag, 1)
     text = str(error) or type(error).__name__
     if isinstance(error, InvalidRequest):
-        field = str(error.details.get("field", ""))
+        field = str(error.details.get("argument") or error.details.get("field", ""))
         flag = "--" + field.replace(".", "-").replace("_", "-")
         is_given = any(word.partition("=")[0] == flag for word in words)
         if is_given and text.startswith(f"{field}: "):

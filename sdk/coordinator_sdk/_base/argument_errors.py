@@ -30,7 +30,7 @@ def name_argument(error: ErrorT) -> ErrorT:
         return error
     field = str(field)
     argument = _ARGUMENTS.get(field.removesuffix("_ms"), field.removesuffix("_ms"))
-    error.details["field"] = argument
+    error.details["argument"] = argument  # Programs compare "field", so it stays.
     if error.message.startswith(f"{field}: "):  # etcd's texts do not, and programs compare them.
         rule = _FIELD.sub(r"\1", error.message.removeprefix(f"{field}: "))
         if field.rpartition(".")[2] not in _INSTANTS:

@@ -230,13 +230,13 @@ async def test_a_resized_limit_can_be_removed(client: Client) -> None:
 
 
 async def test_errors_name_the_argument_in_seconds(client: Client) -> None:
-    """Whether the SDK or the server refuses a duration, its field in milliseconds is not named."""
+    """Whether the SDK or the server refuses a duration, the message names the argument."""
     expected = "^per: must be from 0.001 s to 86400 s, not 172800 s$"
     with pytest.raises(InvalidRequest, match=expected):
         client.limits.rate("long", 1, per=2 * DAY)
     with pytest.raises(InvalidRequest, match=expected) as refused:
         await client.limits.resize("long", 1, per=2 * DAY)
-    assert refused.value.details["field"] == "per"
+    assert refused.value.details == {"field": "per_ms", "argument": "per"}
 
 
 async def test_a_body_may_outlive_its_client(server: CoordinatorProcess) -> None:
