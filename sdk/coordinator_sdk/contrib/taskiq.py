@@ -8,6 +8,7 @@ Use it like any other broker::
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import signal
 from collections import deque
@@ -24,6 +25,7 @@ from ..errors import (
     CoordinatorError,
     Exhausted,
     InvalidRequest,
+    LeaseNotFound,
     MessageLost,
     PermissionDenied,
     RequestTooLarge,
@@ -42,6 +44,8 @@ _log = logging.getLogger("coordinator_sdk")
 ResultT = TypeVar("ResultT")
 
 DAY = 86_400.0
+_HOLD_CHECK_SECONDS = 10.0
+"""How often a sender makes sure that the group still exists, and holds the tasks."""
 
 
 def _is_taskiq_worker() -> bool:
@@ -161,7 +165,8 @@ class Broker(AsyncBroker):
         self._tries, self._ttl = tries, check_ttl(ttl)
         self._client = self.make_client()
         self._consumer: Consumer | None = None
-        self._is_group_set = False
+        self._hold_check_at = 0.0
+        self._has_warned = False
         self._deliveries = _Deliveries()
         self._background: set[asyncio.Task[None]] = set()
 
@@ -190,22 +195,34 @@ class Broker(AsyncBroker):
             await asyncio.wait(self._background)
 
     async def _hold_retention(self) -> None:
-        """Create the consumer group if necessary, and make it hold the tasks; done once.
+        """Create the consumer group if necessary, and make it hold the tasks.
+
+        This is repeated now and then, because the group can be removed, or lost in a restore.
 
         Raises:
             Exhausted: Too many groups of the namespace hold retention.
         """
-        if self._is_group_set:
+        if now() < self._hold_check_at:
             return
         try:
             await self._client.consumers.set(self.queue, self.queue, ack_within=DAY, hold=True)
         except PermissionDenied as error:
-            _log.warning(
-                "retention can remove waiting tasks of %r unless its group already holds them: %s",
-                self.queue,
-                error,
-            )
-        self._is_group_set = True
+            if not await self._is_held_already() and not self._has_warned:
+                self._has_warned = True
+                _log.warning(
+                    "retention can remove waiting tasks of %r unless its group holds them: %s",
+                    self.queue,
+                    error,
+                )
+        self._hold_check_at = now() + _HOLD_CHECK_SECONDS
+
+    async def _is_held_already(self) -> bool:
+        """Return whether the group is known to hold; create it, so that it counts any losses."""
+        try:
+            await self._client.consumers.set(self.queue, self.queue, ack_within=DAY)
+            return (await self._client.consumers.get(self.queue)).hold
+        except PermissionDenied:
+            return False
 
     async def kick(self, message: BrokerMessage) -> None:
         """Send a task; the label ``delay`` postpones it by that many seconds.
@@ -315,11 +332,14 @@ class ResultBackend(AsyncResultBackend[ResultT]):
         return None if stored is None else TaskProgress[Any].model_validate_json(stored.value)
 
     async def _store(self, key: str, value: str) -> None:
-        if now() >= self._lease_until:  # One lease serves all results of a period.
-            until = now() + self._keep
-            lease = await self._client.leases.grant(2 * self._keep, keepalive=False)
-            self._lease, self._lease_until = lease.id, until
-        await self._client.kv.put(key, value, lease=self._lease)
+        if now() < self._lease_until:  # One lease serves all results of a period.
+            with contextlib.suppress(LeaseNotFound):  # It was revoked, or lost in a restore.
+                await self._client.kv.put(key, value, lease=self._lease)
+                return
+        until = now() + self._keep
+        lease = await self._client.leases.grant(2 * self._keep, keepalive=False)
+        self._lease, self._lease_until = lease.id, until
+        await self._client.kv.put(key, value, lease=lease.id)
 
     async def is_result_ready(self, task_id: str) -> bool:
         """Return whether there is a result."""

@@ -15,9 +15,9 @@ from taskiq.api import run_receiver_task
 from taskiq.depends.progress_tracker import ProgressTracker
 from taskiq.exceptions import ResultGetError, SendTaskError
 
-from coordinator_sdk import Client, InvalidRequest, TopicFull
+from coordinator_sdk import Client, InvalidRequest, Password, TopicFull
 from coordinator_sdk.contrib.taskiq import Broker, ResultBackend
-from coordinator_sdk.testing import CoordinatorProcess
+from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.support.waiting import poll, until
 
 pytestmark = pytest.mark.process
@@ -255,3 +255,59 @@ async def test_a_missing_result_is_an_error() -> None:
             await backend.get_result("nobody")
     finally:
         await backend.shutdown()
+
+
+async def test_a_sender_restores_a_removed_group() -> None:
+    """Tasks are held again without a restart of the sender."""
+    async with started("removed", works=False) as sender, Client() as client:
+        send = sender.register_task(lambda: None, task_name="any")
+        await send.kiq()
+        await client.consumers.remove("removed")
+        sender._hold_check_at = 0
+        await send.kiq()
+        assert (await client.consumers.get("removed")).hold
+
+
+async def test_results_are_stored_after_their_lease_has_ended() -> None:
+    """A lease that was revoked, or lost in a restore, is replaced."""
+    async with started("revoked") as broker, Client() as client:
+        send = broker.register_task(lambda: 42, task_name="answer")
+        for _ in range(2):
+            task = await send.kiq()
+            assert (await task.wait_result(0.01, 30)).return_value == 42
+            stored = await client.kv.get(f"taskiq/results/{task.task_id}")
+            assert stored is not None
+            await client.leases.revoke(stored.lease)
+
+
+async def test_a_sender_that_may_not_hold_warns_only_while_nobody_does(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """It creates the group, which counts losses, and accepts an operator's hold in silence."""
+    password = "a password for tests"
+    with running() as member:
+
+        class Limited(Broker):
+            def make_client(self) -> Client:
+                return Client(member.url, auth=Password("web", password), connect_timeout=60)
+
+        async def is_warned() -> bool:
+            caplog.clear()
+            broker = Limited("shop")
+            await broker.startup()
+            await broker.register_task(lambda: None, task_name="any").kiq()
+            await broker.shutdown()
+            return "retention can remove" in caplog.text
+
+        async with Client(member.url) as setup:
+            await setup.auth.add_role("web")
+            await setup.auth.allow("web", "topic:publish", "default", "shop")
+            await setup.auth.allow("web", "topic:subscribe", "default", "shop")
+            await setup.auth.add_user("web", password)
+            await setup.auth.grant_role("web", "web")
+            await setup.auth.init(password)
+        async with Client(member.url, auth=Password("root", password), connect_timeout=60) as root:
+            assert await is_warned()
+            assert not (await root.consumers.get("shop")).hold
+            await root.consumers.set("shop", hold=True)
+            assert not await is_warned()
