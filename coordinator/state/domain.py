@@ -135,10 +135,12 @@ class PlainView(Protocol):
 
     Attributes:
         life: As in `DomainTxn`.
+        format: The cluster's format.
         clock_ms: The cluster's clock, the same for the whole batch.
     """
 
     life: int
+    format: int
     clock_ms: int
 
     def get(self, key: bytes) -> KeyValue | None:

@@ -142,10 +142,14 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     message = MessageRecord(
         txn.meta.clock_ms, cumulative, bytes_before, revision, command.payload, command.headers
     )
-    if txn.format >= 6 and txn.writes:
-        fields = (*msgspec.structs.astuple(message), txn.writes)
-        message = model.PlacedMessageRecord(*fields)
-    stored = txn.put(model.message_key(namespace, topic, sequence), model.encode(message))
+    position, removal = 0, None
+    if txn.format >= 6:
+        position, removal = txn.writes, model.removal_in(last)
+        deleted = pushed_out[: model.PUBLISH_TRIM_MAX]
+        if deleted and model.sequence_of(deleted[-1].key) >= record.first_sequence:
+            removal = model.removal_up_to(deleted[-1], txn.revision)
+    value = model.encode_message(message, position, removal)
+    stored = txn.put(model.message_key(namespace, topic, sequence), value)
     deferred.on_publish(txn, namespace, topic, stored, command.headers)
     if last is None:
         _start_aging(txn, namespace, topic, record)
@@ -259,7 +263,7 @@ def _new_topic(
     record = TopicRecord(retention, txn.meta.clock_ms)
     if old is not None:
         record.first_sequence, record.last_revision = old.first_sequence, old.last_revision
-        record.is_trimming, record.leaps = old.is_trimming, old.leaps
+        record.is_trimming, record.leaps, record.removal = old.is_trimming, old.leaps, old.removal
         txn.cancel_timer(model.timer_key("forget", namespace, topic))
     elif (floor := txn.get(model.floor_key(namespace))) is not None:
         record.first_sequence = model.decode_floor(floor.value) + 1
@@ -287,7 +291,12 @@ def _drop_up_to(
     last = model.last_message(txn, namespace, topic, record.first_sequence)
     if last is not None:
         end = model.sequence_of(last.key)
-        record.first_sequence = (end if sequence is None else min(sequence, end)) + 1
+        following = (end if sequence is None else min(sequence, end)) + 1
+        start, _ = model.messages(namespace, topic, record.first_sequence)
+        stop = model.message_key(namespace, topic, following)
+        if txn.format >= 6 and (dropped := txn.scan(start, stop, limit=1, reverse=True)):
+            record.removal = model.removal_up_to(dropped[0], txn.revision)
+        record.first_sequence = following
         if record.first_sequence > end:
             record.last_revision = last.mod_revision
     _trim(txn, namespace, topic, record)
@@ -432,7 +441,10 @@ def _trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> No
     for message in oldest[:slice_max][:over]:
         txn.delete(message.key)
     if over:
-        gone = model.sequence_of(oldest[min(over, slice_max) - 1].key)
+        last_deleted = oldest[min(over, slice_max) - 1]
+        gone = model.sequence_of(last_deleted.key)
+        if txn.format >= 6 and gone >= record.first_sequence:
+            record.removal = model.removal_up_to(last_deleted, txn.revision)
         record.first_sequence = max(record.first_sequence, gone + 1)
         if newest is not None and gone == last:
             record.last_revision = newest.mod_revision

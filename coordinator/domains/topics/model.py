@@ -21,6 +21,9 @@ Invariants:
   message, so a reader can tell whether messages after some revision are gone.
 - Each message stores the total bytes of all messages up to and including itself, so the
   retained size is the difference of two records.
+- From format 6, the latest removal of messages is recorded, so a reader can tell whether any were
+  removed after some revision. A publish records it in its message, and later messages inherit it,
+  which saves a write of the topic. Any other removal is recorded in the topic.
 """
 
 from __future__ import annotations
@@ -54,6 +57,18 @@ SLICE_PAUSE_MS = 5
 """Pause between two entries of a deletion that is done in slices."""
 
 
+class Removal(Struct, array_like=True, frozen=True, gc=False):
+    """A removal of a topic's oldest messages.
+
+    Attributes:
+        revision: The revision that removed them.
+        published_ms: When the newest of them was published, by the cluster's clock.
+    """
+
+    revision: int
+    published_ms: int
+
+
 class TopicRecord(Struct, array_like=True):
     """A topic.
 
@@ -69,6 +84,7 @@ class TopicRecord(Struct, array_like=True):
             group holds them and they are not the newest.
         leaps: Pairs of consecutive sequences with a gap between them, caused by a restore.
         origin: Its very first sequence; 1 if it was created before format 6.
+        removal: The latest removal other than by a publish, from format 6.
     """
 
     retention: Retention
@@ -81,6 +97,7 @@ class TopicRecord(Struct, array_like=True):
     leaps: list[tuple[int, int]] = []
     aged: int = 0
     origin: int = 1
+    removal: Removal | None = None
 
     def is_dormant(self, last: int) -> bool:
         """Return whether the age timer has stopped, because the message ``last`` has expired."""
@@ -132,12 +149,19 @@ class PlacedMessageRecord(MessageRecord):
     position: int
 
 
+class _MessageAfterRemoval(PlacedMessageRecord):
+    """A stored message of a topic in which a publish has pushed out messages, from format 6."""
+
+    removal: Removal
+
+
 class _Placed(MessageHead):
-    """A message of which only the position is needed."""
+    """A message of which only the fields after the headers are needed."""
 
     payload: msgspec.Raw
     headers: msgspec.Raw
     position: int = 0
+    removal: Removal | None = None
 
 
 encode = msgspec.msgpack.Encoder().encode
@@ -221,6 +245,36 @@ def sequence_of(key: bytes) -> int:
 def place_of(message: KeyValue) -> tuple[int, int]:
     """Return what sorts the messages of all topics in the order of publishing."""
     return message.mod_revision, _decode_placed(message.value).position
+
+
+def encode_message(message: MessageRecord, position: int, removal: Removal | None) -> bytes:
+    """Encode a message with those fields of format 6 that it needs."""
+    if removal is not None:
+        fields = (*msgspec.structs.astuple(message), position, removal)
+        return encode(_MessageAfterRemoval(*fields))
+    if position:
+        fields = (*msgspec.structs.astuple(message), position)
+        return encode(PlacedMessageRecord(*fields))
+    return encode(message)
+
+
+def removal_up_to(message: KeyValue, revision: int) -> Removal:
+    """Describe the removal, at a revision, of a message and all before it."""
+    return Removal(revision, decode_head(message.value).timestamp_ms)
+
+
+def removal_in(message: KeyValue | None) -> Removal | None:
+    """Return the latest removal by a publish, up to and including that of this message."""
+    return None if message is None else _decode_placed(message.value).removal
+
+
+def latest_removal(
+    records: TopicRecords, namespace: str, topic: str, record: TopicRecord
+) -> Removal | None:
+    """Return the latest removal of a topic's messages; None if there was none in format 6."""
+    last = last_message(records, namespace, topic, record.first_sequence)
+    removals = [each for each in (record.removal, removal_in(last)) if each is not None]
+    return max(removals, key=lambda each: each.revision, default=None)
 
 
 def topic_of(key: bytes) -> str:

@@ -34,6 +34,7 @@ class TopicEnd:
         sequence: The sequence of the last message.
         revision: The revision of the last message.
         cumulative: The bytes of all messages up to the last one.
+        removal: The latest removal by a publish, which the next message records.
         sequence_max: The highest sequence that pushes nothing out; -1 if the fast path can't be
             used.
         cumulative_max: The highest ``cumulative`` that pushes nothing out.
@@ -45,6 +46,7 @@ class TopicEnd:
         self.prefix, _ = model.messages(namespace, topic)
         self.sequence = self.revision = self.cumulative = 0
         self.sequence_max, self.cumulative_max = -1, 0
+        self.removal: model.Removal | None = None
         self.caught_up = caught_up_groups(view, namespace, topic)
         stored = view.get(model.topic_key(namespace, topic))
         if stored is None or must_defer(view, namespace, topic):
@@ -57,6 +59,7 @@ class TopicEnd:
         self._oldest: list[KeyValue] = self._read_oldest(0, 1)
         self.sequence, self.revision = model.sequence_of(last.key), last.mod_revision
         self.cumulative = model.decode_head(last.value).cumulative
+        self.removal = model.removal_in(last)
         if self._record.is_dormant(self.sequence):
             return
         if model.sequence_of(self._oldest[0].key) >= first and self.sequence + 1 >= view.life:
@@ -76,13 +79,13 @@ class TopicEnd:
         if retention.max_bytes:
             self.cumulative_max = model.decode_head(oldest.value).bytes_before + retention.max_bytes
 
-    def push_out(self, sequence: int, cumulative: int) -> list[bytes] | None:
-        """Return the keys of the messages that a new one pushes out.
+    def push_out(self, sequence: int, cumulative: int) -> list[KeyValue] | None:
+        """Return the messages that a new one pushes out.
 
         Returns:
             None if they are too many, were published in this batch, or may be held by a group.
         """
-        pushed_out: list[bytes] = []
+        pushed_out: list[KeyValue] = []
         if self.sequence_max < 0 or is_anything_held(self._view, self._namespace):
             return None
         while sequence > self.sequence_max or cumulative > self.cumulative_max:
@@ -91,7 +94,7 @@ class TopicEnd:
                 self._oldest += self._read_oldest(following, OLDEST_READ)
             if len(self._oldest) == 1 or len(pushed_out) == model.PUBLISH_TRIM_MAX:
                 return None
-            pushed_out.append(self._oldest.pop(0).key)
+            pushed_out.append(self._oldest.pop(0))
             self._set_limits()
         return pushed_out
 
@@ -118,13 +121,15 @@ def plain_publishes(view: PlainView) -> PlainWriter:
             surplus = end.push_out(sequence, cumulative)
             if surplus is None:
                 return None
-            pushed_out = surplus
+            pushed_out = [old.key for old in surplus]
+            if view.format >= 6:
+                end.removal = model.removal_up_to(surplus[-1], revision)
         message = MessageRecord(clock_ms, cumulative, before, end.revision, payload, headers)
         end.sequence, end.cumulative, end.revision = sequence, cumulative, revision
         key, result = (
             end.prefix + systemkey.number(sequence),
             TopicPublishResult(revision, sequence),
         )
-        return key, model.encode(message), result, pushed_out
+        return key, model.encode_message(message, 0, end.removal), result, pushed_out
 
     return write

@@ -87,6 +87,8 @@ class Replay:
         """For a start with whatever is retained: the revision at which the subscription began."""
         if request.start in (EARLIEST, TIME):
             self._retained_at = request.ready_revision or (0 if request.seen_revision else revision)
+        self._is_resumed = bool(self._retained_at and request.ready_revision)
+        self._since_ms = request.position if request.start == TIME else 0
         self._position_min = self._after if request.start == SEQUENCE else 0
         """The lowest start for a topic that is not in `positions` yet."""
         self._may_have_filtered = request.seen_revision > 0
@@ -245,7 +247,9 @@ class Replay:
         else:
             sequence = model.sequence_of(first.key)
             revision_before = model.decode_head(first.value).revision_before
-        predates_start = revision_before <= self._retained_at
+        predates_start = revision_before <= self._retained_at and not (
+            revision_before and self._has_missed_removal(records, topic, record)
+        )
         if self._start in (EARLIEST, TIME) and self._retained_at and not predates_start:
             return sequence - 1, TopicGap(topic, sequence, 0)
         if self._start == EARLIEST:
@@ -268,6 +272,22 @@ class Replay:
         if first is None or first.mod_revision > self._after:
             return sequence - 1, None
         return selection.last_up_to(records, self._namespace, topic, sequence, self._after), None
+
+    def _has_missed_removal(
+        self, records: PublishedRecords, topic: str, record: TopicRecord
+    ) -> bool:
+        """Return whether wanted messages were removed since a resumed subscription first began.
+
+        A new subscription is exempt, or it could rarely start on a topic that is full and busy.
+        """
+        if not self._is_resumed:
+            return False
+        removal = model.latest_removal(records, self._namespace, topic, record)
+        return (
+            removal is not None
+            and removal.revision > self._retained_at
+            and removal.published_ms >= self._since_ms
+        )
 
     def _skip_filtered(
         self, records: PublishedRecords, topic: str, record: TopicRecord, position: int

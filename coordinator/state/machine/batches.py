@@ -45,15 +45,16 @@ class BeforeBatch:
 
     Attributes:
         life: The revision at which a restored cluster began; 0 if it was never restored.
+        format: The cluster's format.
         clock_ms: The cluster's clock, the same for the whole batch.
     """
 
-    __slots__ = ("_store", "clock_ms", "get", "life")
+    __slots__ = ("_store", "clock_ms", "format", "get", "life")
 
     def __init__(self, machine: Machine, store: Space) -> None:
         self._store = store
         self.get: Callable[[bytes], KeyValue | None] = store.live.get
-        self.life, self.clock_ms = machine.life, machine.clock_ms
+        self.life, self.format, self.clock_ms = machine.life, machine.format, machine.clock_ms
 
     def scan(
         self, start: bytes, end: bytes, limit: int = 1, reverse: bool = False

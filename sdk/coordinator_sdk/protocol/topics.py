@@ -92,8 +92,8 @@ class TopicSubscribe(StreamRequest["TopicItem"], tag="topics.subscribe"):
 
     Two more fields serve a subscription that resumes. ``seen_revision`` is the revision up to which
     it has received all matching messages, so ``after`` need not list every topic.
-    ``ready_revision`` is the revision of its first ``ready`` item: the removal of a message
-    published after it is always reported.
+    ``ready_revision`` is the revision of its first ``ready`` item: the removal of an unsent
+    message after that revision is reported.
     """
 
     namespace: str

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import AsyncIterator, Iterator
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+from typing import Any
 
 import httpx
 import pytest
 
 from coordinator_sdk import Client, Subscription, TopicTruncated, sync
 from coordinator_sdk._streaming.messages import BUFFER_BYTES_MAX
-from coordinator_sdk.errors import ConnectionLost
+from coordinator_sdk.errors import ConnectionLost, InvalidRequest
 from coordinator_sdk.protocol.topics import Retention
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.support.waiting import block_until, poll, until
@@ -38,6 +39,11 @@ async def client(
 
 def buffered_bytes(subscription: Subscription) -> int:
     return sum(len(message.payload) for message in subscription._stream.items)
+
+
+async def read_while(subscription: Subscription, topic: str) -> None:
+    async for message in subscription:
+        assert message.topic == topic
 
 
 async def test_positions_count_what_the_program_has_read(client: Client) -> None:
@@ -87,6 +93,76 @@ async def test_a_subscription_to_many_topics_survives_a_reconnect(client: Client
         client._link._socket.abort(ConnectionLost("by a test"))
         await client.topics.publish("next", "x")
         assert ((await anext(messages)).topic, messages.resumes) == ("next", 1)
+
+
+@pytest.mark.parametrize("start", ["earliest", "since"])
+@pytest.mark.parametrize("removal", ["publish", "batch", "limit", "delete", "none"])
+async def test_a_reconnect_reports_what_an_unread_topic_lost(
+    member: CoordinatorProcess, removal: str, start: str
+) -> None:
+    """Removals after the start are a gap, and those before it are not."""
+    with sync.Client(member.url, namespace=f"unread-{removal}-{start}") as other:
+        async with Client(member.url, namespace=f"unread-{removal}-{start}") as client:
+            topics = other.topics
+            topics.publish_many([("a", "x")] * 10)
+            topics.create("b", max_messages=3)
+            for _ in range(5):
+                topics.publish("b", "x")
+            options: dict[str, Any] = (
+                {"since": timedelta(hours=1)} if start == "since" else {"start": start}
+            )
+            async with client.topics.subscribe(">", credit=2, **options) as messages:
+                await anext(messages)
+                assert client._link._socket is not None
+                client._link._socket.abort(ConnectionLost("by a test"))
+                # The synchronous calls block the loop, so the client reconnects only after them.
+                if removal == "publish":
+                    topics.publish("b", "x")
+                elif removal == "batch":
+                    topics.publish_many([("b", "x")])
+                elif removal == "limit":
+                    topics.create("b", max_messages=2)
+                elif removal == "delete":
+                    topics.delete("b")
+                if removal != "delete":
+                    topics.create("b", max_messages=100)
+                    topics.publish("b", "removes nothing")
+                if removal == "none":
+                    received = [await anext(messages) for _ in range(13)]
+                    assert [m.sequence for m in received if m.topic == "b"] == [3, 4, 5, 6]
+                    return
+                with pytest.raises(TopicTruncated, match="'b'"):
+                    await read_while(messages, "a")
+
+
+async def test_a_removal_of_messages_before_since_is_no_gap(
+    member: CoordinatorProcess, client: Client
+) -> None:
+    """The subscription never wanted them."""
+    await client.topics.create("a", max_messages=1)
+    await client.topics.publish("a", "old")
+    async with client.topics.subscribe("a", start="earliest") as messages:
+        old = await anext(messages)
+    since = datetime.fromtimestamp((old.timestamp_ms + 1.5) / 1000, UTC)
+
+    async def has_clock_passed() -> bool:
+        await client.topics.publish("clock", "x")
+        async with client.topics.subscribe("clock", start="last") as ticks:
+            return (await anext(ticks)).timestamp_ms > old.timestamp_ms + 2
+
+    await poll(has_clock_passed)
+    with sync.Client(member.url, namespace=client.namespace) as other:
+        async with client.topics.subscribe("a", since=since) as messages:
+            assert client._link._socket is not None
+            client._link._socket.abort(ConnectionLost("by a test"))
+            other.topics.publish("a", "new")
+            assert (await anext(messages)).payload == b"new"
+
+
+async def test_a_request_says_why_it_cannot_try_once(client: Client) -> None:
+    """``timeout=0`` is refused with the reason."""
+    with pytest.raises(InvalidRequest, match="its answer takes time"):
+        await client.topics.request("a", timeout=0)
 
 
 async def test_the_buffer_is_bounded_in_bytes(client: Client) -> None:
