@@ -27,6 +27,7 @@ class State(Protocol):
     auth: AuthStore
     keyspace: Keyspace
     clock_ms: int
+    format: int
 
     @property
     def rules(self) -> Mapping[type[Any], Rule]:
@@ -91,7 +92,7 @@ def authorize(state: State, sender: Sender, request: Any, clock_ms: int) -> Requ
         return None
     rights = rights_of(state.auth, sender.actor, sender.auth_revision, sender.scope, clock_ms)
     scope = restriction_of(sender.scope)
-    requester = Requester(sender.actor, scope, rights, state.auth, state.keyspace)
+    requester = Requester(sender.actor, scope, rights, state.auth, state.keyspace, state.format)
     if not rule.allows(requester, request):
         raise PermissionDenied(PERMISSION_DENIED)  # Reveals nothing about what exists.
     return requester

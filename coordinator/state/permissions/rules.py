@@ -31,6 +31,7 @@ class Requester(NamedTuple):
         rights: What it may do.
         auth: Users and roles.
         keyspace: The published state.
+        format: The cluster's format; a rule may allow more only from a new format on.
     """
 
     actor: str
@@ -38,6 +39,7 @@ class Requester(NamedTuple):
     rights: Rights
     auth: AuthStore
     keyspace: Keyspace
+    format: int = 1
 
     def get(self, key: bytes) -> KeyValue | None:
         """Read one system record."""

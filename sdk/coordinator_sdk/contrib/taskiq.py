@@ -205,7 +205,10 @@ class Broker(AsyncBroker):
         if now() < self._hold_check_at:
             return
         try:
-            await self._client.consumers.set(self.queue, self.queue, ack_within=DAY, hold=True)
+            try:
+                await self._client.consumers.set(self.queue, self.queue, ack_within=DAY, hold=True)
+            except PermissionDenied:  # A publisher may not change the timeout of an existing group.
+                await self._client.consumers.set(self.queue, self.queue, hold=True)
         except PermissionDenied as error:
             if not await self._is_held_already() and not self._has_warned:
                 self._has_warned = True

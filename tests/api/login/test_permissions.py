@@ -15,7 +15,7 @@ from coordinator.api.login.authorization import authorize, require_root
 from coordinator.api.monitoring.domain_events import EventDescription
 from coordinator.domains import apis
 from coordinator.state.permissions.commands import explain_useless
-from coordinator.state.permissions.rights import Rights
+from coordinator.state.permissions.rights import Rights, rights_of
 from coordinator.state.permissions.rules import Requester
 from coordinator_sdk.errors import CoordinatorError, PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import REQUESTS, auth
@@ -254,6 +254,19 @@ async def test_a_session_is_kept_alive_by_its_user(member: Running) -> None:
     assert (await ask(member, "ka", LeaseKeepAlive([610]))).ttls_ms == [60_000]
     with pytest.raises(PermissionDenied):
         await ask(member, "kb", LeaseKeepAlive([610]))
+
+
+async def test_a_publisher_may_hold_its_queue_only_from_format_6(member: Running) -> None:
+    """Members of earlier formats refuse it, and all members must agree."""
+    await allow(member, "sender", DomainPermission("topic:publish", "default", "queue"))
+    machine = member.node.machine
+    rights = rights_of(machine.auth, "sender", machine.auth.revision, "", machine.clock_ms)
+    request = ConsumerGroupSet("default", "queue", "queue", hold=True)
+    allows = machine.rules[ConsumerGroupSet].allows
+    assert allows is not None
+    for format in (5, 6):
+        requester = Requester("sender", "", rights, machine.auth, machine.keyspace, format)
+        assert allows(requester, request) == (format == 6)
 
 
 async def test_holding_retention_needs_more_than_subscribe(member: Running) -> None:

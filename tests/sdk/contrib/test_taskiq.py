@@ -15,7 +15,7 @@ from taskiq.api import run_receiver_task
 from taskiq.depends.progress_tracker import ProgressTracker
 from taskiq.exceptions import ResultGetError, SendTaskError
 
-from coordinator_sdk import Client, InvalidRequest, Password, TopicFull
+from coordinator_sdk import Client, InvalidRequest, Password, PermissionDenied, TopicFull
 from coordinator_sdk.contrib.taskiq import Broker, ResultBackend
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.support.waiting import poll, until
@@ -280,34 +280,51 @@ async def test_results_are_stored_after_their_lease_has_ended() -> None:
             await client.leases.revoke(stored.lease)
 
 
-async def test_a_sender_that_may_not_hold_warns_only_while_nobody_does(
+async def test_a_sender_that_may_only_publish_holds_its_tasks(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """It creates the group, which counts losses, and accepts an operator's hold in silence."""
+    """A full topic refuses its tasks. It can change nothing else, and warns if it cannot hold."""
     password = "a password for tests"
     with running() as member:
 
+        def connect(user: str) -> Client:
+            return Client(member.url, auth=Password(user, password), connect_timeout=60)
+
         class Limited(Broker):
             def make_client(self) -> Client:
-                return Client(member.url, auth=Password("web", password), connect_timeout=60)
+                return connect("web")
 
-        async def is_warned() -> bool:
+        async def is_warned(queue: str) -> bool:
             caplog.clear()
-            broker = Limited("shop")
+            broker = Limited(queue)
             await broker.startup()
-            await broker.register_task(lambda: None, task_name="any").kiq()
-            await broker.shutdown()
+            try:
+                await broker.register_task(lambda: None, task_name="any").kiq()
+            finally:
+                await broker.shutdown()
             return "retention can remove" in caplog.text
 
         async with Client(member.url) as setup:
+            await setup.topics.create("shop", max_messages=1)
+            await setup.consumers.set("shared", "other")
             await setup.auth.add_role("web")
-            await setup.auth.allow("web", "topic:publish", "default", "shop")
-            await setup.auth.allow("web", "topic:subscribe", "default", "shop")
+            for topic in ("shop", "shared"):
+                await setup.auth.allow("web", "topic:publish", "default", topic)
             await setup.auth.add_user("web", password)
             await setup.auth.grant_role("web", "web")
             await setup.auth.init(password)
-        async with Client(member.url, auth=Password("root", password), connect_timeout=60) as root:
-            assert await is_warned()
-            assert not (await root.consumers.get("shop")).hold
-            await root.consumers.set("shop", hold=True)
-            assert not await is_warned()
+        assert not await is_warned("shop")
+        with pytest.raises(SendTaskError) as refused:
+            await is_warned("shop")
+        assert isinstance(refused.value.__cause__, TopicFull)
+        assert await is_warned("shared")
+        async with connect("web") as web:
+            for change in (
+                lambda: web.consumers.set("shop", "shop", hold=False),
+                lambda: web.consumers.set("shop", "shop", hold=True, tries=1),
+                lambda: web.consumers.set("shop", "shop", hold=True, ack_within=1),
+                lambda: web.consumers.set("second", "shop", hold=True),
+                lambda: web.consumers.set("foreign", "foreign", hold=True),
+            ):
+                with pytest.raises(PermissionDenied):
+                    await change()

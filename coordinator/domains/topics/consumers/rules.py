@@ -12,6 +12,7 @@ from coordinator_sdk.protocol.consumers import (
     ConsumerGroupFollow,
     ConsumerGroupGet,
     ConsumerGroupList,
+    ConsumerGroupSet,
     ConsumerPositionList,
     DeadLetterList,
     InFlightList,
@@ -19,7 +20,7 @@ from coordinator_sdk.protocol.consumers import (
 )
 
 if TYPE_CHECKING:
-    from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessageComplete
+    from coordinator_sdk.protocol.consumers import MessageComplete
 
 
 def _group(requester: Requester, namespace: str, name: str) -> records.ConsumerGroupRecord | None:
@@ -82,6 +83,8 @@ def _may_set(requester: Requester, request: ConsumerGroupSet) -> bool:
     Holding retention affects publishers, so to hold more it also needs ``topic:operate``.
     """
     group = _group(requester, request.namespace, request.name)
+    if requester.format >= 6 and _is_publishers_hold(requester, request, group):
+        return True
     own = [request.pattern] if request.pattern else []
     known = [] if group is None else records.patterns_of(group)
     active = [] if group is None else records.active_patterns(group)
@@ -102,6 +105,27 @@ def _may_set(requester: Requester, request: ConsumerGroupSet) -> bool:
     elif not request.hold:
         held = []
     return all(_may(requester, "topic:operate", request.namespace, each) for each in held)
+
+
+def _is_publishers_hold(
+    requester: Requester, request: ConsumerGroupSet, group: records.ConsumerGroupRecord | None
+) -> bool:
+    """Return whether a publisher only asks that the group named after its topic holds that topic.
+
+    This is how the sender of a work queue protects its messages. It gains little power over other
+    publishers, because it could already push their messages out. It may choose the
+    acknowledgement timeout of a new group, so that long tasks are not redelivered.
+    """
+    topic = request.name
+    expected = ConsumerGroupSet(request.namespace, topic, topic, hold=True)
+    if group is None or group.ack_within_ms == request.ack_within_ms:
+        expected.ack_within_ms = request.ack_within_ms
+    return (
+        request == expected
+        and pattern_prefix(topic) is None
+        and (group is None or records.patterns_of(group) == [topic])
+        and requester.rights.may("topic:publish", request.namespace, topic)
+    )
 
 
 def _only_joins(request: ConsumerGroupSet, group: records.ConsumerGroupRecord) -> bool:
@@ -159,7 +183,11 @@ READ: Final = Rule(_ALL_TOPICS, _may_read)
 TAKE: Final = Rule(_OWN_TOPICS, _may_take)
 CONSUME: Final = Rule(_OWN_TOPICS, _may_consume)
 OPERATE: Final = Rule("`topic:operate` on all topics of the group", _may_operate)
-SET: Final = Rule("as for the group; `topic:operate`, too, to hold retention", _may_set)
+SET: Final = Rule(
+    "as for the group; `topic:operate`, too, to hold retention; `topic:publish` alone to make the "
+    "group named after a topic hold it",
+    _may_set,
+)
 COMPLETE: Final = Rule("as for the group, and for each write", _may_complete)
 
 QUERIES: Final[dict[type[Any], Rule]] = {
