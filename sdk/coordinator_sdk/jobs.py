@@ -21,10 +21,11 @@ from ._grants.queries import Grants
 from ._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
 from ._streaming.callback_stream import wait_for_item
 from ._workers import sigterm
-from ._workers.slot import Slot, run_limited, time_limit_error
+from ._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from ._workers.worker import Worker
 from .errors import (
     AcquireTimeout,
+    ClientClosed,
     CoordinatorError,
     InvalidRequest,
     JobFailed,
@@ -120,6 +121,7 @@ class Run(Held):
         Raises:
             AcquireTimeout: The job is still running elsewhere.
             JobFailed: The job failed elsewhere.
+            ClientClosed: The client is being closed.
         """
         self._link.loop  # noqa: B018 - in a new event loop the client gets a new connection
         self._link = self._jobs._link
@@ -128,7 +130,11 @@ class Run(Held):
         try:
             async with asyncio.timeout(None if timeout is None else timeout + GRACE_SECONDS):
                 while True:
+                    await self._wait_until_start_is_allowed(deadline)
                     job = await self._start()
+                    if self._token and not self._may_start():  # A stop has begun meanwhile.
+                        await self._leave()
+                        continue
                     if self._token:
                         self._occupy_slot()
                         return
@@ -142,6 +148,30 @@ class Run(Held):
                 name=self.name,
             ) from None
         self._adopt_outcome(job.last)
+
+    def _may_start(self) -> bool:
+        """Return False while the client stops, unless a running item needs the job to finish."""
+        workers = self._link.workers
+        if not (workers.is_draining or workers.is_closing):
+            return True
+        return bool(enclosing_slots())
+
+    async def _wait_until_start_is_allowed(self, deadline: float | None) -> None:
+        """Wait for the end of a stop; an earlier error could end the program and its handlers.
+
+        A program that outlives its SIGTERM may run jobs again, for example to clean up.
+        """
+        workers = self._link.workers
+        while not self._may_start():
+            if not workers.is_draining:
+                raise ClientClosed("the client has been closed")
+            try:
+                async with asyncio.timeout(seconds_until(deadline)):
+                    await workers.wait_until_drained()
+            except TimeoutError:
+                raise AcquireTimeout(
+                    f"job {self.name!r} was not started: the client is stopping", name=self.name
+                ) from None
 
     def _occupy_slot(self) -> None:
         """Make the client's stop wait for this run; the run is lost if it outlasts the grace."""
@@ -441,6 +471,7 @@ class Jobs(Grants[JobInfo]):
             AcquireTimeout: The job is still running in another process.
             JobLost: This process was disconnected while it ran the job.
             TimeoutError: The work took longer than ``time_limit``.
+            ClientClosed: The client is being closed, and no running handler made the call.
             WouldDeadlock: The work asks for its own job.
             InvalidRequest: ``work`` is not a function of the right kind, or this client has used
                 the name with another function.

@@ -13,6 +13,7 @@ from zoneinfo import ZoneInfo
 from ._base import work as _work
 from ._base.arguments import Duration, check_seconds, check_ttl, to_milliseconds
 from ._base.work import Work, error_text
+from ._connection.clock import now
 from ._grants.grants import Grant
 from ._grants.queries import Grants
 from ._parts.part import WorkerPart
@@ -70,6 +71,8 @@ RETRY_SECONDS = 1.0
 """Pause before a worker retries after a transient error."""
 RETRY_DENIED_SECONDS = 30.0
 """Pause after a worker was refused, say for a permission that may be granted later."""
+_OFFER_SECONDS_MAX = 5.0
+"""The longest time that a worker asks for to confirm a run."""
 
 
 class ScheduledRun(Grant):
@@ -99,9 +102,21 @@ class ScheduledRun(Grant):
         self.tries: int = 0
         self._joined = joined
         self._has_begun = False
+        self._sent_at: float | None = None
+        """When the request to join was last sent; None once it is answered."""
+        self._round_trip = 0.0
+        """The seconds that the cluster last took to answer this worker."""
         self._result = (STOPPED, "the worker was stopped")
 
+    @property
+    def _title(self) -> str:
+        """Empty until it has begun: losing a mere offer is no loss of a run."""
+        return super()._title if self._has_begun else ""
+
     def _make_acquire(self, session: int, timeout_ms: int | None) -> ScheduleJoin:
+        self._sent_at = now()
+        # Confirming takes a round trip. An outage can inflate the measurement, hence the limit.
+        offer = min(2 * self._round_trip, _OFFER_SECONDS_MAX)
         return ScheduleJoin(
             self._namespace,
             self.name,
@@ -111,6 +126,7 @@ class ScheduledRun(Grant):
             timeout_ms,
             follow=True,
             confirms=True,
+            offer_ms=int(1000 * offer),
         )
 
     def _make_release(self, session: Session) -> ScheduleCancel | ScheduleFinish:
@@ -121,6 +137,8 @@ class ScheduledRun(Grant):
         )
 
     def _ticket_changed(self, ticket: TicketState) -> None:
+        if self._sent_at is not None:
+            self._round_trip, self._sent_at = now() - self._sent_at, None
         super()._ticket_changed(ticket)
         if not self._joined.done():
             self._joined.set_result(None)
@@ -181,6 +199,7 @@ class Worker:
     _time_limit: float | None = None
     _is_defined: bool = field(default=False, init=False)
     _pause: float = field(default=0.0, init=False)
+    _round_trip: float = field(default=0.0, init=False)
 
     async def serve(self) -> None:
         """Serve the schedule until the client stops its workers."""
@@ -198,11 +217,10 @@ class Worker:
             await asyncio.sleep(pause)
         try:
             if not self._is_defined:
+                sent_at = now()
                 await self.schedules._link.call(self.definition)
-                self._is_defined = True
-            async with ScheduledRun(self.schedules, name, self.ttl, self.joined) as run:
-                life_cycle.begin()
-                await run._perform(self.work, self._time_limit)
+                self._is_defined, self._round_trip = True, now() - sent_at
+            await self._take_run(life_cycle)
         except NotFound:
             self._is_defined = False  # It was removed, or an older backup was restored.
         except (InvalidRequest, PermissionDenied, Unauthenticated, UpgradeNeeded) as error:
@@ -220,6 +238,21 @@ class Worker:
         except CoordinatorError as error:
             _log.warning("schedule %r: trying again: %s", name, error)
             self._pause = RETRY_SECONDS
+
+    async def _take_run(self, life_cycle: _LifeCycle) -> None:
+        """Queue for an offer, and perform its run unless the offer ends first."""
+        run = ScheduledRun(self.schedules, self.definition.name, self.ttl, self.joined)
+        run._round_trip = self._round_trip
+        try:
+            async with run:
+                life_cycle.begin()
+                await run._perform(self.work, self._time_limit)
+        except JobLost:
+            if run._has_begun:
+                raise
+            _log.info("schedule %r: the offer of a run has ended: %s", run.name, run.reason_lost)
+        finally:
+            self._round_trip = run._round_trip
 
     def on_task_done(self, task: asyncio.Task[None]) -> None:
         """Log an unexpected error of the worker's task, and fail callers that still wait for it."""

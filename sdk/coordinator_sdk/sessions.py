@@ -119,6 +119,11 @@ class Session:
         with contextlib.suppress(SessionNotFound):
             await answer
 
+    def _close_in_background(self) -> None:
+        """Like `close`, without waiting for the answer."""
+        self._is_closed = True
+        self._renewal.lose("the session was closed")
+
     def _end(self, reason: str) -> None:
         """Mark it as ended, after the cluster reported that it no longer exists."""
         self.is_ended = True

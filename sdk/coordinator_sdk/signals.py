@@ -27,16 +27,19 @@ from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
 from ._parts.part import ClientPart
 from ._streaming.reader import Reader
+from ._workers.busy_session import BusySession
 from ._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from ._workers.worker import Worker, grace_after
 from .errors import (
     AnswerTimeout,
     ConnectFailed,
     ConnectionLost,
+    InvalidRequest,
     NotHeld,
     OutcomeUnknown,
     Unavailable,
 )
+from .protocol.sessions import HANDLES_REQUESTS
 from .protocol.signals import (
     SignalSend,
     SignalsLost,
@@ -57,6 +60,7 @@ if TYPE_CHECKING:
 
     from ._connection.connection import ClusterConnection
     from .protocol.requests import BaseRequest
+    from .sessions import Sessions
 
 __all__ = ["Listener", "Question", "Questions"]
 
@@ -300,7 +304,7 @@ class Questions(Reader[Question]):
 
     _stream: QuestionStream
 
-    def __init__(self, link: ClusterConnection, body: TopicServe) -> None:
+    def __init__(self, link: ClusterConnection, sessions: Sessions, body: TopicServe) -> None:
         super().__init__(link, QuestionStream(body))
         self._namespace = body.namespace
         self._pattern = body.pattern
@@ -308,6 +312,7 @@ class Questions(Reader[Question]):
         # A weak reference, because dropping the iterator must close its stream at once.
         stop_taking = weakref.WeakMethod(self._stop_taking)
         self._worker = Worker(link, lambda: (method := stop_taking()) and method())
+        self._busy = BusySession(sessions, {HANDLES_REQUESTS: body.pattern}, self._worker.is_busy)
         if self._worker.is_stopping:
             self._stop_taking()
 
@@ -332,6 +337,7 @@ class Questions(Reader[Question]):
             if stream.items or stream.done():
                 question = Question(self._link, self._namespace, *await self._next())
                 if question.remaining:
+                    self._busy.use()
                     return question
                 continue
             waiter = self._new_waiter()
@@ -432,7 +438,12 @@ class Questions(Reader[Question]):
         finally:
             self._creation_site = None
             # Closing the stream would fail the caller's own request.
-            self._worker.when_idle(partial(self._link.close_stream, self._stream))
+            self._worker.when_idle(self._end)
+
+    def _end(self) -> None:
+        self._link.close_stream(self._stream)
+        if not self._worker.is_busy():  # A cancelled handler may still be running.
+            self._busy.close()
 
     async def __aexit__(self, *exc: object) -> None:
         for error in exc:
@@ -507,7 +518,7 @@ class SignalCalls(ClientPart):
         Args:
             topic: Name of the topic.
             payload: The content of the request; text is encoded as UTF-8.
-            timeout: Seconds to wait, at most an hour.
+            timeout: Seconds to wait for the answer; more than 0, and at most an hour.
             headers: Metadata of the request, as text keys and values.
 
         Raises:
@@ -518,6 +529,12 @@ class SignalCalls(ClientPart):
             OutcomeUnknown: A connection broke, or the server has gone; the request may have been
                 handled.
         """
+        if to_seconds(timeout, "timeout") == 0:
+            raise InvalidRequest(
+                "timeout: a request cannot try once with 0, because its answer takes time; it is "
+                "sent at most once anyway, and raises NotServed at once if there is no server",
+                field="timeout",
+            )
         timeout = check_seconds(timeout, "timeout")
         body = TopicRequest(
             self._namespace,
@@ -559,4 +576,4 @@ class SignalCalls(ClientPart):
         """
         check_non_negative_int(credit, "credit")
         body = TopicServe(self._namespace, pattern, credit, name)
-        return warn_if_unused(Questions(self._link, body))
+        return warn_if_unused(Questions(self._link, self._sessions, body))

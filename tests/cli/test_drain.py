@@ -6,6 +6,7 @@ import json
 import platform
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 from typing import Any
@@ -13,7 +14,7 @@ from typing import Any
 import pytest
 
 from coordinator.cli.cluster import drain
-from coordinator_sdk import Password
+from coordinator_sdk import AnswerTimeout, Password
 from coordinator_sdk.protocol.sessions import SessionInfo
 from coordinator_sdk.sync import Client, Leadership, Lock
 from coordinator_sdk.testing import running
@@ -199,3 +200,42 @@ def test_holds_of_an_older_member_are_split_at_every_slash() -> None:
     assert drain._holds_by_namespace([session]) == both
     session.namespaces = ["shop"]
     assert list(drain._holds_by_namespace([session])) == ["shop"]
+
+
+def test_drain_waits_for_a_request_handler(
+    ctl: Ctl, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A handler counts even after its caller has given up; an idle server does not."""
+    monkeypatch.setattr(platform, "node", lambda: "host-1")
+    with Client(url) as client, client.topics.serve("price.*") as questions:
+        with ThreadPoolExecutor() as pool:
+            asking = pool.submit(client.topics.request, "price.gold", timeout=2)
+            with next(questions):
+                assert isinstance(asking.exception(), AnswerTimeout)
+                done = ctl.run("drain", "host-1", "--within", "3s")
+        assert (done.returncode, "it handles requests of price.*" in done.stderr) == (1, True)
+        client.locks.lock("keeps the host known").acquire().release()
+        assert ctl.ok("drain", "host-1") == "host-1 can be stopped\n"
+
+
+def test_a_request_server_that_may_not_open_sessions_serves_and_warns(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """Serving needs only ``topic:subscribe``; the program's log says that drain is blind to it."""
+    with running(options=["--password-cost", "10"]) as server:
+        with Client(server.url) as client:
+            client.auth.add_role("team")
+            client.auth.allow("team", "topic:*")
+            client.auth.add_user("team", "team-password")
+            client.auth.grant_role("team", "team")
+            client.auth.init("root-password")
+        with (
+            Client(server.url, auth=Password("team", "team-password")) as team,
+            team.topics.serve("price") as questions,
+            ThreadPoolExecutor() as pool,
+        ):
+            asking = pool.submit(team.topics.request, "price", timeout=60)
+            with next(questions) as question:
+                block_until("the warning", lambda: "`coordctl drain` cannot see" in caplog.text)
+                question.reply("7")
+            assert asking.result().payload == b"7"

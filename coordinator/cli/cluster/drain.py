@@ -17,6 +17,7 @@ from coordinator_sdk.errors import NotFound, NotHeld, PermissionDenied
 from coordinator_sdk.protocol.auth import ROOT
 from coordinator_sdk.protocol.schedules import RUNNING
 from coordinator_sdk.protocol.services import DRAINING, PASSING, WARNING
+from coordinator_sdk.protocol.sessions import HANDLES_REQUESTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -54,9 +55,9 @@ def add(command_set: CommandSet) -> None:
     parser = command_set.command("drain", drain, "<host>", summary)
     parser.epilog = (
         "Hosts are named as in `coordctl session ls`. Locks and leaderships without a waiter on "
-        "another host cannot be moved, nor can permits, group memberships, runs and messages in "
-        "flight: the command lists what is left, and fails. It also fails if you may not see "
-        "everything on the host."
+        "another host cannot be moved, nor can permits, group memberships, runs, requests and "
+        "messages in flight: the command lists what is left, and fails. It also fails if you may "
+        "not see everything on the host."
     )
     _add_flags(parser)
     parser.add_argument("--off", action="store_true", help="send traffic to its services again")
@@ -92,10 +93,10 @@ async def drain(context: Context) -> None:
         client = await stack.enter_async_context(context.client())
         drains: dict[str, _Drain] = {}
 
-        async def poll() -> list[str]:
+        async def poll(*, is_first: bool = False) -> list[str]:
             """Run one step in every namespace; return descriptions of what is left."""
             sessions = [session for session in await client.sessions.list() if session.host == host]
-            if not sessions and not drains:
+            if is_first and not sessions:
                 raise CommandError(
                     f"no process on {shown} is connected that you may see; "
                     "`coordctl session ls` has the hosts"
@@ -109,12 +110,12 @@ async def drain(context: Context) -> None:
                         context, host, await stack.enter_async_context(namespaced)
                     )
                 left += await drains[name].step(ids, holds, deadline - time.monotonic())
-            return left
+            return left + _requests_in_progress(sessions)
 
         sees_all = await _may_see_all_sessions(client)
         within = context.flags.within
         deadline = time.monotonic() + within
-        left = await poll()
+        left = await poll(is_first=True)
         if context.flags.off:
             line = f"{shown} has traffic again" + ("" if sees_all else f"; {_PARTLY_SEEN}")
             output.answer(context, {"host": host, "drained": False}, line)
@@ -134,6 +135,12 @@ async def _may_see_all_sessions(client: Client) -> bool:
     identity = await client.auth.whoami()
     rights = Rights(domains=identity.domains, is_root=ROOT in identity.roles)
     return not identity.enabled or rights.may_all("session:read", "", "")
+
+
+def _requests_in_progress(sessions: Iterable[SessionInfo]) -> list[str]:
+    """Describe the busy request servers, each of which keeps a session that names its pattern."""
+    patterns = {session.metadata.get(HANDLES_REQUESTS, "") for session in sessions} - {""}
+    return [f"it handles requests of {pattern}" for pattern in sorted(patterns)]
 
 
 def _holds_by_namespace(sessions: Iterable[SessionInfo]) -> dict[str, _Holds]:

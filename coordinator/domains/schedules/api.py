@@ -175,7 +175,10 @@ API = DomainApi(
             "Queue as a worker for a run",
             verb="join",
             raises=(errors.NotFound, *ACQUIRE_ERRORS),
-            descriptions={"confirms": "Whether the worker confirms each start with `begin`."},
+            descriptions={
+                "confirms": "Whether the worker confirms each start with `begin`.",
+                "offer_ms": "How long it needs to confirm; it gets from 500 ms to 30 s.",
+            },
         ),
         ScheduleBegin: replace(
             WORKERS.change("begin", "Confirm the start of a run"), show=_show_begun

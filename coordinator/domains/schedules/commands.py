@@ -53,7 +53,7 @@ FORGOTTEN_MAX: Final = 100
 """Most past runs that are deleted when a new one is recorded."""
 
 OFFER_MS: Final = 500
-"""How long a worker has to confirm a run before it is offered to the next one.
+"""How long a worker has to confirm a run before it is offered to the next one, by default.
 
 Losing an offer costs a live worker only its place in the queue, so the time can be short. Each
 lapsed offer adds this much again, so that slow workers do not pass a run around forever.
@@ -219,15 +219,16 @@ class OpenSchedule:
 
     def assign(self, held: KeyValue) -> None:
         """Offer the first open run to a new holder, or begin it if that worker does not confirm."""
-        if decode_holder(held.value).value == CONFIRMS:
+        if decode_holder(held.value).value.startswith(CONFIRMS):
             self.record.is_offered = True
-            self.start_offer_timer()
+            self.start_offer_timer(held)
         else:
             self.begin_run(held)
 
-    def start_offer_timer(self) -> None:
+    def start_offer_timer(self, held: KeyValue) -> None:
         """Limit the time in which the holder may confirm."""
-        duration_ms = min(OFFER_MS * (self.record.lapsed_offers + 1), OFFER_MS_MAX)
+        needed_ms = int(decode_holder(held.value).value.removeprefix(CONFIRMS) or OFFER_MS)
+        duration_ms = min(needed_ms + OFFER_MS * self.record.lapsed_offers, OFFER_MS_MAX)
         self.txn.set_timer(model.offer_key(self.namespace, self.name), duration_ms)
 
     def offer_to_next(self, reason: str = "") -> None:
@@ -434,16 +435,24 @@ def apply_join(txn: DomainTxn, command: ScheduleJoin) -> TicketState:
     schedule.skip_if_paused()  # It may have been paused under an earlier format.
     record = schedule.record
     is_only_offer = record.is_offered and WORKERS.first_waiter(txn, namespace, name) is None
-    confirms = command.confirms and txn.format >= ACCOUNTING_FORMAT
-    state = WORKERS.acquire(txn, command, value=CONFIRMS if confirms else b"")
+    state = WORKERS.acquire(txn, command, value=_worker_value(txn, command))
     held = schedule.holder()
-    if is_only_offer:
-        schedule.start_offer_timer()  # It may have fired while nobody else could take the run.
+    if is_only_offer and held is not None:
+        schedule.start_offer_timer(held)  # It may have fired while nobody else could take the run.
     elif state.state == GRANTED and held is not None:
         if not record.is_running and not record.is_offered:
             schedule.assign(held)
     schedule.save()
     return state
+
+
+def _worker_value(txn: DomainTxn, command: ScheduleJoin) -> bytes:
+    """Return the value of a worker's record; see `CONFIRMS`."""
+    if not command.confirms or txn.format < ACCOUNTING_FORMAT:
+        return b""
+    if command.offer_ms <= OFFER_MS:
+        return CONFIRMS
+    return b"%b%d" % (CONFIRMS, min(command.offer_ms, OFFER_MS_MAX))
 
 
 def apply_begin(txn: DomainTxn, command: ScheduleBegin) -> ScheduledRunInfo:

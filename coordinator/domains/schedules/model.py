@@ -46,7 +46,8 @@ ACCOUNTING_FORMAT: Final = 6
 """The format from which starts are confirmed, missed times are counted, and a pause skips waiting
 runs."""
 CONFIRMS: Final = b"confirms"
-"""The value in the waiter and holder records of a worker that confirms its runs."""
+"""The value in the waiter and holder records of a worker that confirms its runs. If the worker
+needs more time than usual for that, the milliseconds follow in decimal."""
 SPANS_MAX: Final = 8
 """Most spans of handled planned times; above that, the two closest are merged."""
 

@@ -514,7 +514,8 @@ class Grant(Held, WarnsIfUnused):
         self._state = FREE
         self.reason_lost = reason
         self.lost.set()
-        if self._session.state != LOST:  # A lost session reports all its losses together.
+        # A lost session reports all its losses together.
+        if self._session.state != LOST and self._title:
             text = f"{self._title} was taken away: {reason}"
             self._link.journal.report("taken_away", text, lost=[self._title], reason=reason)
         if self._task is not None:

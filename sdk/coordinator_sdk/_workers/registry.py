@@ -108,6 +108,12 @@ class Workers:
             # Otherwise the program could exit before its own handler has seen the signal.
             await self._signal_passed.wait()
 
+    @property
+    def is_draining(self) -> bool:
+        """Whether a grace period is running, or the SIGTERM that began one is still held."""
+        # The program's own handler runs before `signal_passed`, and must not wait for that.
+        return bool(self._drains) or (sigterm.is_held() and not self._signal_passed.is_set())
+
     async def wait_until_drained(self) -> None:
         """Wait until no drain is in progress, and no SIGTERM is being held."""
         await self._drained.wait()

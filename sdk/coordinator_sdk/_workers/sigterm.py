@@ -107,13 +107,19 @@ def _install() -> None:
 
 def _uninstall() -> None:
     handler, _state.handler = _state.handler, None
-    if handler is not None and signal.getsignal(signal.SIGTERM) is handler:
-        signal.signal(signal.SIGTERM, handler.previous)
+    current = signal.getsignal(signal.SIGTERM)
+    if isinstance(current, _Handler) and current is handler:
+        signal.signal(signal.SIGTERM, current.previous)
 
 
 def _drains_workers(handler: Any) -> bool:
     """Whether a handler is that of a lifespan, which drains its instance and workers together."""
     return getattr(getattr(handler, "__self__", None), "drains_workers", False) is True
+
+
+def is_held() -> bool:
+    """Whether a SIGTERM has arrived, and has not been passed on yet."""
+    return bool(_state.draining)
 
 
 def is_loop_handler(handler: Any) -> bool:

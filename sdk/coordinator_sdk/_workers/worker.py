@@ -73,6 +73,10 @@ class Worker:
             begun.append(slot)
         return slot
 
+    def is_busy(self) -> bool:
+        """Return whether any item is running."""
+        return bool(self._slots)
+
     def _free(self, slot: Slot) -> None:
         self._slots.discard(slot)
         self._workers.slots.discard(slot)

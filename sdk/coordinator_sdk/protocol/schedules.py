@@ -63,16 +63,17 @@ class ScheduleJoin(NamedOwner, ChangeRequest[TicketState], tag="schedules.join")
     """Queue as a worker for the next run, which goes to the one that has waited longest.
 
     With ``confirms``, a granted ticket is only an offer, which the worker accepts with
-    `ScheduleBegin`; without it, the grant starts the run. ``ticket``, ``timeout_ms`` and ``follow``
-    are as in `LockAcquire`.
+    `ScheduleBegin`; without it, the grant starts the run. A distant worker asks for more time to
+    accept with ``offer_ms``. ``ticket``, ``timeout_ms`` and ``follow`` are as in `LockAcquire`.
     """
 
-    fields_since: ClassVar = {"confirms": OVERLOOKED}
+    fields_since: ClassVar = {"confirms": OVERLOOKED, "offer_ms": OVERLOOKED}
 
     ticket: str = ""
     timeout_ms: int | None = None
     follow: bool = False
     confirms: bool = False
+    offer_ms: int = 0
 
 
 class ScheduleBegin(OwnGrant, ChangeRequest["ScheduledRunInfo"], tag="schedules.begin"):

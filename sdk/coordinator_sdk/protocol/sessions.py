@@ -7,6 +7,10 @@ from msgspec import Struct
 from .kv import Id, LeaseRevokeResult
 from .requests import ChangeRequest, RepeatableRequest, tagged_requests
 
+HANDLES_REQUESTS = "coordinator/handles-requests"
+"""The metadata key of a session that a request server keeps while it is busy; the value is the
+pattern that it serves."""
+
 
 class SessionOpen(ChangeRequest["SessionOpenResult"], tag="sessions.open"):
     """Open a session. ``session`` 0 lets the server choose the id."""

@@ -24,9 +24,9 @@ from coordinator_sdk.protocol.schedules import (
     ScheduleSet,
 )
 from coordinator_sdk.protocol.sessions import SessionOpen
-from coordinator_sdk.schedules import interval_of
+from coordinator_sdk.schedules import ScheduledRun, interval_of
 from coordinator_sdk.testing import CoordinatorProcess
-from tests.support.waiting import block_until
+from tests.support.waiting import block_until, poll, until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
 
@@ -331,3 +331,57 @@ def test_a_child_serves_what_was_defined_before_the_fork(server: CoordinatorProc
         finally:
             os._exit(status)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
+
+
+async def test_an_offer_that_lapses_is_not_reported_as_a_lost_run(
+    server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+):
+    """The first worker never confirms; it queues again without a warning."""
+    confirm, offers = ScheduledRun._confirm, []
+
+    async def confirm_all_but_the_first(run: ScheduledRun) -> Any:
+        offers.append(run)
+        if len(offers) == 1:
+            await asyncio.Event().wait()
+        return await confirm(run)
+
+    async def work() -> None: ...
+
+    async def have_both_joined() -> bool:
+        return (await second.schedules.get("lapses")).ready == 2
+
+    monkeypatch.setattr(ScheduledRun, "_confirm", confirm_all_but_the_first)
+    async with Client(server.url) as first, Client(server.url) as second:
+        for client in (first, second):
+            client.schedules.every(NIGHTLY, "lapses")(work)
+            await client.schedules.ready()
+        await second.schedules.run("lapses")
+        assert (await ended(second, "lapses")).state == DONE
+        await poll(have_both_joined)
+    assert "not confirmed" in offers[0].reason_lost
+    assert [text for text in caplog.messages if "was lost" in text or "taken away" in text] == []
+
+
+async def test_a_distant_worker_asks_for_time_to_confirm(
+    server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch
+):
+    """It measures the round trip when it defines the schedule, and again each time it joins."""
+    clock, asked = iter([0.0, 1.0, 10.0, 12.0]), []
+    make_acquire = ScheduledRun._make_acquire
+
+    def record(run: ScheduledRun, session: int, timeout_ms: int | None) -> ScheduleJoin:
+        join = make_acquire(run, session, timeout_ms)
+        asked.append(join.offer_ms)
+        return join
+
+    monkeypatch.setattr("coordinator_sdk.schedules.now", lambda: next(clock, 20.0))
+    monkeypatch.setattr(ScheduledRun, "_make_acquire", record)
+    async with Client(server.url) as client:
+
+        @client.schedules.every(NIGHTLY, "distant")
+        async def work() -> None: ...
+
+        await client.schedules.ready()
+        await client.schedules.run("distant")
+        await until(lambda: len(asked) == 2)
+    assert asked == [2000, 4000]

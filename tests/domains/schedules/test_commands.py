@@ -407,3 +407,17 @@ def test_a_failed_run_outlasts_skipped_ones_in_the_history():
     fleet.finish(1, FAILED, "ValueError: no paper")
     fleet.come(12)
     assert fleet.states()[1] == FAILED
+
+
+@pytest.mark.parametrize(("asked", "given"), [(-1, 500), (2400, 2400), (1 << 62, 30_000)])
+def test_each_worker_gets_the_time_to_confirm_that_it_asks_for(asked: int, given: int):
+    """A distant worker is not passed over, and a near one that has died still is, quickly."""
+    fleet, key = Fleet(), model.offer_key(*NAME)
+    fleet.machine.apply(ScheduleJoin(*NAME, 1, "me", "t1", confirms=True, offer_ms=asked))
+    fleet.join(2, confirms=True)
+    fleet.come(1)
+    assert fleet.machine.timers[key] == given
+    fleet.begin(1)
+    fleet.finish(1)
+    fleet.come(2)
+    assert fleet.machine.timers[key] == 500

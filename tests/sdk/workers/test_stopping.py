@@ -16,7 +16,16 @@ from typing import Any, cast
 
 import pytest
 
-from coordinator_sdk import AnswerFailed, Client, ClientClosed, JobLost, NotServed, Question, sync
+from coordinator_sdk import (
+    AcquireTimeout,
+    AnswerFailed,
+    Client,
+    ClientClosed,
+    JobLost,
+    NotServed,
+    Question,
+    sync,
+)
 from coordinator_sdk._workers.worker import TURN_SECONDS, Worker
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from coordinator_sdk.web import coordinated
@@ -373,3 +382,42 @@ async def test_leaving_by_an_exception_leaves_no_failed_task(
     await caller.kv.get("a round trip")
     gc.collect()
     assert [each.getMessage() for each in caplog.records if each.levelno >= logging.ERROR] == []
+
+
+@pytest.mark.parametrize("moment", ["before", "during"])
+async def test_a_closing_client_starts_only_the_jobs_of_its_handlers(
+    new_client: NewClient, caller: Client, moment: str
+) -> None:
+    """Another call leaves the job to other processes, even if it was made just before the stop."""
+    begun, may_end, runs = asyncio.Event(), asyncio.Event(), []
+
+    async def work() -> str:
+        runs.append(None)
+        return "done"
+
+    async def outer() -> Any:
+        begun.set()
+        await may_end.wait()
+        return await client.jobs.once("inner", work)
+
+    async with new_client() as client:
+        running = asyncio.ensure_future(client.jobs.once("outer", outer))
+        await begun.wait()
+        calls = [client.jobs.once("new", work), client.close()]
+        tasks = list(map(asyncio.ensure_future, calls if moment == "before" else calls[::-1]))
+        await until(lambda: client._link.workers.is_stopping)
+        with pytest.raises(AcquireTimeout, match="stopping"):
+            await client.jobs.once("impatient", work, timeout=0)
+        await client.kv.put("a round trip", "")
+        assert await caller.jobs.once("new", partial(asyncio.sleep, 0, "other")) == "other"
+        may_end.set()
+        assert await running == "done"
+        results = await asyncio.gather(*tasks, return_exceptions=True)
+    assert {type(result) for result in results} == {type(None), ClientClosed}
+    assert len(runs) == 1
+
+
+async def test_a_job_starts_after_a_stop_that_the_client_outlives(caller: Client) -> None:
+    """A web application still serves requests then, and shutdown hooks run."""
+    await caller._link.workers.drain()
+    assert await caller.jobs.once("job", partial(asyncio.sleep, 0, 7)) == 7

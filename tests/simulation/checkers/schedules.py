@@ -133,7 +133,7 @@ def _follow(
     if parts[2] == "holder":
         is_worker = exists and decode_holder(event.kv.value).ticket
         schedule.token = event.kv.create_revision if is_worker else 0
-        schedule.confirms = exists and decode_holder(event.kv.value).value == CONFIRMS
+        schedule.confirms = exists and decode_holder(event.kv.value).value.startswith(CONFIRMS)
     elif parts[2] == "schedule":
         schedule.stored = decode(event.kv.value) if exists else None
     elif parts[2] == "waiter":
