@@ -1433,7 +1433,8 @@ class Budget:
         Raises:
             InvalidRequest: ``units`` is invalid; on entry, if it is more than the burst.
             AcquireTimeout: On entry, if the units were not free in time. Its ``retry_after`` says
-                in how many seconds they are expected to be.
+                in how many seconds they are expected to be. Only with ``timeout=0`` does that
+                account for other waiters and excess use; otherwise it is the units' refill time.
         """
 
 class KeyWatch:
@@ -2636,6 +2637,7 @@ class Jobs:
             AcquireTimeout: The job is still running in another process.
             JobLost: This process was disconnected while it ran the job.
             TimeoutError: The work took longer than ``time_limit``.
+            ClientClosed: The client is being closed, and no running handler made the call.
             WouldDeadlock: The work asks for its own job.
             InvalidRequest: ``work`` is not a function of the right kind, or this client has used
                 the name with another function.
@@ -3119,7 +3121,7 @@ class Topics:
         Args:
             topic: Name of the topic.
             payload: The content of the request; text is encoded as UTF-8.
-            timeout: Seconds to wait, at most an hour.
+            timeout: Seconds to wait for the answer; more than 0, and at most an hour.
             headers: Metadata of the request, as text keys and values.
 
         Raises:
