@@ -19,6 +19,7 @@ from coordinator.domains.topics.consumers.group_patterns import ABSENCES_MAX, PA
 from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PARKED_MAX
 from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
 from coordinator.domains.topics.plain_publishes import TopicEnd
+from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Exhausted, NotFound, TopicFull
 from coordinator_sdk.protocol.consumers import (
@@ -26,6 +27,7 @@ from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRewind,
     ConsumerGroupSet,
     DeadLetterDrop,
+    DeadLetterReplay,
     GivenBack,
     MessageSettle,
     MessageTake,
@@ -188,6 +190,63 @@ def test_turning_the_order_off_releases_parked_messages(billing: Billing) -> Non
     billing.settle(first, 2, done=[0])
     assert billing.group.waiting == 0
     assert not {"parked", "busy"} & {*billing.kinds()}
+
+
+def test_letters_that_are_replayed_without_an_order_do_not_wait(billing: Billing) -> None:
+    """They died while the group was ordered."""
+    billing.set(ordered_by="customer")
+    published = [billing.publish(customer="a") for _ in range(3)]
+    for _ in published:
+        billing.settle(billing.take(), back=[GivenBack(0, "no", is_dead=True)])
+    billing.set(ordered_by="")
+    billing.apply(DeadLetterReplay(NS, GROUP))
+    assert places(billing.take()) == published
+
+
+def test_a_publish_reads_no_cursors_of_groups_that_filter_it_out() -> None:
+    """With a group for each tenant, a batch would read every cursor for every message."""
+
+    def reads(groups: int) -> int:
+        billing = Billing()
+        for name in map(str, range(groups)):
+            billing.apply(ConsumerGroupSet(NS, name, "orders.>", headers={"tenant": name}))
+        before = billing.reads
+        billing.publish(tenant="1")
+        return billing.reads - before
+
+    assert reads(3) == reads(50)
+
+
+@pytest.mark.parametrize("cause", ["deletion", "retention"])
+def test_a_group_that_holds_and_filters_reports_what_it_has_lost(
+    billing: Billing, cause: str
+) -> None:
+    """The topic was deleted and created again, or retention came before the hold."""
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 1, 0)))
+    billing.set(headers={"kind": "x"}, hold=cause == "deletion")
+    billing.publish(kind="x")
+    if cause == "deletion":
+        billing.apply(TopicDelete(NS, "orders.a"))
+    later = billing.publish(kind="x")
+    billing.set(hold=True)
+    assert billing.drain() == [later]
+    assert billing.group.missed == 1
+
+
+@pytest.mark.parametrize("unwanted", [1, FILTER_SCAN_MAX + 50])
+def test_a_group_that_holds_misses_nothing_that_its_new_filter_rejects(
+    billing: Billing, unwanted: int
+) -> None:
+    """Its cursor may still be among those messages when retention removes them."""
+    billing.set(hold=True)
+    billing.apply(TopicPublishMany(NS, [MessageDraft("orders.a", b"")] * unwanted))
+    wanted = billing.publish(kind="x")
+    billing.set(headers={"kind": "x"})
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 1, 0)))
+    while billing.timers_of("trim"):
+        billing.fire("trim")
+    assert billing.drain() == [wanted]
+    assert billing.group.missed == 0
 
 
 def publish_to_many_groups(billing: Billing, names: list[str]) -> list[Message]:
@@ -436,6 +495,38 @@ def test_the_dead_letters_of_a_namespace_are_bounded_together(billing: Billing) 
     for name in "bcdf":
         billing.apply(ConsumerGroupRemove(NS, name))
     assert "dead_bytes" not in billing.kinds()
+
+
+def reject(billing: Billing, name: str, sizes: list[int], **settings: Any) -> tuple[int, int, int]:
+    """Reject new messages in a group; return how many are dead, dropped and without room."""
+    billing.apply(ConsumerGroupSet(NS, name, name, **settings))
+    for size in sizes:
+        billing.publish(name, size)
+        token = billing.apply(MessageTake(NS, name, 1, 1)).token
+        billing.apply(MessageSettle(NS, name, 1, token, back=[GivenBack(0, "no", is_dead=True)]))
+    group = records.group_record(billing, NS, name)
+    assert group is not None
+    return group.dead, group.dropped, group.overflow
+
+
+@pytest.mark.parametrize("hold", [False, True])
+def test_groups_with_many_dead_letters_leave_room_for_those_with_few(
+    billing: Billing, hold: bool
+) -> None:
+    """A few failing groups neither make the others drop their letters nor stop them."""
+    billing.quota_bytes = 1 << 22
+    for name in "abcde":
+        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE // 2 - 500] * 2)
+    assert reject(billing, "few", [0] * 10, hold=hold) == (10, 0, 0)
+
+
+def test_a_full_namespace_does_not_shrink_the_dead_letters_of_a_group(billing: Billing) -> None:
+    """A new letter replaces only as many old ones as its own size requires."""
+    billing.quota_bytes = 1 << 22
+    assert reject(billing, "early", [1000] * 20) == (20, 0, 0)
+    for name in "abcdef":
+        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE])
+    assert reject(billing, "early", [900]) == (20, 1, 0)
 
 
 def test_a_holding_group_stops_when_its_dead_letters_are_full(billing: Billing) -> None:

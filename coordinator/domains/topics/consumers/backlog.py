@@ -43,6 +43,11 @@ SKIPPED_MIN: Final = 10
 """How many unwanted messages an entry may skip in each topic, beyond `FILTER_SCAN_MAX` in all."""
 FIRST_PAGE: Final = 4
 """How many messages of a topic are read at first; each further page is four times as long."""
+UNWANTED: Final = 1 << 30
+"""The position in the place of a topic whose next message does not pass the group's filter.
+
+It follows all messages of the revision before that message, so the place is still a lower bound.
+"""
 DEFERRED: Final = "deferred"
 _ALL: Final = 1 << 30
 
@@ -112,7 +117,11 @@ class TopicReader:
         if self._page:
             self._next = topics.sequence_of(self._page[-1].key)
         # Retention removes only unwanted messages from under a group that holds and filters.
-        is_protected = group.record.hold and group.record.headers and not record.is_deleted
+        # A wanted one may have gone with its topic, or before the group began to hold.
+        was_wanted = self.place is not None and self.place[1] != UNWANTED
+        is_protected = (
+            group.record.hold and group.record.headers and not (record.is_deleted or was_wanted)
+        )
         if self._next > first and not is_protected:
             self.missed = record.distance(first - 1, self._next - 1)
             if self.missed:
@@ -155,10 +164,12 @@ class TopicReader:
         if indexed:
             if group.record.headers:
                 self.skip_unwanted()
-            if (message := self.peek()) is not None:
+            if (message := self.peek()) is None:
+                group.txn.delete(_queued_key(group.namespace, self.topic))
+            elif is_selected(message, group.record.headers):
                 place = topics.place_of(message)
             else:
-                group.txn.delete(_queued_key(group.namespace, self.topic))
+                place = message.mod_revision - 1, UNWANTED
         if (self._next, place) != self._stored:
             _move(group, self.topic, self.place, place)
             group.txn.put(self._key, records.encode_cursor(self._next, place))
@@ -302,6 +313,8 @@ def survey(group: OpenGroup, pattern: GroupPattern) -> None:
         _, place = records.read_cursor(txn, group.key("cursor", topic))
         if place is not None:
             txn.put(group.key("ready", pattern.id, *place, topic), b"")
+            if group.record.headers and (reader := TopicReader(group, topic)).gap is None:
+                reader.save()  # The filter may have changed since the topic was queued.
         elif not records.is_surveyed(group.record, topic):
             TopicReader(group, topic).queue()
     pattern.is_surveyed = len(names) < TOPICS_PER_SURVEY
@@ -340,8 +353,13 @@ def may_need_queueing(view: topics.TopicRecords, namespace: str, topic: str) -> 
     return not is_queued and bool(view.scan(*_all_indexed(namespace), limit=1))
 
 
-def caught_up_groups(view: topics.TopicRecords, namespace: str, topic: str) -> Filters | None:
+def caught_up_groups(
+    view: topics.TopicRecords, namespace: str, topic: str, headers: Mapping[str, str] | None = None
+) -> Filters | None:
     """Return the groups that index a topic and do not have it queued.
+
+    Given the ``headers`` of a message, only the first of the groups that filter it out is included:
+    one is enough to show that the topic will not be queued by all.
 
     Returns:
         None if no group indexes the topic, or it is marked as queued by all of them.
@@ -350,14 +368,17 @@ def caught_up_groups(view: topics.TopicRecords, namespace: str, topic: str) -> F
         return None
     prefixes = ["", *(topic[: at + 1] for at, letter in enumerate(topic) if letter == "."), topic]
     groups: Filters | None = None
+    is_filtered_out = False
     for prefix in prefixes:
         for stored in view.scan(*records.all_of("indexed", namespace, prefix), limit=_ALL):
             group = _decode_indexed(stored.value)
-            if topics.matches(group.pattern, topic):
+            is_wanted = headers is None or group.headers.items() <= headers.items()
+            if (is_wanted or not is_filtered_out) and topics.matches(group.pattern, topic):
                 groups = groups or {}
                 key = records.key("cursor", namespace, group.name, group.created_revision, topic)
                 if records.read_cursor(view, key)[1] is None:
                     groups[group.name] = group.headers
+                    is_filtered_out |= not is_wanted
     return groups
 
 
@@ -369,7 +390,7 @@ def changes_index(groups: Filters, headers: Mapping[str, str]) -> bool:
 def queue_for_groups(txn: DomainTxn, namespace: str, message: Published) -> None:
     """Queue a topic for the groups that had caught up with it and want its new message."""
     topic = message.topic
-    groups = caught_up_groups(txn, namespace, topic)
+    groups = caught_up_groups(txn, namespace, topic, message.headers)
     if groups is None:
         return
     is_deferred = message.place[0] < txn.revision

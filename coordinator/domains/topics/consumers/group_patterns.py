@@ -160,9 +160,7 @@ def _unpark(group: OpenGroup) -> bool:
     for stored in parked:
         group.txn.delete(stored.key)
         group.record.waiting -= 1
-        [item] = records.decode_items(stored.value)
-        item.order = ""
-        group.redeliver([item])
+        group.requeue(*records.decode_items(stored.value))
     return len(parked) < MOVED_PER_ENTRY
 
 

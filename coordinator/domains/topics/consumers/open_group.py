@@ -34,6 +34,10 @@ DEAD_QUOTA_SHARE: Final = 16
 """The dead letters of a group may use the quota divided by this; a single one always fits."""
 NAMESPACE_DEAD_QUOTA_SHARE: Final = 4
 """Likewise for all groups of a namespace together."""
+SMALL_DEAD_QUOTA_SHARE: Final = 1024
+"""A group whose dead letters use at most the quota divided by this can draw on a reserve."""
+RESERVE_DEAD_QUOTA_SHARE: Final = 3
+"""Replaces `NAMESPACE_DEAD_QUOTA_SHARE` for such a group, so that others cannot crowd it out."""
 DEAD_OVERHEAD_BYTES: Final = 200
 """What a dead letter counts beside its message and reason."""
 BURIED_PER_ENTRY: Final = 100
@@ -262,6 +266,8 @@ class OpenGroup:
 
     def requeue(self, item: Item) -> None:
         """Queue a message that does not have its ordering value."""
+        if self.is_current and not self.record.ordered_by:
+            item.order = ""
         if self.claim_order(item.order):
             self.redeliver([item])
         else:
@@ -427,8 +433,11 @@ class OpenGroup:
     def _has_room(self, letters: int, total_bytes: int) -> bool:
         """Return whether one more letter fits beside others, given their size together."""
         quota = self.txn.quota_bytes
-        left_by_others = quota // NAMESPACE_DEAD_QUOTA_SHARE - self._dead_bytes_of_others()
-        bytes_max = min(quota // DEAD_QUOTA_SHARE, left_by_others)
+        is_small = total_bytes <= quota // SMALL_DEAD_QUOTA_SHARE
+        share = RESERVE_DEAD_QUOTA_SHARE if is_small else NAMESPACE_DEAD_QUOTA_SHARE
+        left_by_others = quota // share - self._dead_bytes_of_others()
+        # Other groups can keep this one from growing, but never take the room that it has.
+        bytes_max = min(quota // DEAD_QUOTA_SHARE, max(left_by_others, self.record.dead_bytes))
         return not letters or (letters < DEAD_MAX and total_bytes <= bytes_max)
 
     def _make_room(self, size: int) -> bool:

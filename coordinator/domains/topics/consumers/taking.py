@@ -149,7 +149,7 @@ class Selection:
                 reader.advance()
                 continue
             size = len(message.value)
-            if not room or (size > bytes_left and items) or group.parked == PARKED_PER_TAKE:
+            if not room or (size > bytes_left and items) or group.parked >= PARKED_PER_TAKE:
                 group.has_more = True
                 break
             order = (
