@@ -52,6 +52,7 @@ from .protocol.signals import (
     TopicServe,
     TopicSignal,
 )
+from .sessions import Sessions
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -60,7 +61,6 @@ if TYPE_CHECKING:
 
     from ._connection.connection import ClusterConnection
     from .protocol.requests import BaseRequest
-    from .sessions import Sessions
 
 __all__ = ["Listener", "Question", "Questions"]
 
@@ -304,7 +304,9 @@ class Questions(Reader[Question]):
 
     _stream: QuestionStream
 
-    def __init__(self, link: ClusterConnection, sessions: Sessions, body: TopicServe) -> None:
+    def __init__(
+        self, link: ClusterConnection, body: TopicServe, *, _sessions: Sessions | None = None
+    ) -> None:
         super().__init__(link, QuestionStream(body))
         self._namespace = body.namespace
         self._pattern = body.pattern
@@ -312,7 +314,8 @@ class Questions(Reader[Question]):
         # A weak reference, because dropping the iterator must close its stream at once.
         stop_taking = weakref.WeakMethod(self._stop_taking)
         self._worker = Worker(link, lambda: (method := stop_taking()) and method())
-        self._busy = BusySession(sessions, {HANDLES_REQUESTS: body.pattern}, self._worker.is_busy)
+        metadata = {HANDLES_REQUESTS: body.pattern}
+        self._busy = BusySession(_sessions or Sessions(link), metadata, self._worker.is_busy)
         if self._worker.is_stopping:
             self._stop_taking()
 
@@ -576,4 +579,4 @@ class SignalCalls(ClientPart):
         """
         check_non_negative_int(credit, "credit")
         body = TopicServe(self._namespace, pattern, credit, name)
-        return warn_if_unused(Questions(self._link, self._sessions, body))
+        return warn_if_unused(Questions(self._link, body, _sessions=self._sessions))
