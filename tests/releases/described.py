@@ -28,7 +28,21 @@ def routes(url: str) -> dict[str, Any]:
             return schema if schema in within else plain(schemas[schema], (*within, schema))
         return {key: plain(value, within) for key, value in part.items() if key not in WORDS}
 
-    return {path: plain(route) for path, route in told["paths"].items()}
+    paths = {path: plain(route) for path, route in told["paths"].items()}
+    for route in paths.values():
+        for operation in route.values():
+            _flatten_nullable(operation.get("requestBody"))
+    return paths
+
+
+def _flatten_nullable(part: Any) -> None:
+    """Also describe each nullable number as a plain one: a request field may begin to take null."""
+    if isinstance(part, dict):
+        choices = list(part.get("anyOf", {}).values())
+        if [choice.get("type") for choice in choices] == ["integer", "null"]:
+            part.update(choices[0])
+        for inner in part.values():
+            _flatten_nullable(inner)
 
 
 def demands(url: str) -> dict[str, set[str]]:
