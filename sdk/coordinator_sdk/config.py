@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from . import ops
 from ._base.arguments import check_non_negative_int, to_str_list
 from ._base.unused_warnings import warn_if_unused
+from ._config.archive import ARCHIVED_MAX, Archive
 from ._config.document import (
     ConfigVersion,
     body_of,
@@ -20,7 +23,15 @@ from ._config.document import (
 from ._config.document_type import DocumentType
 from ._connection.process import process_facts
 from ._parts.part import ClientPart
-from .errors import Compacted, Conflict, InvalidRequest, NotFound, PermissionDenied
+from .errors import (
+    Compacted,
+    Conflict,
+    InvalidRequest,
+    NoSpace,
+    NotFound,
+    PermissionDenied,
+    RequestTooLarge,
+)
 from .live_config import LiveConfig, unreadable
 from .sessions import Opening
 
@@ -37,6 +48,8 @@ __all__ = ["ConfigVersion", "Configuration", "LiveConfig"]
 
 VERSIONS_MAX: Final = 100
 """How many past versions are searched for a readable one, or for one to roll back to."""
+
+_log: Final = logging.getLogger("coordinator_sdk")
 
 
 class Configuration(ClientPart):
@@ -86,6 +99,22 @@ class Configuration(ClientPart):
             ConnectFailed: The cluster does not answer, and there is no copy on disk.
             InvalidRequest: An argument is invalid.
         """
+        return self._follow(
+            name, model, disk=disk, defaults=defaults, instance=instance, on_change=on_change
+        )
+
+    def _follow(
+        self,
+        name: str,
+        model: type[T],
+        *,
+        disk: str | os.PathLike[str] | None = None,
+        defaults: bool = False,
+        instance: str = "",
+        on_change: Callable[[T], object] | None = None,
+        inherited: LiveConfig[T] | None = None,
+    ) -> Opening[LiveConfig[T]]:
+        """See `follow`; in a forked child, ``inherited`` is the parent's copy to start from."""
         keys, kind = keys_of(self._namespace, name), DocumentType(model, "model")
         own_name = one_line(instance, "instance") or process_facts()[1]
         if on_change is not None and not callable(on_change):
@@ -95,6 +124,8 @@ class Configuration(ClientPart):
 
         def start() -> Awaitable[LiveConfig[T]]:
             live = LiveConfig(self._client(), keys, kind, own_name, disk, self._versions)
+            if inherited is not None:
+                live._inherit(inherited)
             return live._open(on_change, defaults=defaults)
 
         return warn_if_unused(Opening("configuration", start))
@@ -188,7 +219,7 @@ class Configuration(ClientPart):
 
         Raises:
             NotFound: The history has no other document.
-            Compacted: The history does not reach back to ``revision``.
+            Compacted: ``revision`` is compacted, and is not that of an archived version.
             Conflict: The document's revision is not ``if_revision``.
         """
 
@@ -206,7 +237,7 @@ class Configuration(ClientPart):
         return await self._change(name, decide, reason, if_revision)
 
     async def delete(self, name: str) -> None:
-        """Delete a document; `rollback` brings it back.
+        """Delete a document and its archive; `rollback` restores it until history is compacted.
 
         Programs that follow it keep their current value.
 
@@ -227,7 +258,14 @@ class Configuration(ClientPart):
         Raises:
             NotFound: The document does not exist.
         """
-        version = await self._read(keys_of(self._namespace, name), revision)
+        keys = keys_of(self._namespace, name)
+        try:
+            version = await self._read(keys, revision)
+        except Compacted:
+            for archived in await self._archived(keys):
+                if archived.revision == revision:
+                    return archived
+            raise
         if version is None:
             raise _missing(name)
         return version
@@ -240,8 +278,9 @@ class Configuration(ClientPart):
             limit: Maximum number of versions.
 
         Returns:
-            The versions since the document was created, as far as the history reaches back. Author
-            and time are left out if the client lacks the permission to see them.
+            The versions since the document was created, as far as the history or the archive
+            reaches back. Author and time are left out if they are compacted, or if the client lacks
+            the permission to see them.
         """
         check_non_negative_int(limit, "limit")
         versions = [version async for version in self._versions(name, limit=limit)]
@@ -266,9 +305,29 @@ class Configuration(ClientPart):
     # ------------------------------------------------------------- keys and revisions
 
     async def _read(self, keys: DocumentKeys, revision: int = 0) -> ConfigVersion | None:
+        end = keys.change + b"\0"  # The archive sorts after the change key.
+        result = await self._client().kv.range(keys.document, range_end=end, revision=revision)
+        return keys.read(result.kvs)
+
+    async def _archived(self, keys: DocumentKeys, revision: int = 0) -> Sequence[ConfigVersion]:
+        """Read the archived versions, newest first."""
         start, end = keys.range
         result = await self._client().kv.range(start, range_end=end, revision=revision)
-        return keys.read(result.kvs)
+        return Archive(keys, result.kvs).versions()
+
+    async def _unarchived(
+        self, latest: ConfigVersion | None, archive: Archive
+    ) -> Sequence[ConfigVersion]:
+        """Find the versions that a plain put or an earlier release has written, oldest first."""
+        newest = max((version.revision for version in archive.versions()), default=0)
+        if latest is None or latest.revision <= newest:
+            return []
+        found = [latest]
+        async for version in self._versions(latest.name, latest.revision - 1, limit=ARCHIVED_MAX):
+            if version.revision <= newest:
+                break
+            found.append(version)
+        return [version for version in reversed(found) if not version.error]
 
     async def _change(
         self,
@@ -304,7 +363,15 @@ class Configuration(ClientPart):
             elif keys.change in written:
                 writes.append(ops.delete(keys.change))
             compare = [ops.mod_revision(key) == written.get(key, 0) for key in both_keys]
-            outcome = await self._client().kv.txn(compare, writes)
+            archive = Archive(keys, result.kvs)
+            copies = archive.add([*await self._unarchived(latest, archive), version])
+            try:
+                outcome = await self._client().kv.txn(compare, [*writes, *copies])
+            except (PermissionDenied, NoSpace, RequestTooLarge) as error:
+                # The archive must not prevent a change that is possible without it.
+                outcome = await self._client().kv.txn(compare, writes)
+                if outcome.succeeded:
+                    _log.warning("config %r was written, but not archived: %s", name, error)
             if outcome.succeeded:
                 version.revision = outcome.revision
                 return version
@@ -316,18 +383,25 @@ class Configuration(ClientPart):
         keys = keys_of(self._namespace, name)
         if not limit:
             return
-        try:
+        archive_revision = 0
+        with suppress(Compacted):
             version = await self._read(keys, revision)
             if version is None and not revision:  # Deleted: start just before its last change.
                 lines = await self._blame(name, 1)
                 if lines and lines[0].revision > 1:
                     version = await self._read(keys, lines[0].revision - 1)
+                    archive_revision = lines[0].revision - 1
             while version is not None:
                 yield version
-                limit -= 1
-                version = await self._read(keys, version.revision - 1) if limit else None
-        except Compacted:
-            return
+                limit, revision = limit - 1, version.revision - 1
+                if not limit:
+                    return
+                version = await self._read(keys, revision)
+        with suppress(Compacted):
+            archived = await self._archived(keys, archive_revision)
+            older = [each for each in archived if not revision or each.revision <= revision]
+            for version in older[:limit]:
+                yield version
 
     async def _before(self, name: str, latest: ConfigVersion | None) -> ConfigVersion:
         """Find the newest valid version whose value differs from the current one."""

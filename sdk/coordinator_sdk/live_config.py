@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypeVar
 
 from ._base.work import call_function
 from ._config.document import ConfigVersion, changed_fields
+from ._connection.process import PROCESS
 from .cache import Cache
 from .errors import CoordinatorError, NotFound, UnreadableConfig
 
@@ -66,6 +67,8 @@ class LiveConfig(Generic[T]):
         self._change_count = 1
         self._changed = asyncio.Event()
         self._callback_task: asyncio.Task[None] | None = None
+        self._generation = PROCESS.generation
+        self._inherited: LiveConfig[T] | None = None
         self._cache = Cache(client, (), (), disk, [keys.range])
         self._cache._copy.on_change = self._on_copy_change
 
@@ -75,7 +78,7 @@ class LiveConfig(Generic[T]):
 
         Below 3 in normal operation; infinite if unknown.
         """
-        return self._cache.age
+        return (self._inherited or self)._cache.age
 
     @property
     def source(self) -> Literal["live", "memory", "disk", "defaults"]:
@@ -84,7 +87,11 @@ class LiveConfig(Generic[T]):
         ``live`` while the cluster confirms it, ``memory`` when it has stopped doing so, ``disk`` if
         it has not answered since the start, and ``defaults`` if there was no document.
         """
-        return self._cache.source if self.revision else "defaults"
+        if not self.revision:
+            return "defaults"
+        if self._inherited is not None or self._generation != PROCESS.generation:
+            return "memory"
+        return self._cache.source
 
     async def changes(self) -> AsyncIterator[T]:
         """Yield the current value, and then each new one.
@@ -133,14 +140,32 @@ class LiveConfig(Generic[T]):
 
     # ------------------------------------------------------------- opening
 
+    def _inherit(self, parent: LiveConfig[T]) -> None:
+        """Start from the state that the parent process had when it forked."""
+        self.value, self._document = parent.value, parent._document
+        self.revision, self.on_trial, self.error = parent.revision, parent.on_trial, parent.error
+        self._inherited = parent._inherited or parent
+
+    def _is_behind_parent(self) -> bool:
+        """Whether the copy is older than the inherited value, as one on disk may be."""
+        if self._inherited is None or self._cache.source == "live":
+            return False
+        parent = self._inherited._cache
+        is_same_cluster = self._cache._link.conversation.cluster in (0, parent._cluster)
+        return is_same_cluster and self._cache.revision < parent.revision
+
     async def _open(self, on_change: Callable[[T], object] | None, *, defaults: bool) -> Self:
         """Load the document, or a fallback for it.
 
         Raises:
             CoordinatorError: There is neither.
         """
-        await self._cache.open(may_be_empty=defaults and self._model.default() is not None)
+        inherited = self._document
+        has_fallback = inherited is not None or (defaults and self._model.default() is not None)
+        await self._cache.open(may_be_empty=has_fallback)
         try:
+            if self._inherited is not None and self._cache.revision:
+                self._on_copy_change()  # A confirmed copy applies even if its revision is lower.
             if self._document is None:
                 await self._fall_back(defaults=defaults)
         except BaseException:
@@ -153,9 +178,9 @@ class LiveConfig(Generic[T]):
         assert following is not None
         following.add_done_callback(lambda _: self._end())
         if on_change is not None:
-            self._callback_task = asyncio.create_task(
-                self._run_callback(on_change, self._change_count)
-            )
+            # A forked child may already have used its parent's value.
+            seen = self._change_count if inherited in (None, self._document) else 0
+            self._callback_task = asyncio.create_task(self._run_callback(on_change, seen))
         return self
 
     async def _fall_back(self, *, defaults: bool) -> None:
@@ -183,7 +208,7 @@ class LiveConfig(Generic[T]):
         )
 
     async def _search_history(self) -> None:
-        """Apply the newest valid version in the history."""
+        """Apply the newest valid version in the history or the archive."""
         newest = max(record.mod_revision for record in self._records or ())
         async for version in self._versions(self._keys.name, newest - 1):
             if self._document is None:
@@ -196,8 +221,13 @@ class LiveConfig(Generic[T]):
 
     def _on_copy_change(self) -> None:
         """Apply the document if its keys have changed."""
+        if self._is_behind_parent():
+            return
+        self._inherited = None
         copy, kept = self._cache._copy.keys, self._keys.kept
-        records = tuple(record for key, record in copy.items() if key != kept)
+        records = tuple(
+            copy[key] for key in (self._keys.document, self._keys.change) if key in copy
+        )
         if records != self._records:
             self._records = records
             if self._document is None and kept in copy:

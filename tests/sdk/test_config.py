@@ -23,6 +23,7 @@ from coordinator.domains import apis
 from coordinator_sdk import (
     Client,
     ClientEvent,
+    Compacted,
     Conflict,
     ConnectFailed,
     InvalidRequest,
@@ -32,6 +33,7 @@ from coordinator_sdk import (
     cache,
     sync,
 )
+from coordinator_sdk._config.archive import ARCHIVED_BYTES_MAX, ARCHIVED_MAX
 from coordinator_sdk.testing import free_port
 from tests.support.member import Running, running
 from tests.support.waiting import until
@@ -414,6 +416,52 @@ async def test_concurrent_changes_are_not_lost(member: Running) -> None:
         await asyncio.gather(*puts)
         trials = [version.trial for version in await client.config.history("guarded", limit=8)]
         assert sorted(trial["a"] for trial in trials if trial) == [*range(8)]
+
+
+@anew
+@pytest.mark.parametrize("plain", ["neither", "valid", "invalid"])
+async def test_earlier_versions_survive_compaction(member: Running, plain: str) -> None:
+    """A start, the history and a rollback find them, even if a plain put wrote one of the two."""
+    name = f"compacted-{plain}"
+    async with Client(url(member)) as client:
+        revisions = []
+        for kind, document in (("valid", {"max_items": 5}), ("invalid", {"max_items": "6"})):
+            if kind == plain:
+                await client.kv.put(f"config/default/{name}", json.dumps(document))
+            else:
+                await client.config.put(name, document)
+            revisions.append(client.revision)
+        await client.kv.compact((await client.kv.put("other", "x")).revision)
+        async with client.config.follow(name, Plain, defaults=True) as config:
+            assert (config.value, config.revision) == (Plain(5), revisions[0])
+        assert [each.revision for each in await client.config.history(name)] == revisions[::-1]
+        with pytest.raises(Compacted):
+            await client.config.get(name, revision=revisions[0] - 1)
+        assert (await client.config.rollback(name)).value == {"max_items": 5}
+        assert (await client.config.rollback(name, revision=revisions[1])).value == document
+
+
+@anew
+async def test_the_archive_is_bounded_and_deleted_with_its_document(member: Running) -> None:
+    """It is bounded in versions and bytes, and never prevents a write."""
+    key = "config/default/bounded"
+    async with Client(url(member)) as client:
+        for number in range(ARCHIVED_MAX + 2):
+            await client.config.put("bounded", {"a": number})
+        await client.kv.compact(client.revision)
+        versions = await client.config.history("bounded", limit=100)
+        assert [each.value["a"] for each in versions] == [*range(ARCHIVED_MAX + 1, 1, -1)]
+        for letter in "abcd":
+            await client.config.put("bounded", {"a": letter * 600_000})
+        copies = (await client.kv.range(prefix=f"{key}#")).kvs
+        assert 0 < sum(len(record.value) for record in copies) <= ARCHIVED_BYTES_MAX
+        await client.config.put("bounded", {"a": "e" * 1_200_000})
+        await client.kv.delete(key)
+        await client.kv.put(key, "{}")
+        await client.kv.compact(client.revision)
+        assert len(await client.config.history("bounded")) == 1
+        await client.config.delete("bounded")
+        assert not (await client.kv.range(prefix=key)).kvs
 
 
 async def test_a_program_starts_without_the_cluster(

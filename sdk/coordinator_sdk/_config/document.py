@@ -2,7 +2,7 @@
 
 The document is plain JSON under its own key, readable by any etcd client. A second key, which
 exists only when needed, holds the reason for the change and the trial version. One range covers
-exactly these two keys.
+these two keys and the archive of recent versions.
 
 Pure.
 """
@@ -103,7 +103,7 @@ class DocumentKeys(NamedTuple):
 
     @property
     def range(self) -> tuple[bytes, bytes]:
-        """The bounds of the range with both keys."""
+        """The bounds of the range with both keys and the archive."""
         return self.document, self.document + _END_SUFFIX.encode()
 
     def read(self, records: Iterable[KeyValue]) -> ConfigVersion | None:

@@ -286,4 +286,10 @@ async def test_permissions_of_a_document_are_those_of_its_keys(
         assert (version.reason, version.user) == ("begin", "")
         with pytest.raises(PermissionDenied):
             await client.config.put("checkout", {"a": 2})
-    assert (await root.config.history("checkout"))[0].user == "root"
+        assert (await root.config.history("checkout"))[0].user == "root"
+        await root.config.put("checkout", {"a": "text"})
+        await root.kv.compact(root.revision)
+        async with client.config.follow("checkout", dict[str, int]) as archived:
+            assert archived.value == {"a": 1}
+        await root.auth.allow_keys("shop", "write", key)
+        assert (await client.config.put("checkout", {"a": 3})).value == {"a": 3}
