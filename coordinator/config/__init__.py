@@ -30,7 +30,7 @@ from coordinator.config.values import (
     size_bytes,
     switch,
 )
-from coordinator_sdk.files import read_secret, read_text
+from coordinator_sdk.files import _explain, read_secret, read_text
 
 __all__ = [
     "LOG_GROUP",
@@ -447,10 +447,12 @@ def _read_value(setting: Any, text: str) -> Any:
 
 
 def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> dict[str, str]:
+    source = ""
     try:
-        content = tomllib.loads(read_text(path))
+        source = read_text(path)
+        content = tomllib.loads(source)
     except (OSError, ValueError) as error:
-        problems.append(f"--config-file {path}: {error}")
+        problems.append(f"--config-file {path}: {_explain(error, source)}")
         return {}
     texts: dict[str, str] = {}
     for key, value in content.items():

@@ -6,6 +6,7 @@ All text files and lines of standard input are read through this module.
 from __future__ import annotations
 
 import codecs
+import re
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 if TYPE_CHECKING:
@@ -16,6 +17,11 @@ _MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
+)
+_INVISIBLE: Final = (
+    (re.compile("[\xa0\u202f]"), "a no-break space: replace it with an ordinary space"),
+    (re.compile("\r(?!\n)"), "a lone carriage return (CR): save it with LF or CRLF line endings"),
+    (re.compile("[\u200b\ufeff]"), "a zero-width space or a second byte-order mark: remove it"),
 )
 
 
@@ -39,12 +45,41 @@ def text_of(data: bytes | bytearray) -> str:
     Raises:
         ValueError: It is neither UTF-8 nor UTF-16.
     """
+    return _decode(data, "strict")
+
+
+def _decode(data: bytes | bytearray, utf8_errors: str) -> str:
+    """Decode text, with an error handler for invalid UTF-8."""
+    if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
+        raise ValueError("is UTF-32: save it as UTF-8")
     encoding, mark_bytes = encoding_of(data)
     try:
-        return data[mark_bytes:].decode(encoding)
+        return data[mark_bytes:].decode(encoding, utf8_errors if encoding == "utf-8" else "strict")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, mark_bytes + error.start) + 1
         raise ValueError(f"line {line} is not {encoding.upper()}: save it as UTF-8") from None
+
+
+def _utf8_of(data: bytes) -> bytes:
+    """Convert text to UTF-8 without a byte-order mark; other 8-bit encodings stay as they are.
+
+    Raises:
+        ValueError: It is malformed UTF-16, or UTF-32.
+    """
+    return _decode(data, "surrogateescape").encode("utf-8", "surrogateescape")
+
+
+def _explain(error: object, text: str) -> str:
+    """Describe a syntax error in a text, and name invisible characters that may be its cause."""
+    message = str(error)
+    mentioned = {int(number) for number in re.findall(r"line (\d+)", message)}
+    lines = re.findall(r"[^\n]*\n|[^\n]+", text)
+    for pattern, cause in _INVISIBLE:
+        numbers = [number for number, line in enumerate(lines, 1) if pattern.search(line)]
+        if numbers:
+            where = f"line {min(mentioned.intersection(numbers) or numbers)}"
+            message += f"; {where if len(lines) > 1 else 'it'} contains {cause}"
+    return message
 
 
 def read_text(path: str | os.PathLike[str]) -> str:

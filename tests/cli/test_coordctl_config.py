@@ -65,6 +65,26 @@ def test_files_are_read_as_editors_save_them(
     assert document == {"max_items": 5, "title": "Größe", "day": "2030-01-31"}
 
 
+def test_yaml_values_stay_as_typed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """YAML 1.1's numbers and dates stay text, and its Booleans come with a warning."""
+    texts = ["01234", "-007", "22:30", "1:30.5", "01.5", "0b11", "2024_01", "=", "2030-1-2 3:04:05"]
+    file = tmp_path / "a.yaml"
+    file.write_text(
+        f"texts: [{', '.join(texts)}]\nnumbers: [0, -12, 0.5, 1.0e+3, 0x1F]\n"
+        "country: NO\non: [true, 'yes']\nsize: 1_000\n"
+    )
+    assert read_document(str(file)) == {
+        "texts": texts,
+        "numbers": [0, -12, 0.5, 1000, 31],
+        "country": False,
+        "on": [True, "yes"],
+        "size": "1_000",
+    }
+    boolean, grouped = capsys.readouterr().err.splitlines()
+    assert "line 3: NO is read as the Boolean false" in boolean
+    assert "line 5: 1_000 is read as text" in grouped
+
+
 def test_yaml_keys_stay_strings(tmp_path: Path) -> None:
     """Keys that YAML would read as another type stay as written, in merged mappings too."""
     file = tmp_path / "a.yaml"
@@ -91,6 +111,15 @@ def test_yaml_keys_stay_strings(tmp_path: Path) -> None:
         ("a.toml", b"a = ?", "line 1"),
         ("a.yaml", b"a: [", "line 1"),
         ("a.yml", b"", "must be a mapping"),
+        ("a.yml", b"---\n# nothing\n", "is empty"),
+        ("a.toml", b"", "is empty"),
+        ("a.toml", b"\xef\xbb\xbf# nothing\r\n", "is empty"),
+        ("a.json", b" \n", "is empty"),
+        ("a.json", '{"a": 1,\n"b":\xa02}'.encode(), "line 2 contains a no-break space"),
+        ("a.toml", "a = 1\nb\xa0= 2".encode(), "line 2 contains a no-break space"),
+        ("a.yaml", "a:\n\xa0\xa0b: 2".encode(), "line 2 contains a no-break space"),
+        ("a.toml", b"a = 1\rb = 2\r", "lone carriage return"),
+        ("a.json", "{}".encode("utf-32"), "is UTF-32"),
     ],
 )
 def test_an_invalid_document_file_is_rejected(
@@ -115,6 +144,8 @@ def test_a_document_is_validated_against_a_model(
     with pytest.raises(CommandError, match="max_items: expected `int`") as caught:
         check_model({"max_items": "many"}, "shop_settings:Checkout")
     assert caught.value.status == BAD_INPUT
+    with pytest.raises(CommandError, match=r"max_itmes: unknown field \(did you mean max_items"):
+        check_model({"max_itmes": 5}, "shop_settings:Checkout")
     for wrong in ("shop_settings", "shop_settings:Basket", "no_such_module:Checkout"):
         with pytest.raises(CommandError, match=f"--model {wrong}: ") as caught:
             check_model({}, wrong)

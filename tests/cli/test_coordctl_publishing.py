@@ -1,9 +1,11 @@
 """coordctl topic publish, now and for later, against a real coordinator."""
 
 import json
+from itertools import islice
 
 import pytest
 
+from coordinator_sdk import sync
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 
@@ -39,3 +41,17 @@ def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> 
         assert refused.returncode == 128
         assert words in refused.stderr
     ctl.end()
+
+
+def test_lines_are_decoded_as_text(server: CoordinatorProcess) -> None:
+    """Lines lose their byte-order mark and become UTF-8; a whole payload stays binary."""
+    ctl, text = Ctl(f"127.0.0.1:{server.port}"), "größe\r\n\r\nb\r\n"
+    for data in (text.encode("utf-8-sig"), text.encode("utf-16"), b"\xe9\rb"):
+        ctl.ok("topic", "publish", "saved", "--lines", stdin=data)
+    ctl.ok("topic", "publish", "saved", stdin=text.encode("utf-16"))
+    with (
+        sync.Client(server.url) as client,
+        client.topics.subscribe("saved", start="earliest") as messages,
+    ):
+        payloads = [message.payload for message in islice(messages, 7)]
+    assert payloads == [*["größe".encode(), b"b"] * 2, b"\xe9", b"b", text.encode("utf-16")]

@@ -6,18 +6,17 @@ import json
 import sys
 import tomllib
 from importlib import import_module
+from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
 from coordinator.cli import output
 from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
-from coordinator_sdk._config.document_type import DocumentType
-from coordinator_sdk.files import text_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
+from coordinator_sdk._config.document_type import LISTED_MAX, DocumentType
+from coordinator_sdk._config.unknown_fields import unknown_fields
+from coordinator_sdk.files import _explain, text_of
 
 
 def read_document(word: str) -> dict[str, Any]:
@@ -28,7 +27,7 @@ def read_document(word: str) -> dict[str, Any]:
             input. Files are JSON unless they are called ``.toml``, ``.yaml`` or ``.yml``.
 
     Raises:
-        CommandError: It cannot be read or parsed, or is not a mapping.
+        CommandError: It cannot be read or parsed, is empty, or is not a mapping.
     """
     if word.lstrip().startswith("{"):
         return _parse(word.encode("utf-8", "surrogateescape"), "the document", "")
@@ -52,7 +51,8 @@ def check_model(document: dict[str, Any], model: str) -> None:
         model: Module and name, such as ``shop.settings:Checkout``.
 
     Raises:
-        CommandError: The document does not match, or the type cannot be imported.
+        CommandError: The document does not match, has a field that the type ignores, or the type
+            cannot be imported.
     """
     module, _, name = model.partition(":")
     sys.path.insert(0, str(Path.cwd()))
@@ -63,27 +63,45 @@ def check_model(document: dict[str, Any], model: str) -> None:
     finally:
         sys.path.pop(0)
     try:
-        kind.read(document)
+        problems = "; ".join(islice(unknown_fields(kind, document), LISTED_MAX))
     except ValueError as error:
-        raise CommandError(f"the document does not fit {model}: {error}", BAD_INPUT) from None
+        problems = str(error)
+    if problems:
+        raise CommandError(f"the document does not fit {model}: {problems}", BAD_INPUT)
 
 
 def _parse(data: bytes, name: str, suffix: str) -> dict[str, Any]:
-    load: Callable[[str], Any] = _load_json
-    if suffix == ".toml":
-        load = tomllib.loads
-    elif suffix in (".yaml", ".yml"):
-        load = _load_yaml
+    text = ""
     try:
-        value = load(text_of(data))
+        text = text_of(data)
+        value, warnings = _load(text, suffix)
+        if value is None:
+            raise ValueError(
+                "is empty; a document must be a mapping, and '{}' is one without fields"
+            )
         json.dumps(value, allow_nan=False, default=str)
         # Round-trip through JSON (no dates, only string keys) to get what programs will see.
         document = msgspec.json.decode(msgspec.json.encode(value))
+        if not isinstance(document, dict):
+            raise ValueError("a document must be a mapping, as in {...}")
     except (ValueError, TypeError, RecursionError) as error:
-        raise CommandError(f"{name}: {error}", BAD_INPUT) from None
-    if not isinstance(document, dict):
-        raise CommandError(f"{name}: a document must be a mapping, as in {{...}}", BAD_INPUT)
+        raise CommandError(f"{name}: {_explain(error, text)}", BAD_INPUT) from None
+    for warning in warnings:
+        output.notify(f"Warning: {name}: {warning}")
     return document
+
+
+def _load(text: str, suffix: str) -> tuple[Any, list[str]]:
+    """Parse a text; return its value, None if it is empty, and warnings."""
+    if suffix == ".toml":
+        return tomllib.loads(text) or None, []
+    if suffix in (".yaml", ".yml"):
+        from coordinator.cli import yaml_values  # Slow to import, and rarely needed.
+
+        return yaml_values.load_document(text)
+    if not text.strip():
+        return None, []
+    return json.loads(text, parse_constant=_refuse, object_pairs_hook=_unique), []
 
 
 def _is_json(word: str) -> bool:
@@ -92,31 +110,6 @@ def _is_json(word: str) -> bool:
     except ValueError:
         return False
     return True
-
-
-def _load_json(text: str) -> Any:
-    return json.loads(text, parse_constant=_refuse, object_pairs_hook=_unique)
-
-
-def _load_yaml(text: str) -> Any:
-    import yaml  # Slow to import, and rarely needed.
-
-    class YamlLoader(yaml.SafeLoader):
-        """Keeps mapping keys as strings; YAML would read ``on`` as a boolean."""
-
-        def compose_mapping_node(self, anchor: Any) -> Any:
-            node: Any = super().compose_mapping_node(anchor)
-            names = [key for key, _ in node.value if key.tag != "tag:yaml.org,2002:merge"]
-            for name in names:
-                if isinstance(name, yaml.ScalarNode):
-                    name.tag = "tag:yaml.org,2002:str"
-            _unique([(str(name.value), None) for name in names])
-            return node
-
-    try:
-        return yaml.load(text, YamlLoader)
-    except yaml.YAMLError as error:
-        raise ValueError(str(error)) from None
 
 
 def _refuse(name: str) -> None:

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 from coordinator.cli import output, tables
 from coordinator.cli.domains import listing, messages
-from coordinator.cli.errors import UsageError
+from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
 from coordinator.cli.values import integer, pairs, seconds
 from coordinator_sdk import NewMessage
+from coordinator_sdk.files import _utf8_of
 
 if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
@@ -60,7 +61,11 @@ async def publish(context: Context) -> None:
 async def _publish_lines(context: Context, args: list[str], options: dict[str, Any]) -> None:
     if len(args) > 1 or context.flags.id or context.flags.expect is not None:
         raise UsageError("topic publish --lines takes only a topic: no payload, --id or --expect")
-    lines = output.read_input("a message in each line").splitlines()
+    try:
+        text = _utf8_of(output.read_input("a message in each line"))
+    except ValueError as error:
+        raise CommandError(f"standard input: {error}", BAD_INPUT) from None
+    lines = [line for line in text.splitlines() if line.strip()]
     async with context.client() as client:
         result = await client.topics.publish_many(
             NewMessage(args[0], line, **options) for line in lines

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 import sys
 from itertools import takewhile
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from coordinator.cli import output
 from coordinator.cli.command import CommandSet, Context, Parser
 from coordinator.cli.errors import BAD_INPUT, CommandError
 from coordinator.cli.keys import answers, kv
-from coordinator_sdk.files import lines_of
+from coordinator_sdk.files import _explain, lines_of
 from coordinator_sdk.protocol.kv import Compare, CompareResult, CompareTarget, Delete, Put, Range
 
 if TYPE_CHECKING:
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 Op = Put | Range | Delete
+T = TypeVar("T")
 
 _TARGETS = {
     "ver": CompareTarget.VERSION,
@@ -146,6 +147,14 @@ _OPS: dict[str, tuple[Callable[[Parser], None], Callable[[argparse.Namespace, li
 # ---------------------------------------------------------------- the command
 
 
+def _parse_line(parse: Callable[[str], T], line: str) -> T:
+    """Parse a line; an error also names the invisible characters in it."""
+    try:
+        return parse(line)
+    except CommandError as error:
+        raise CommandError(_explain(error, line), error.status) from None
+
+
 async def run(context: Context) -> None:
     """Read a transaction, run it, and print the results."""
     context.arguments(0, 0, "txn command does not accept argument")
@@ -157,11 +166,11 @@ async def run(context: Context) -> None:
     # Nothing else runs yet, so a blocking read is fine. An empty line ends each section.
     typed = lines_of(sys.stdin.buffer)
     prompt("compares:")
-    compares = [compare_of(line) for line in takewhile(str.strip, typed)]
+    compares = [_parse_line(compare_of, line) for line in takewhile(str.strip, typed)]
     prompt("success requests (get, put, del):")
-    success = [op_of(line) for line in takewhile(str.strip, typed)]
+    success = [_parse_line(op_of, line) for line in takewhile(str.strip, typed)]
     prompt("failure requests (get, put, del):")
-    failure = [op_of(line) for line in takewhile(str.strip, typed)]
+    failure = [_parse_line(op_of, line) for line in takewhile(str.strip, typed)]
     async with context.client() as client:
         result = await client.kv.txn(compares, success, failure)
         answers.show(context, client, result)

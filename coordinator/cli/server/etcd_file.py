@@ -7,9 +7,10 @@ from typing import Any, Final
 
 import yaml
 
+from coordinator.cli.yaml_values import ValueLoader
 from coordinator.config import ConfigError
 from coordinator.config.values import file_value_text
-from coordinator_sdk.files import text_of
+from coordinator_sdk.files import _explain, text_of
 
 SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}
 """The nested sections, and the prefix of the flags that their keys stand for."""
@@ -26,17 +27,22 @@ def read_file(path: str) -> dict[str, str]:
     Raises:
         ConfigError: It cannot be read, or is malformed.
     """
+    text = ""
     try:
         data = Path(path).read_bytes()
         if len(data) > FILE_BYTES_MAX:
             raise ConfigError([f"--config-file {path}: at most {FILE_BYTES_MAX} bytes"])
-        content = yaml.safe_load(text_of(data))
+        text = text_of(data)
+        content = yaml.load(text, ValueLoader)
     except (OSError, ValueError, RecursionError, yaml.YAMLError) as error:
-        raise ConfigError([f"--config-file {path}: {_in_one_line(error)}"]) from None
+        raise ConfigError(
+            [f"--config-file {path}: {_explain(_in_one_line(error), text)}"]
+        ) from None
     if content is None:
         return {}
     if not isinstance(content, dict):
-        raise ConfigError([f"--config-file {path}: settings are written as NAME: VALUE"])
+        problem = _explain("settings are written as NAME: VALUE", text)
+        raise ConfigError([f"--config-file {path}: {problem}"])
     settings: dict[str, str] = {}
     problems: list[str] = []
     for key, value in content.items():
