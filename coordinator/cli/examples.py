@@ -54,6 +54,8 @@ service ls
 service show orders
 service watch orders
 service register orders 10.0.0.5:8001 --tag blue -- ./orders --port 8001
+service register billing-db 10.0.0.9:5432 --permanent
+service deregister billing-db 10.0.0.9:5432
 service drain orders orders-1
 service maintenance orders orders-1 --reason 'new disk'
 topic create orders.created --max-age 24h

@@ -189,6 +189,8 @@ class Client:
         self._parts: list[ClientPart] = []
         """The parts that have been used so far."""
         self.sessions = Sessions(link)
+        client = weakref.ref(self)
+        self.sessions._make_link = lambda: _dereference(client)._new_link()
         self.kv = self._make_part(KV)
         self.leases = self._make_part(Leases)
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ._base.arguments import Duration, check_ttl, to_milliseconds, to_str_dict, to_str_list
-from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
+from ._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from ._base.unused_warnings import warn_if_unused
 from ._grants.queries import Listing
-from ._instances.registration import Registration
+from ._instances.registration import Registration, warn_of_wildcard
 from ._parts.pages import fetch_all_pages
 from ._streaming.reader import Reader
 from ._streaming.streams import InstancesStream
@@ -17,9 +17,11 @@ from .protocol.services import (
     STATUSES,
     WARNING,
     Instance,
+    ServiceDeregister,
     ServiceDiscover,
     ServiceList,
     ServiceRegister,
+    ServiceRegisterResult,
     ServiceResult,
     ServiceSetStatus,
     ServiceSummary,
@@ -81,6 +83,7 @@ class Services(Listing[ServiceSummary]):
         check: Check | None = None,
         every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
+        successes: int = CHECK_SUCCESSES,
         probe: Http | Tcp | Grpc | None = None,
     ) -> Registration:
         """Register an instance of a service.
@@ -109,6 +112,8 @@ class Services(Listing[ServiceSummary]):
             every: Seconds between checks.
             failures: Consecutive failed checks after which the instance is ``critical``. One is
                 enough for the check that runs before the registration.
+            successes: Consecutive passed checks after which it gets traffic again. One is enough
+                if only the check before the registration has failed.
             probe: A health check from `coordinator_sdk.probes` that the cluster runs itself, if its
                 operator allows that. An instance registered as ``critical`` gets traffic once the
                 probe passes.
@@ -136,11 +141,76 @@ class Services(Listing[ServiceSummary]):
             status=status,
         )
         if probe is not None:
-            from .probes import request_of
+            from .probes import _options_of, request_of
 
-            body.probe = request_of(probe)
-        health = health_check(check, every, failures)
+            body.probe, body.probe_options = request_of(probe), _options_of(probe)
+        health = health_check(check, every, failures, successes)
         return warn_if_unused(Registration(self._link, self._sessions, body, ttl, health))
+
+    async def register_permanent(
+        self,
+        service: str,
+        *,
+        instance: str,
+        address: str = "",
+        port: int = 0,
+        tags: Sequence[str] = (),
+        metadata: Mapping[str, str] | None = None,
+        zone: str = "",
+        version: str = "",
+        weight: int = 1,
+        status: str = PASSING,
+        probe: Http | Tcp | Grpc | None = None,
+    ) -> ServiceRegisterResult:
+        """Register an external service, which stays until `deregister`; needs ``service:operate``.
+
+        Args:
+            service: Name of the service.
+            instance: Its id. Registering the same id again replaces the registration.
+            address: The address at which it listens.
+            port: The port at which it listens.
+            tags: Labels to find it by.
+            metadata: Further information, as pairs of strings.
+            zone: The zone in which it runs.
+            version: The version of its software.
+            weight: Its share of traffic relative to others.
+            status: Its initial status.
+            probe: A health check that the cluster runs; see `register`.
+
+        Raises:
+            InvalidRequest: An argument is invalid, or the member is of an older release.
+            UpgradeNeeded: Other members are of an older release.
+        """
+        body = ServiceRegister(
+            namespace=self._namespace,
+            service=service,
+            session=0,
+            instance=instance,
+            address=address,
+            port=port,
+            tags=to_str_list(tags, "tags"),
+            metadata=to_str_dict(metadata, "metadata"),
+            zone=zone,
+            version=version,
+            weight=weight,
+            status=status,
+            permanent=True,
+        )
+        if probe is not None:
+            from .probes import _options_of, request_of
+
+            body.probe, body.probe_options = request_of(probe), _options_of(probe)
+        warn_of_wildcard(service, address)
+        return await self._link.call(body)
+
+    async def deregister(self, service: str, instance: str) -> ServiceResult:
+        """Remove any instance, as an operator; ``changed`` is false if there was none.
+
+        Args:
+            service: Name of the service.
+            instance: Id of the instance.
+        """
+        return await self._link.call(ServiceDeregister(self._namespace, service, instance))
 
     async def discover(
         self,
@@ -217,6 +287,9 @@ class Services(Listing[ServiceSummary]):
         zone: str = "",
         disk: str | os.PathLike[str] | None = None,
         inner: httpx.AsyncBaseTransport | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
+        trust_env: bool = True,
     ) -> httpx.AsyncBaseTransport:
         """Return an `httpx` transport that calls services by name; needs `httpx`.
 
@@ -227,14 +300,19 @@ class Services(Listing[ServiceSummary]):
 
         A host without a dot or a port, other than ``localhost``, is the name of a service, and
         `Cache.picker` chooses among its instances. A request is retried at another instance if it
-        could not connect, or if its method is safe. Other hosts are called as usual.
+        could not connect, or if the connection broke and its method is safe. A request that was
+        sent and timed out is not retried. Other hosts are called as usual.
 
         Args:
             zone: The zone of this process; instances in it are preferred.
             disk: A folder in which to store the instances, so that the process can start while the
                 cluster is unreachable; see `Client.cache`.
             inner: The transport that makes the connections; ``httpx.AsyncHTTPTransport()`` by
-                default.
+                default. If it is given, the environment's proxies are not used.
+            tags: Only instances that have all of these tags are called.
+            version: Only instances of this version are called.
+            trust_env: Whether to use the environment's certificates and, for hosts that are not
+                services, its proxies. A transport can't see this option of its httpx client.
 
         Returns:
             The transport. If no instance can take a request, it raises an error that is both a
@@ -242,7 +320,9 @@ class Services(Listing[ServiceSummary]):
         """
         from .transports import ServiceTransport
 
-        return ServiceTransport(self._client(), zone, disk, inner)
+        return ServiceTransport(
+            self._client(), zone, disk, inner, tags=tags, version=version, trust_env=trust_env
+        )
 
     def channel(
         self,
@@ -251,6 +331,8 @@ class Services(Listing[ServiceSummary]):
         zone: str = "",
         disk: str | os.PathLike[str] | None = None,
         connect: Callable[[str], grpc.aio.Channel] | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
     ) -> grpc.aio.Channel:
         """Return a gRPC channel to the instances of a service; needs `grpcio`.
 
@@ -268,18 +350,24 @@ class Services(Listing[ServiceSummary]):
                 cluster is unreachable; see `Client.cache`.
             connect: Creates the channel to one instance from its ``host:port``, for example with
                 TLS; ``grpc.aio.insecure_channel`` by default.
+            tags: Only instances that have all of these tags are called.
+            version: Only instances of this version are called.
 
         Returns:
             The channel; its calls end with ``UNAVAILABLE`` if no instance can be reached.
         """
         from ._instances.channels import ServiceChannel
 
-        return ServiceChannel(self._client(), service, zone, disk, connect)
+        return ServiceChannel(
+            self._client(), service, zone, disk, connect, tags=tags, version=version
+        )
 
     async def set_status(
         self, service: str, instance: str, status: str, reason: str = ""
     ) -> ServiceResult:
         """Set the status of any instance, as an operator.
+
+        ``passing`` withdraws what an operator has set; a failing check or probe still counts.
 
         Args:
             service: Name of the service.

@@ -267,8 +267,25 @@ class Sessions:
         followed: The number of registrations that follow their own state through a stream.
     """
 
+    _make_link: Callable[[], ClusterConnection]
+    """Creates another connection with the client's settings; set by the client."""
+
     def __init__(self, link: ClusterConnection) -> None:
         self._start_over(link)
+
+    def _in_next_cluster(self) -> Sessions:
+        """Return the sessions in the cluster that has replaced this one, for registrations.
+
+        They have their own connection, so that locks and all other calls are still refused.
+        """
+        if self._link.closing or self._link.closed:
+            raise self._link.not_connected()
+        if self._next is None:
+            link = self._make_link()
+            link.connects_itself, link.make_successor = True, None
+            self._next = Sessions(link)
+            self._next._make_link = self._make_link
+        return self._next
 
     def _start_over(self, link: ClusterConnection) -> None:
         """Use a new connection, and forget the sessions of another process or event loop."""
@@ -278,6 +295,7 @@ class Sessions:
         self._live_sessions: dict[int, Session] = {}
         self.bodies: dict[object, list[Grant]] = {}
         self.followed = 0
+        self._next: Sessions | None = None
 
     def open(
         self, ttl: Duration = DEFAULT_TTL, *, metadata: Mapping[str, str] | None = None
@@ -341,6 +359,13 @@ class Sessions:
     async def close(self, within: Duration) -> None:
         """End every session of this client, waiting at most ``within`` seconds."""
         within = to_seconds(within, "within")
+        successor, self._next = self._next, None
+        if successor is not None:
+            successor._link.closing = True
+            try:
+                await successor.close(within)
+            finally:
+                await successor._link.stop()
         openings = [task for task in self._openings.values() if not task.done()]
         for task in openings:
             task.cancel()

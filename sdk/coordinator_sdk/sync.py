@@ -163,6 +163,7 @@ class Registration(OpenedWrapper[_services.Registration]):
     gone = SignalAttribute()
     reason_gone = Attribute(str)
     set_status = blocking(_services.Registration.set_status)
+    update = blocking(_services.Registration.update)
     drain = blocking(_services.Registration.drain)
     maintenance = blocking(_services.Registration.maintenance)
     passing = blocking(_services.Registration.passing)
@@ -528,11 +529,17 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
         zone: str = "",
         disk: str | os.PathLike[str] | None = None,
         inner: httpx.BaseTransport | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
+        trust_env: bool = True,
     ) -> httpx.BaseTransport:
         """See the asynchronous method."""
         from .transports import SyncServiceTransport
 
-        return SyncServiceTransport(self._living_client(), zone, disk, inner)
+        client = self._living_client()
+        return SyncServiceTransport(
+            client, zone, disk, inner, tags=tags, version=version, trust_env=trust_env
+        )
 
     @documented_like(_services.Services.channel)
     def channel(
@@ -542,11 +549,15 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
         zone: str = "",
         disk: str | os.PathLike[str] | None = None,
         connect: Callable[[str], grpc.Channel] | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
     ) -> grpc.Channel:
         """See the asynchronous method."""
         from ._instances.channels import SyncServiceChannel
 
-        return SyncServiceChannel(self._living_client(), service, zone, disk, connect)
+        return SyncServiceChannel(
+            self._living_client(), service, zone, disk, connect, tags=tags, version=version
+        )
 
     def _living_client(self) -> Client:
         client = self._client()

@@ -239,3 +239,20 @@ def test_a_request_server_that_may_not_open_sessions_serves_and_warns(
                 block_until("the warning", lambda: "`coordctl drain` cannot see" in caplog.text)
                 question.reply("7")
             assert asking.result().payload == b"7"
+
+
+def test_a_drain_covers_critical_instances_and_leaves_maintenance(ctl: Ctl, on: Hosts) -> None:
+    """A drained instance that recovers gets no traffic until the drain is undone."""
+    client = on("host-11")
+    sick = client.services.register("mail", instance="a", status="critical")
+    client.services.register("mail", instance="b")
+    client.services.set_status("mail", "b", "maintenance", "new disk")
+
+    def statuses() -> list[str]:
+        return [one.status for one in client.services.discover("mail", statuses=["*"])]
+
+    assert ctl.start("drain", "host-11").ends() == 0
+    sick.passing()
+    assert statuses() == ["draining", "maintenance"]
+    assert ctl.start("drain", "host-11", "--off").ends() == 0
+    assert statuses() == ["passing", "maintenance"]

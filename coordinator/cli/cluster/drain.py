@@ -16,7 +16,7 @@ from coordinator.state.permissions.rights import Rights
 from coordinator_sdk.errors import NotFound, NotHeld, PermissionDenied
 from coordinator_sdk.protocol.auth import ROOT
 from coordinator_sdk.protocol.schedules import RUNNING
-from coordinator_sdk.protocol.services import DRAINING, PASSING, WARNING
+from coordinator_sdk.protocol.services import CRITICAL, DRAINING, PASSING, WARNING, ServiceSetStatus
 from coordinator_sdk.protocol.sessions import HANDLES_REQUESTS
 
 if TYPE_CHECKING:
@@ -57,7 +57,8 @@ def add(command_set: CommandSet) -> None:
         "Hosts are named as in `coordctl session ls`. Locks and leaderships without a waiter on "
         "another host cannot be moved, nor can permits, group memberships, runs, requests and "
         "messages in flight: the command lists what is left, and fails. It also fails if you may "
-        "not see everything on the host."
+        "not see everything on the host. An instance stays drained until its server is restarted, "
+        "or until --off."
     )
     _add_flags(parser)
     parser.add_argument("--off", action="store_true", help="send traffic to its services again")
@@ -161,6 +162,16 @@ def _holds_by_namespace(sessions: Iterable[SessionInfo]) -> dict[str, _Holds]:
     return holds
 
 
+def _has_plain_drain(instance: Instance) -> bool:
+    """Return whether an instance's drain is an ordinary status, as it is in earlier releases."""
+    sources = instance.sources
+    return sources is None or (
+        not sources.host
+        and instance.status == DRAINING
+        and instance.status_reason.startswith(REASON)
+    )
+
+
 class _Drain:
     """Drains a host in one namespace."""
 
@@ -191,10 +202,10 @@ class _Drain:
         domains, left = {domain for domain, _ in holds}, []
         if self._is_undoing:
             if "services" in domains:
-                await self._set_status([DRAINING], PASSING, "")
+                await self._set_status(PASSING, "")
             return []
         if "services" in domains:
-            await self._set_status([PASSING, WARNING], DRAINING, self._reason)
+            await self._set_status(DRAINING, self._reason)
         if "locks" in domains:
             left += await self._hand_over_locks(seconds_left)
         if "elections" in domains:
@@ -218,23 +229,25 @@ class _Drain:
             return []
         return [found] if found else []
 
-    async def _set_status(self, statuses: list[str], status: str, reason: str) -> None:
-        services = self._client.services
-        for summary in await services.list():
-            if not any(summary.statuses.get(status) for status in statuses):
-                continue
-            instances = await services.discover(summary.service, statuses=statuses)
-            for instance in instances:
-                if instance.session in self._sessions and self._may_change(instance):
+    async def _set_status(self, status: str, reason: str) -> None:
+        """Begin or end the drain of every instance on the host, whatever its status."""
+        client = self._client
+        for summary in await client.services.list():
+            for instance in await client.services.discover(summary.service, statuses=["*"]):
+                if instance.session in self._sessions and self._needs_change(instance):
+                    names = instance.namespace, instance.service, instance.instance
+                    request = ServiceSetStatus(*names, status, reason)
+                    request.host_drain = not _has_plain_drain(instance)
                     with suppress(NotFound):
-                        await services.set_status(
-                            instance.service, instance.instance, status, reason
-                        )
+                        await client._link.call(request)
                         self._say(f"instance {instance.instance} of {instance.service}: {status}")
 
-    def _may_change(self, instance: Instance) -> bool:
-        """Return False for an instance that is draining for another reason."""
-        return instance.status != DRAINING or instance.status_reason.startswith(REASON)
+    def _needs_change(self, instance: Instance) -> bool:
+        if instance.sources is not None and not _has_plain_drain(instance):
+            return bool(instance.sources.host) == self._is_undoing
+        if self._is_undoing:
+            return instance.status == DRAINING and instance.status_reason.startswith(REASON)
+        return instance.status in (PASSING, WARNING, CRITICAL)
 
     async def _hand_over_locks(self, seconds_left: float) -> list[str]:
         """Ask the holders on the host to leave, each once; return what they still hold."""

@@ -13,9 +13,9 @@ from coordinator.cli.domains import listing
 from coordinator.cli.domains.check_command import run_check
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, pairs, seconds
-from coordinator_sdk._base.health import CHECK_EVERY, CHECK_FAILURES
-from coordinator_sdk.errors import CoordinatorError
-from coordinator_sdk.probes import Grpc, Http, Tcp
+from coordinator_sdk._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES
+from coordinator_sdk.errors import CoordinatorError, NotFound
+from coordinator_sdk.probes import Grpc, Http, Https, Tcp
 from coordinator_sdk.protocol.services import DRAINING, MAINTENANCE, PASSING, STATUSES
 from coordinator_sdk.web import SERVICE_VARIABLE
 
@@ -44,6 +44,7 @@ def add(command_set: CommandSet) -> None:
         parser = group.command(name, run, "<name> <instance>", summary)
         parser.add_argument("--reason", default="", help="reason, shown with the status")
         parser.add_argument("--off", action="store_true", help="give it traffic again")
+    group.command("deregister", deregister, "<name> <instance>", "remove an instance")
     group.command(
         "watch", watch, "[name]", "print every instance that is added, changed or removed"
     )
@@ -55,9 +56,17 @@ def add(command_set: CommandSet) -> None:
         2,
     )
     registration_flags(parser)
+    summary = "register an external service until `service deregister`, and exit"
+    parser.add_argument("--permanent", action="store_true", help=summary)
     parser.add_argument("--status", choices=STATUSES, default="passing", help="initial status")
-    summary = "health probe run by the cluster: http:/healthz, tcp or grpc:NAME"
+    summary = "health probe run by the cluster: http:/healthz, https:/healthz, tcp or grpc:NAME"
     parser.add_argument("--probe", metavar="PROBE", help=summary)
+    add_flag = parser.add_argument
+    summary = "header of an http or https probe; repeatable"
+    add_flag("--probe-header", action="append", default=[], metavar="NAME=VALUE", help=summary)
+    summary = "name in the certificate of an https probe; by default the address"
+    add_flag("--probe-server-name", default="", metavar="NAME", help=summary)
+    add_flag("--probe-insecure", action="store_true", help="accept any certificate in a probe")
 
 
 def registration_flags(parser: Parser) -> None:
@@ -78,20 +87,32 @@ def registration_flags(parser: Parser) -> None:
     add_flag("--every", type=seconds, default=CHECK_EVERY, help="pause between checks")
     summary = "consecutive failed checks before it is critical"
     add_flag("--failures", type=integer, default=CHECK_FAILURES, help=summary)
+    summary = "consecutive passed checks before it gets traffic again"
+    add_flag("--successes", type=integer, help=f"{summary}; {CHECK_SUCCESSES}, or 1 for a probe")
 
 
 def probe_of(flags: Namespace) -> Http | Tcp | Grpc | None:
     """Parse a probe such as ``http:/healthz``, ``tcp`` or ``grpc:shop.Orders``."""
+    kind, _, target = (flags.probe or "").partition(":")
+    if flags.probe_header and kind not in ("http", "https"):
+        raise UsageError("--probe-header needs an http or https --probe")
+    if (flags.probe_insecure or flags.probe_server_name) and kind != "https":
+        raise UsageError("--probe-insecure and --probe-server-name need an https --probe")
     if flags.probe is None:
         return None
-    kind, _, target = flags.probe.partition(":")
     timing = {"every": flags.every, "failures": flags.failures}
+    if flags.successes is not None:
+        timing["successes"] = flags.successes
+    headers = pairs(flags.probe_header) or None
     if kind == "http":
-        return Http(target or "/", **timing)
+        return Http(target or "/", headers=headers, **timing)
+    if kind == "https":
+        tls = {"verify": not flags.probe_insecure, "server_name": flags.probe_server_name}
+        return Https(target or "/", headers=headers, **tls, **timing)
     if kind == "grpc":
         return Grpc(target, **timing)
     if flags.probe != "tcp":
-        rule = "it looks like http:/healthz, tcp or grpc:NAME"
+        rule = "it looks like http:/healthz, https:/healthz, tcp or grpc:NAME"
         raise UsageError(f"bad probe {flags.probe!r}; {rule}")
     return Tcp(**timing)
 
@@ -109,6 +130,7 @@ def registration_options(flags: Namespace) -> dict[str, Any]:
         "check": None if flags.check is None else partial(run_check, flags.check),
         "every": flags.every,
         "failures": flags.failures,
+        "successes": CHECK_SUCCESSES if flags.successes is None else flags.successes,
     }
 
 
@@ -166,6 +188,14 @@ async def register(context: Context) -> int | None:
     args = context.arguments(2, None if context.dashed == 2 else 2, complaint)
     host, port = split_address(args[1])
     options = registration_options(flags)
+    if flags.permanent:
+        if len(args) > 2 or flags.check is not None:
+            raise UsageError(
+                "--permanent leaves no process to run a command or --check; see --probe"
+            )
+        options["instance"] = flags.instance or args[1]
+        await _register_permanently(context, args[0], host, port, options)
+        return None
     async with context.client() as client:
         registration = await client.services.register(
             args[0], address=host, port=port, status=flags.status, probe=probe_of(flags), **options
@@ -188,6 +218,34 @@ async def register(context: Context) -> int | None:
             if registration.status != DRAINING:
                 await registration.drain()
     return None
+
+
+async def _register_permanently(
+    context: Context, service: str, host: str, port: int, options: dict[str, Any]
+) -> None:
+    described = ("instance", "tags", "metadata", "zone", "version", "weight")
+    async with context.client() as client:
+        result = await client.services.register_permanent(
+            service,
+            address=host,
+            port=port,
+            status=context.flags.status,
+            probe=probe_of(context.flags),
+            **{name: options[name] for name in described},
+        )
+    line = f"instance {output.clean(result.instance)} registered"
+    output.answer(context, {"service": service, "instance": result.instance}, line)
+
+
+async def deregister(context: Context) -> None:
+    """Remove an instance."""
+    complaint = "service deregister takes a service name and the id of an instance"
+    name, instance = context.arguments(2, 2, complaint)
+    async with context.client() as client:
+        result = await client.services.deregister(name, instance)
+    if not result.changed:
+        raise NotFound(f"service {name!r} has no instance {instance!r}")
+    output.answer(context, result, f"instance {output.clean(instance)} removed")
 
 
 async def _drain_briefly(registration: Registration) -> None:
@@ -215,7 +273,11 @@ async def _set_status(context: Context, command: str, wanted: str) -> None:
     wanted = PASSING if context.flags.off else wanted
     async with context.client() as client:
         result = await client.services.set_status(name, instance, wanted, context.flags.reason)
-    output.answer(context, result, f"instance {output.clean(instance)} is {wanted}")
+        with contextlib.suppress(CoordinatorError):  # A failing check, say, may take precedence.
+            for listed in await client.services.discover(name, statuses=["*"]):
+                if listed.instance == instance and listed.status != wanted:
+                    wanted = status(listed)
+    output.answer(context, result, output.clean(f"instance {instance} is {wanted}"))
 
 
 async def watch(context: Context) -> None:

@@ -28,6 +28,7 @@ from coordinator.domains.services import model, targets
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.events import EVENTS
 from coordinator.domains.services.networks import is_ip, networks_of
+from coordinator.domains.services.probe_options import check_probe_options
 from coordinator.domains.services.probing import Prober
 from coordinator.domains.services.totals import ServiceTally
 from coordinator.node.node import Node
@@ -35,10 +36,14 @@ from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk import errors
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.services import (
+    CRITICAL,
+    DRAINING,
     GRPC,
     HTTP,
+    PASSING,
     PROBES,
     STATUSES,
+    WARNING,
     Probe,
     ServiceDeregister,
     ServiceDiscover,
@@ -47,12 +52,14 @@ from coordinator_sdk.protocol.services import (
     ServiceSetStatus,
     ServiceSnapshot,
     ServiceWatch,
+    StatusReport,
 )
 
 PORT_MAX = 65_535
 WEIGHT_MAX = 65_535
 TAGS_MAX = 64
 METADATA_MAX = 64
+INCARNATIONS_MAX = 64
 LABEL_BYTES_MAX = 256
 """Longest tag, and longest value of a field in `LABELS`."""
 LABELS = [
@@ -68,7 +75,14 @@ PROBE_FAILURES_MAX = 1000
 
 
 def _check_register(request: ServiceRegister) -> None:
-    check_session(request)
+    if not request.permanent:
+        check_session(request)
+    elif request.session or request.renews:
+        raise invalid("session", "must be 0 for a permanent instance")
+    _check_report(request.report)
+    check_count("incarnation", request.incarnation, INCARNATIONS_MAX, "of them")
+    for index, incarnation in enumerate(request.incarnation):
+        _check_label(f"incarnation[{index}]", incarnation)
     check_between("port", request.port, 0, PORT_MAX)
     check_between("weight", request.weight, 0, WEIGHT_MAX)
     for field in LABELS:
@@ -84,6 +98,8 @@ def _check_register(request: ServiceRegister) -> None:
     check_choice("status", request.status, STATUSES)
     if request.probe is not None:
         _check_probe(request, request.probe)
+    if request.probe_options is not None:
+        check_probe_options(request.probe, request.probe_options)
 
 
 def _check_probe(request: ServiceRegister, probe: Probe) -> None:
@@ -150,8 +166,19 @@ def _check_metadata(metadata: dict[str, str]) -> None:
         check_bytes(f"metadata.{key}", value, METADATA_VALUE_BYTES_MAX)
 
 
+def _check_report(report: StatusReport | None) -> None:
+    if report is not None:
+        check_choice("report.status", report.status, STATUSES)
+        check_choice("report.check", report.check, (PASSING, WARNING, CRITICAL))
+
+
 def _check_set_status(request: ServiceSetStatus) -> None:
-    check_choice("status", request.status, STATUSES)
+    check_choice("status", request.status, (PASSING, DRAINING) if request.host_drain else STATUSES)
+    _check_report(request.report)
+    if request.report is not None and not request.session:
+        raise invalid("report", "requires the session of the instance")
+    if request.host_drain and request.session:
+        raise invalid("host_drain", "is for operators, and takes no session")
 
 
 def _check_discover(request: ServiceDiscover) -> None:
@@ -211,7 +238,10 @@ API = DomainApi(
                     "port": 8080,
                     "tags": ["blue"],
                 },
-                descriptions={"instance": "Id of the instance; generated if omitted."},
+                descriptions={
+                    "instance": "Id of the instance; generated if omitted.",
+                    "permanent": "Keep it until it is removed; `session` must then be 0.",
+                },
             ),
         ),
         ServiceDeregister: Change(

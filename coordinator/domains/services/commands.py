@@ -6,9 +6,9 @@ from typing import Any
 
 from msgspec import Struct
 
-from coordinator.domains.services import model
+from coordinator.domains.services import model, status
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn, session_record
-from coordinator.state.permissions.rules import Requester, all_if_empty, allowed, listing
+from coordinator.state.permissions.rules import Requester, Rule, all_if_empty, allowed, listing
 from coordinator_sdk.errors import NotFound, NotHeld
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.services import (
@@ -59,36 +59,51 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
         SessionNotFound: The session has ended.
         NotHeld: Another process has taken the instance over from the session ``renews``.
     """
-    session_record(txn, command.session)
+    if not command.permanent:
+        session_record(txn, command.session)
     key = model.instance_key(command.namespace, command.service, command.instance)
     old = txn.get(key)
     if txn.format >= _OWNERSHIP_FORMAT and command.renews and old is not None:
         _check_owner(old, command, command.renews, command.session)
     fields = {name: getattr(command, name) for name in _REGISTERED}
     instance = Instance(session=0, registered_ms=txn.meta.clock_ms, **fields)
-    if old is not None:
-        earlier = model.instance_view(old)
+    earlier = None if old is None else model.instance_view(old)
+    if earlier is not None:
         instance.registered_ms = earlier.registered_ms
-        if earlier.status == MAINTENANCE:
-            instance.status, instance.status_reason = earlier.status, earlier.status_reason
+    if txn.format >= status.FORMAT:
+        sources = status.registered_sources(txn, command, earlier)
+        model.derive_status(instance, sources)
+        status.store_overrides(txn, _names(command), sources)
+    else:
+        _inherit_single_status(txn, command, instance, earlier)
+    value = model.encode_instance(instance)
+    probe_key = model.probe_key(command.namespace, command.service, command.instance)
+    options, indexed = model.encode_probe_options(command.probe_options), txn.get(probe_key)
+    has_same_options = options == (b"" if indexed is None else indexed.value)
+    if old is not None and old.lease == command.session and old.value == value and has_same_options:
+        return ServiceRegisterResult(old.mod_revision, command.instance, created=False)
+    txn.put(key, value, command.session)
+    if command.probe is not None:
+        txn.put(probe_key, options, command.session)
+    elif earlier is not None and earlier.probe is not None:
+        txn.delete(probe_key)
+    return ServiceRegisterResult(txn.revision, command.instance, created=old is None)
+
+
+def _inherit_single_status(
+    txn: DomainTxn, command: ServiceRegister, instance: Instance, earlier: Instance | None
+) -> None:
+    """Set the status of a newly registered instance as formats before 6 do."""
+    if earlier is not None and earlier.status == MAINTENANCE:
+        instance.status, instance.status_reason = earlier.status, earlier.status_reason
     maintenance_reason = _maintenance_reason(txn, command)
     if maintenance_reason is not None:
         instance.status, instance.status_reason = MAINTENANCE, maintenance_reason
     if command.probe is not None:
         if instance.status == CRITICAL:
             instance.status_after_probe = PASSING
-        elif old is not None and earlier.status_after_probe and _has_same_probe(earlier, instance):
+        elif earlier and earlier.status_after_probe and _has_same_probe(earlier, instance):
             model.apply_probe_result(instance, earlier.status_reason)
-    value = model.encode_instance(instance)
-    if old is not None and old.lease == command.session and old.value == value:
-        return ServiceRegisterResult(old.mod_revision, command.instance, created=False)
-    txn.put(key, value, command.session)
-    probe_key = model.probe_key(command.namespace, command.service, command.instance)
-    if command.probe is not None:
-        txn.put(probe_key, b"", command.session)
-    elif old is not None and earlier.probe is not None:
-        txn.delete(probe_key)
-    return ServiceRegisterResult(txn.revision, command.instance, created=old is None)
 
 
 def _has_same_probe(before: Instance, now: Instance) -> bool:
@@ -119,6 +134,37 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
         NotFound: There is no such instance.
         NotHeld: It belongs to another session than the one in the request.
     """
+    if txn.format < status.FORMAT:
+        return _set_single_status(txn, command)
+    names = _names(command)
+    record = txn.get(model.instance_key(*names))
+    if record is not None and command.session:
+        _check_owner(record, command, command.session)
+    instance = None if record is None else model.decode_instance(record.value)
+    sources = status.stored_sources(txn, names, instance)
+    # An operator can end the maintenance of an absent instance.
+    if record is None and (command.session or sources.operator != MAINTENANCE):
+        raise _not_found(command)
+    status.apply_status(sources, command)
+    has_changed = status.store_overrides(txn, names, sources)
+    if record is not None and instance is not None:
+        model.derive_status(instance, sources)
+        if (value := model.encode_instance(instance)) != record.value:
+            txn.put(record.key, value, record.lease)
+            has_changed = True
+    return ServiceResult(txn.revision if has_changed else txn.revision - 1, changed=has_changed)
+
+
+def _not_found(command: ServiceSetStatus) -> NotFound:
+    return NotFound(
+        f"service {command.service!r} has no instance {command.instance!r}",
+        service=command.service,
+        instance=command.instance,
+    )
+
+
+def _set_single_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult:
+    """Set a status as formats before 6 do, in which the last one wins."""
     key = model.instance_key(command.namespace, command.service, command.instance)
     record = txn.get(key)
     has_maintenance_changed = False
@@ -127,11 +173,7 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
         if has_maintenance_changed and record is None:
             return ServiceResult(txn.revision)
     if record is None:
-        raise NotFound(
-            f"service {command.service!r} has no instance {command.instance!r}",
-            service=command.service,
-            instance=command.instance,
-        )
+        raise _not_found(command)
     instance = model.decode_instance(record.value)
     is_unchanged = (instance.status, instance.status_reason) == (command.status, command.reason)
     if txn.format >= _OWNERSHIP_FORMAT and command.session:
@@ -166,6 +208,10 @@ def probed_record(txn: DomainTxn, command: ServiceProbed) -> KeyValue | None:
 
 
 InstanceCommand = ServiceRegister | ServiceDeregister | ServiceSetStatus
+
+
+def _names(command: InstanceCommand | ServiceWatch) -> status.Names:
+    return command.namespace, command.service, command.instance
 
 
 def _check_owner(record: KeyValue, command: InstanceCommand, *sessions: int) -> None:
@@ -210,26 +256,67 @@ def _owners(requester: Requester, request: Any) -> list[int]:
     return sessions
 
 
+def _needs_operator(requester: Requester, request: InstanceCommand) -> bool:
+    """Return whether a request concerns a permanent instance, or could end maintenance."""
+    names = _names(request)
+    record = requester.get(model.instance_key(*names))
+    if record is not None and not record.lease:
+        return True
+    if isinstance(request, ServiceRegister):
+        return request.permanent
+    if isinstance(request, ServiceSetStatus) and not request.session:
+        return not request.host_drain and requester.get(model.maintenance_key(*names)) is not None
+    return False
+
+
+def _or_operator(rule: Rule, needs: str) -> Rule:
+    """Return a rule that requires ``service:operate`` instead wherever `_needs_operator`."""
+
+    def allows(requester: Requester, request: InstanceCommand) -> bool:
+        assert rule.allows is not None
+        if requester.format < status.FORMAT or not _needs_operator(requester, request):
+            return rule.allows(requester, request)
+        if isinstance(request, ServiceRegister) and not requester.owns(request.session):
+            return False
+        return requester.rights.may("service:operate", request.namespace, request.service)
+
+    return Rule(rule.needs + needs, allows)
+
+
+def _may_watch(requester: Requester, request: ServiceWatch) -> bool:
+    """Allow readers, and a process that watches its own instance."""
+    assert _READS.allows is not None
+    assert _REGISTERS.allows is not None
+    return _READS.allows(requester, request) or (
+        bool(request.service and request.instance)
+        and not request.start_revision
+        and _REGISTERS.allows(requester, request)
+    )
+
+
+_READS = allowed("service:read", on="service", prefix_of=all_if_empty)
+_REGISTERS = allowed("service:register", on="service", owners=_owners)
+_MANAGES = allowed("service:register", on="service", owners=_owners, otherwise="service:operate")
+
 DOMAIN = Domain(
     model.DOMAIN,
     commands={
         ServiceRegister: DomainCommand(
-            apply_register,
-            allowed("service:register", on="service", owners=_owners),
+            apply_register, _or_operator(_REGISTERS, "; `service:operate` if permanent")
         ),
-        ServiceDeregister: DomainCommand(
-            apply_deregister,
-            allowed("service:register", on="service", owners=_owners, otherwise="service:operate"),
-        ),
+        ServiceDeregister: DomainCommand(apply_deregister, _or_operator(_MANAGES, "")),
         ServiceSetStatus: DomainCommand(
-            apply_set_status,
-            allowed("service:register", on="service", owners=_owners, otherwise="service:operate"),
+            apply_set_status, _or_operator(_MANAGES, ", which alone ends maintenance")
         ),
         ServiceProbed: DomainCommand(apply_probed, None, since=4),
     },
     queries={
         ServiceDiscover: allowed("service:read", on="service"),
         ServiceList: listing("service:read", "services", "service"),
-        ServiceWatch: allowed("service:read", on="service", prefix_of=all_if_empty),
+        ServiceWatch: Rule(
+            f"{_READS.needs}; or `service:register` for an own instance", _may_watch
+        ),
     },
+    on_timer=status.sweep_override,
+    on_return=status.restart_sweep,
 )

@@ -7,7 +7,11 @@ are the lease and the mod_revision of the record.
 Maintenance that an operator has set is a record of its own, without a session: ``(namespace,
 services, maintenance, service, instance)``. Its value is the reason.
 
-An instance that the cluster probes also has an empty record, attached to its session, in an index
+Any other status that an operator has set, and the drain of a host, last while the same server
+runs. They are kept in ``(namespace, services, override, service, instance)``, without a session, so
+that they outlast a gap between two registrations. A timer removes that record once it is unused.
+
+An instance that the cluster probes also has a record, attached to its session, in an index
 of all namespaces: ``("", services, probe, namespace, service, instance)``.
 """
 
@@ -28,11 +32,13 @@ from coordinator_sdk.protocol.services import (
     PASSING,
     WARNING,
     Instance,
+    ProbeOptions,
     ServiceChange,
     ServiceDiscover,
     ServiceList,
     ServiceSummary,
     ServiceWatch,
+    StatusSources,
 )
 
 DOMAIN = "services"
@@ -54,9 +60,28 @@ def maintenance_key(namespace: str, service: str, instance: str) -> bytes:
     return systemkey.pack(namespace, DOMAIN, "maintenance", service, instance)
 
 
+def override_key(namespace: str, service: str, instance: str) -> bytes:
+    """Return the key of the statuses that operators have set for one run of a server."""
+    return systemkey.pack(namespace, DOMAIN, "override", service, instance)
+
+
 def probe_key(namespace: str, service: str, instance: str) -> bytes:
     """Return the key that marks an instance as probed."""
     return systemkey.pack("", DOMAIN, "probe", namespace, service, instance)
+
+
+def encode_probe_options(options: ProbeOptions | None) -> bytes:
+    """Return the value of a `probe_key`.
+
+    The options are kept there because headers may hold secrets, and only administrators can read
+    that key.
+    """
+    return b"" if options is None else msgspec.msgpack.encode(options)
+
+
+def decode_probe_options(value: bytes) -> ProbeOptions:
+    """Return the options in the value of a `probe_key`."""
+    return msgspec.msgpack.decode(value, type=ProbeOptions) if value else ProbeOptions()
 
 
 def all_probes() -> tuple[bytes, bytes]:
@@ -90,8 +115,21 @@ def instance_view(record: KeyValue) -> Instance:
     return shown
 
 
+def derive_status(instance: Instance, sources: StatusSources) -> None:
+    """Give an instance these sources, and the status that follows from them."""
+    instance.sources = sources
+    instance.status, instance.status_reason = sources.effective()
+    unprobed, _ = msgspec.structs.replace(sources, probe="").effective()
+    instance.status_after_probe = unprobed if sources.probe and unprobed in DEFAULT_STATUSES else ""
+
+
+def is_probe_failing(instance: Instance) -> bool:
+    """Return whether the last recorded result of an instance's probe is a failure."""
+    return bool(instance.sources.probe if instance.sources else instance.status_after_probe)
+
+
 def apply_probe_result(instance: Instance, reason: str) -> bool:
-    """Apply the result of a probe to an instance; return whether its status has changed.
+    """Apply the result of a probe to an instance; return whether the instance has changed.
 
     Args:
         instance: The instance, which is changed in place.
@@ -99,6 +137,12 @@ def apply_probe_result(instance: Instance, reason: str) -> bool:
 
     A status that takes no traffic stays as it is, unless a probe has set it.
     """
+    if (sources := instance.sources) is not None:
+        if bool(reason) == bool(sources.probe):
+            return False
+        sources.probe, sources.probe_reason = CRITICAL if reason else "", reason
+        derive_status(instance, sources)
+        return True
     if reason and instance.status in DEFAULT_STATUSES:
         instance.status_after_probe, instance.status = instance.status, CRITICAL
     elif not reason and instance.status_after_probe:

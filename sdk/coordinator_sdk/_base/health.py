@@ -13,6 +13,7 @@ from .work import error_text, start_function
 
 CHECK_EVERY = 5.0
 CHECK_FAILURES = 3
+CHECK_SUCCESSES = 2
 
 Check = Callable[[], object]
 """Fails if it raises, returns False or times out; runs in a thread unless it is asynchronous."""
@@ -27,12 +28,13 @@ class HealthCheck:
         timed_out: Whether the last call timed out.
     """
 
-    def __init__(self, function: Check, every: float, failures: int) -> None:
+    def __init__(self, function: Check, every: float, failures: int, successes: int = 1) -> None:
         self.every = every
         self.timeout: float = every / 2
         self.timed_out: bool = False
         self._failures_max = failures
         self._failures = 0
+        self._successes_min = successes
         self._function = function
         self._is_in_thread = False
         self._call: asyncio.Task[str] | None = None
@@ -77,7 +79,8 @@ class HealthCheck:
 
         Args:
             on_result: Called with an empty string after each pass, and with the reason after each
-                failure once there have been enough in a row.
+                failure once there have been enough in a row. After a reported failure, passes
+                count only once there have been enough in a row.
         """
         self.stop()
         self._failures = 0
@@ -85,11 +88,15 @@ class HealthCheck:
 
     async def _run_forever(self, on_result: Callable[[str], Awaitable[object]]) -> None:
         clock = asyncio.get_running_loop().time
+        passes, has_failed = 0, False
         while True:
             next_at = clock() + self.every
             reason = await self.run()
             self._failures = self._failures + 1 if reason else 0
-            if not reason or self._failures >= self._failures_max:
+            passes = 0 if reason else passes + 1
+            is_passing = passes >= (self._successes_min if has_failed else 1)
+            if is_passing or self._failures >= self._failures_max:
+                has_failed = not is_passing
                 await on_result(reason)
             await asyncio.sleep(0 if self.timed_out else next_at - clock())
 
@@ -101,15 +108,16 @@ class HealthCheck:
         self._cancel()
 
 
-def health_check(check: Any, every: Any, failures: Any) -> HealthCheck | None:
+def health_check(check: Any, every: Any, failures: Any, successes: Any = 1) -> HealthCheck | None:
     """Validate a caller's arguments, and build their health check; None without ``check``.
 
     Raises:
         InvalidRequest: An argument is invalid.
     """
     every = check_seconds(every, "every")
-    if isinstance(failures, bool) or not isinstance(failures, int) or failures < 1:
-        raise InvalidRequest(f"failures: must be 1 or more, got {failures!r}", field="failures")
+    for field, count in (("failures", failures), ("successes", successes)):
+        if isinstance(count, bool) or not isinstance(count, int) or count < 1:
+            raise InvalidRequest(f"{field}: must be 1 or more, got {count!r}", field=field)
     if check is None:
         return None
     if inspect.iscoroutine(check):
@@ -128,4 +136,4 @@ def health_check(check: Any, every: Any, failures: Any) -> HealthCheck | None:
         ) from None
     except ValueError:  # A function that is not written in Python may have no signature.
         pass
-    return HealthCheck(check, every, failures)
+    return HealthCheck(check, every, failures, successes)

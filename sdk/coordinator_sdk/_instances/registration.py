@@ -4,19 +4,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import random
+from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 
+from msgspec.structs import replace
+
+from .._base.arguments import to_str_dict, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.client_stream import ClientStream
 from .._parts.release_retry import send_release
 from ..errors import (
     ClientClosed,
+    ClusterMismatch,
     CoordinatorError,
     InvalidRequest,
     NotApplied,
     NotFound,
     NotHeld,
+    PermissionDenied,
     SessionNotFound,
     UpgradeNeeded,
 )
@@ -26,8 +33,9 @@ from ..protocol.services import (
     MAINTENANCE,
     ONE_INSTANCE,
     PASSING,
+    PROBE_OPTIONS,
     PROBING,
-    WARNING,
+    STATUSES,
     Instance,
     ServiceDeregister,
     ServiceRegister,
@@ -36,10 +44,13 @@ from ..protocol.services import (
     ServiceSetStatus,
     ServiceSnapshot,
     ServiceWatch,
+    StatusReport,
+    StatusSources,
 )
+from .incarnation import listening_sockets
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
+    from collections.abc import Callable, Generator, Mapping, Sequence
 
     from msgspec import Raw
 
@@ -59,7 +70,21 @@ WATCHED_MAX = 1000
 """How many registrations one client watches; the others learn that they were replaced with their
 next call."""
 
-_HEALTHY = (PASSING, WARNING)
+_HEALTH_CHECK = "health check"
+
+_log = logging.getLogger("coordinator_sdk")
+
+
+def warn_of_wildcard(service: str, address: str) -> None:
+    """Log a warning if an address means "every interface", which nobody can connect to."""
+    with contextlib.suppress(ValueError):
+        if ip_address(str(address).strip("[]")).is_unspecified:
+            _log.warning(
+                "service %s is registered at the wildcard address %s, which other hosts cannot "
+                "connect to; register the address at which they reach this host",
+                service,
+                address,
+            )
 
 
 def check_service(service: Any) -> None:
@@ -68,12 +93,19 @@ def check_service(service: Any) -> None:
         raise InvalidRequest(f"service: expected a name, got {service!r}", field="service")
 
 
+def _combined(report: StatusReport) -> tuple[str, str]:
+    """Return the status and reason that follow from a report alone."""
+    return StatusSources(
+        report.status, report.reason, report.check, report.check_reason
+    ).effective()
+
+
 class Registration(WarnsIfUnused):
     """One registered instance; created by `Services.register`.
 
     It stays registered until it is deregistered: if its session is lost, it registers again as soon
-    as the cluster can be reached. It stops only if another process registers the same id, or
-    somebody removes the instance; see `gone`.
+    as the cluster can be reached, even if that was restored or has lost its data. It stops only if
+    another process registers the same id, or somebody removes the instance; see `gone`.
 
     Attributes:
         state: ``new``, ``registered``, ``lost`` (registering again), ``deregistered``,
@@ -86,6 +118,8 @@ class Registration(WarnsIfUnused):
     """
 
     _may_be_kept = False
+    _serves_port = False
+    """Whether other workers of the same server may register this instance too."""
 
     def __init__(
         self,
@@ -105,20 +139,27 @@ class Registration(WarnsIfUnused):
         self._body = body
         self._ttl = ttl
         self._status_reason = ""
-        self._status_sent = body.status
         self._session: Session | None = None
         self._sessions_tried: dict[int, None] = {}
         self._reregister_task: asyncio.Task[None] | None = None
         self._removal_task: asyncio.Task[None] | None = None
         self._stream: _InstanceStream | None = None
         self._health = check
-        self._check_failure = ""
-        """Why its health check fails; empty while it passes."""
-        self._healthy_status = body.status
-        """The status to restore once its health check passes again."""
-        self._listed_status = body.status
-        """The status in the cluster, as far as it is known."""
-        self._listed_revision = 0
+        self._failing_checks: dict[str, tuple[str, str]] = {}
+        """The status and reason of each check that does not pass, by its name."""
+        self._awaits_probe = body.probe is not None and body.status == CRITICAL
+        """Whether ``critical`` was given only to wait for the first probe."""
+        self._incarnation = [f"{random.getrandbits(64):016x}"]
+        self._renews = 0
+        """The session of its last registration in this cluster."""
+        self._sending = asyncio.Lock()
+        self._sent: StatusReport | None = None
+        """The report that the cluster has; None if that is unknown."""
+        self._sent_revision = 0
+        self._resend_task: asyncio.Task[None] | None = None
+        self._imposed: tuple[str, str] | None = None
+        """An operator's drain and its reason in a cluster before format 6, which does not protect
+        it from this process's reports."""
 
     @property
     def service(self) -> str:
@@ -132,8 +173,8 @@ class Registration(WarnsIfUnused):
 
     @property
     def status(self) -> str:
-        """The status last set."""
-        return self._body.status
+        """The status according to this process and its health check, regardless of operators."""
+        return CRITICAL if self._awaits_probe else _combined(self._own_report())[0]
 
     @property
     def session(self) -> Session | None:
@@ -158,9 +199,9 @@ class Registration(WarnsIfUnused):
     async def set_status(self, status: str, reason: str = "") -> ServiceResult:
         """Set the status.
 
-        This has no effect while an operator keeps the instance in maintenance, or after another
-        process has taken over its id. While the instance is registering again, it gets the status
-        with the new registration.
+        A failing health check, a drain by an operator and maintenance take precedence while they
+        last. This has no effect after another process has taken over the id. While the instance is
+        registering again, it gets the status with the new registration.
 
         Args:
             status: ``passing``, ``warning``, ``critical``, ``draining`` or ``maintenance``.
@@ -170,34 +211,141 @@ class Registration(WarnsIfUnused):
             InvalidRequest: There is no such status.
             NotFound: The instance is no longer registered.
         """
+        self._check_registered()
+        if status not in STATUSES:
+            raise InvalidRequest(
+                f"status: must be one of {', '.join(STATUSES)}, got {status!r}", field="status"
+            )
+        async with self._sending:
+            before = self._body.status, self._status_reason, self._awaits_probe
+            self._body.status, self._status_reason, self._awaits_probe = status, reason, False
+            try:
+                return await self._send_report()
+            except (NotApplied, TypeError):
+                self._body.status, self._status_reason, self._awaits_probe = before
+                raise
+
+    async def update(
+        self,
+        *,
+        tags: Sequence[str] | None = None,
+        metadata: Mapping[str, str] | None = None,
+        weight: int | None = None,
+    ) -> None:
+        """Change the instance while it runs; whatever is omitted stays as it is.
+
+        The changes outlast a lost session. While the instance is registering again, this waits.
+
+        Args:
+            tags: Its new tags.
+            metadata: Its new metadata.
+            weight: Its new share of traffic.
+
+        Raises:
+            InvalidRequest: An argument is invalid.
+            NotFound: The instance is no longer registered.
+            SessionNotFound: It could not register again within the client's timeout.
+        """
+        if self.state == LOST and self._reregister_task is not None:
+            # Only the cluster can validate the changes, and invalid ones must not be kept.
+            await asyncio.wait([self._reregister_task], timeout=self._link.policy.deadline)
+        if self.state == LOST:
+            raise SessionNotFound(f"{self._label} has lost its session, and is registering again")
+        self._check_registered()
+        async with self._sending:
+            before = self._body
+            self._body = replace(
+                before,
+                tags=before.tags if tags is None else to_str_list(tags, "tags"),
+                metadata=before.metadata if metadata is None else to_str_dict(metadata, "metadata"),
+                weight=before.weight if weight is None else weight,
+            )
+            session = self._session
+            if self.state != REGISTERED or session is None:
+                return
+            try:
+                await self._send_register()
+            except SessionNotFound as error:
+                session._end(str(error))
+            except ClusterMismatch:
+                self._on_cluster_replaced()
+            except NotHeld as error:
+                if self.state == REGISTERED:
+                    self._set_gone(REPLACED, str(error))
+            except (NotApplied, TypeError):
+                self._body = replace(before, status=self._body.status)
+                raise
+
+    def _check_registered(self) -> None:
         if self.state in (NEW, DEREGISTERED, REMOVED) or self._session is None:
             raise NotFound(
                 f"instance {self.instance!r} of service {self.service!r} is not registered",
                 service=self.service,
                 instance=self.instance,
             )
-        if self.state == REGISTERED:
-            session = self._session.id
+
+    def _own_report(self) -> StatusReport:
+        """Return what the process says, and the worst result of its checks."""
+        check = max(
+            self._failing_checks.values(),
+            key=lambda result: STATUSES.index(result[0]),
+            default=(PASSING, ""),
+        )
+        return StatusReport(self._body.status, self._status_reason, *check)
+
+    def _single_status(self, report: StatusReport) -> tuple[str, str]:
+        """Return the status and reason for a cluster before format 6, which ignores reports."""
+        return self._imposed or _combined(report)
+
+    async def _send_report(self) -> ServiceResult:
+        """Send the current report if the instance is registered; the caller holds `_sending`."""
+        session, report = self._session, self._own_report()
+        if self.state == REGISTERED and session is not None:
+            status, reason = self._single_status(report)
+            self._sent = None
             try:
                 result = await self._link.call(
-                    ServiceSetStatus(*self._instance_key, status, reason, session)
+                    ServiceSetStatus(*self._instance_key, status, reason, session.id, report)
                 )
             except NotHeld as error:
-                if self.state == REGISTERED and self._session.id == session:
+                if self.state == REGISTERED and self._session is session:
                     self._set_gone(REPLACED, str(error))
+            except ClusterMismatch:
+                self._on_cluster_replaced()
             except NotFound:
-                if self.state == REGISTERED:
+                await self._check_removal(session)
+                if self.state in (REGISTERED, REMOVED):
                     raise
             else:
-                self._body.status, self._status_reason = status, reason
-                # No change while in maintenance means that an operator keeps the instance there.
-                if result.changed or self._listed_status != MAINTENANCE:
-                    self._listed_status, self._listed_revision = status, result.revision
+                self._sent, self._sent_revision = report, result.revision
                 return result
-        if self.state == LOST:
-            self._body.status, self._status_reason = status, reason
-            self._listed_status = status
         return ServiceResult(self.revision, changed=False)
+
+    async def _send_report_if_changed(self) -> None:
+        """Bring the cluster up to date; after an error, keep trying in the background."""
+        if not await self._try_report():
+            self._resend_soon()
+
+    async def _try_report(self) -> bool:
+        if self.state != REGISTERED:  # The next registration carries the report.
+            return True
+        try:
+            async with self._sending:
+                if self._sent != self._own_report():
+                    await self._send_report()
+        except CoordinatorError as error:
+            return isinstance(error, ClientClosed)
+        return True
+
+    def _resend_soon(self) -> None:
+        if self._resend_task is None or self._resend_task.done():
+            self._resend_task = asyncio.create_task(self._resend(), name="report-status")
+
+    async def _resend(self) -> None:
+        attempt = 0
+        while not await self._try_report():
+            attempt += 1
+            await asyncio.sleep(self._link.policy.pause(attempt, random.random))
 
     @property
     def _instance_key(self) -> tuple[str, str, str]:
@@ -217,30 +365,26 @@ class Registration(WarnsIfUnused):
 
     # ------------------------------------------------------------- health
 
-    async def _on_check_result(self, reason: str) -> None:
-        """Apply the result of a health check: why it failed, or an empty string if it passed.
+    async def _report_check(self, name: str, status: str, reason: str = "") -> None:
+        """Record the result of one of the instance's checks, in any state; the worst one counts."""
+        if status == PASSING:
+            self._failing_checks.pop(name, None)
+        else:
+            self._failing_checks[name] = status, reason
+        await self._send_report_if_changed()
 
-        A status that somebody has set to stop traffic is left alone.
-        """
+    async def _on_check_result(self, reason: str) -> None:
+        """Apply the result of its health check: why it failed, or an empty string if it passed."""
         if self._link.closed:
             self._stop_checking()
             return
-        takes_traffic = self._listed_status in _HEALTHY
-        if reason and takes_traffic:
-            self._healthy_status = self._listed_status
-            if not self._check_failure:
-                self._report_failing(reason)
-            self._check_failure = reason
-            with contextlib.suppress(CoordinatorError):  # The next check tries again.
-                await self.set_status(CRITICAL, reason)
-        elif self._check_failure and not reason:
-            if self._listed_status == CRITICAL:
-                try:
-                    await self.set_status(self._healthy_status)
-                except CoordinatorError:
-                    return
-            self._check_failure = ""
+        was_failing = _HEALTH_CHECK in self._failing_checks
+        if reason and not was_failing:  # The first reason stays, as each change is a revision.
+            self._report_failing(reason)
+            await self._report_check(_HEALTH_CHECK, CRITICAL, reason)
+        elif was_failing and not reason:
             self._report("check_passed", f"the health check of {self._label} passes again")
+            await self._report_check(_HEALTH_CHECK, PASSING)
 
     def _report_failing(self, reason: str) -> None:
         text = f"the health check of {self._label} fails: {reason}"
@@ -259,8 +403,9 @@ class Registration(WarnsIfUnused):
         self.state = DEREGISTERED
         self._stop_checking()
         self._close_watch()
-        if self._reregister_task is not None:
-            self._reregister_task.cancel()
+        for task in (self._reregister_task, self._resend_task):
+            if task is not None:
+                task.cancel()
         session = self._session
         if session is not None:
             session.detach(self)
@@ -318,26 +463,44 @@ class Registration(WarnsIfUnused):
                 if self.state == REGISTERED:
                     self._report("registered_again", f"{self._label} is registered again")
 
+    def _on_cluster_replaced(self) -> None:
+        """Register in the new cluster at once, without waiting for the session to expire."""
+        if self.state in (NEW, LOST, DEREGISTERED, REPLACED, REMOVED):
+            return
+        if self._session is not None:
+            self._session.detach(self)
+        self.state = REGISTERED  # A worker that stands by has nobody to stand by for any more.
+        self.session_lost("the cluster was replaced")
+
+    def _move_to_next_cluster(self) -> None:
+        sessions = self._sessions._in_next_cluster()
+        self._close_watch()
+        self._sessions, self._link = sessions, sessions._link
+        # A restored cluster may list the instance under any of its earlier sessions.
+        self._renews, self._sessions_tried = 0, {}
+
     async def _register(self) -> None:
         if not self._body.instance:  # chosen here, so that an unanswered registration can be undone
             self._body.instance = f"{random.getrandbits(64):016x}"
-        if self._check_failure and self._body.status in _HEALTHY:
-            self._body.status, self._status_reason = CRITICAL, self._check_failure
-        session = await self._sessions.shared(self._ttl)
-        self._body.session = session.id
-        self._sessions_tried[session.id] = None
-        try:
-            result = await self._send_register()
-        except SessionNotFound as error:
-            session._end(str(error))
-            await self._register()
-            return
+        if self._serves_port:
+            self._incarnation = await asyncio.to_thread(listening_sockets, self._body.port)
+        while True:
+            try:
+                session = await self._sessions.shared(self._ttl)
+                self._body.session = session.id
+                self._sessions_tried[session.id] = None
+                try:
+                    result = await self._send_register()
+                    break
+                except SessionNotFound as error:
+                    session._end(str(error))
+            except ClusterMismatch:
+                self._move_to_next_cluster()
         if self.state == DEREGISTERED:
             return
-        self._session = session
+        self._session, self._renews = session, session.id
         self._sessions_tried = {session.id: None}
-        self.revision = self._listed_revision = result.revision
-        self._listed_status = self._status_sent
+        self.revision = result.revision
         self.registrations += 1
         self.state = REGISTERED
         if not session.alive:
@@ -345,34 +508,50 @@ class Registration(WarnsIfUnused):
             return
         session.attach(self)
         self._link.loop.call_later(WATCH_AFTER_SECONDS, self._watch_if_current, session)
-        if self._status_reason or self._body.status != self._status_sent:
-            await self.set_status(self._body.status, self._status_reason)
+        await self._send_report_if_changed()
 
     async def _send_register(self) -> ServiceRegisterResult:
         """Register, unless another process has taken over the id meanwhile."""
         hello = self._link.hello
-        if self._body.probe and hello is not None and PROBING not in hello.features:
+        needed = PROBE_OPTIONS if self._body.probe_options else PROBING
+        if self._body.probe and hello is not None and needed not in hello.features:
             raise UpgradeNeeded(  # It would ignore the probe.
                 f"member {hello.member_name} has to be upgraded to probe {self.service}",
                 members=[hello.member_name],
             )
-        self._body.renews = 0 if self._session is None else self._session.id
+        renews = self._renews
         while True:
-            self._status_sent = self._body.status
+            body, report = self._body, self._own_report()
+            status, reason = self._single_status(report)
+            request = replace(
+                body,
+                status=CRITICAL if self._awaits_probe else status,
+                renews=renews,
+                report=replace(report, awaits_probe=self._awaits_probe),
+                incarnation=self._incarnation,
+            )
             try:
-                return await self._link.call(self._body)
+                result = await self._link.call(request)
             except NotHeld as error:
                 holder = int(error.details.get("session", "0"), 16)
-                if holder not in self._sessions_tried or holder == self._body.renews:
+                if holder not in self._sessions_tried or holder == renews:
                     raise
-                self._body.renews = holder  # an earlier attempt that got no answer
+                renews = holder  # an earlier attempt that got no answer
+                continue
+            # Before format 6 a registration carries no reason, so the report has to follow.
+            self._sent, self._sent_revision = None if reason else report, result.revision
+            if self._body is body:  # Otherwise `update` was called meanwhile.
+                return result
 
     async def _start(self) -> Self:
         self._creation_site = None
         if self.state == NEW:
             try:
-                if self._health is not None:
-                    self._check_failure = await self._health.run()
+                warn_of_wildcard(self.service, self._body.address)
+                if self._awaits_probe:
+                    self._body.status = PASSING
+                if self._health is not None and (failure := await self._health.run()):
+                    self._failing_checks[_HEALTH_CHECK] = CRITICAL, failure
                 await self._register()
             except BaseException as error:
                 self._stop_checking()
@@ -382,8 +561,8 @@ class Registration(WarnsIfUnused):
                     self._sessions_tried.clear()
                 raise
             if self._health is not None:
-                if self._check_failure:
-                    self._report_failing(self._check_failure)
+                if _HEALTH_CHECK in self._failing_checks:
+                    self._report_failing(self._failing_checks[_HEALTH_CHECK][1])
                 self._health.start(self._on_check_result)
         return self
 
@@ -398,7 +577,9 @@ class Registration(WarnsIfUnused):
         self._close_watch()
         if self._sessions.followed < WATCHED_MAX:
             self._sessions.followed += 1
-            self._stream = _InstanceStream(self._link, self._instance_key, self._on_instance_change)
+            self._stream = _InstanceStream(
+                self._link, self._instance_key, self._on_instance_change, self._on_watch_error
+            )
             self._link.open(self._stream, float("inf"))
 
     def _close_watch(self) -> None:
@@ -416,8 +597,35 @@ class Registration(WarnsIfUnused):
                 self._removal_task = self._link.loop.create_task(self._check_removal(session))
         elif instance.session not in self._sessions_tried:
             self._set_gone(REPLACED, "another process has registered the same id")
-        elif revision >= self._listed_revision:
-            self._listed_status, self._listed_revision = instance.status, revision
+        elif revision >= self._sent_revision:
+            self._follow_status(instance)
+
+    def _follow_status(self, instance: Instance) -> None:
+        """Take note of what an operator has done to the status."""
+        sources, report = instance.sources, self._own_report()
+        listed, own = (instance.status, instance.status_reason), _combined(report)
+        self._imposed = None
+        if sources is None and instance.status == DRAINING and listed != own:
+            self._imposed = listed if self._sent == report else None
+        elif self._sent != report:  # The next report replaces what is listed.
+            return
+        elif sources is not None:  # An operator may have overruled the process.
+            self._body.status, self._status_reason = sources.process, sources.process_reason
+            self._sent = self._own_report()
+        elif instance.status == PASSING and report.check != PASSING:
+            self._sent = None  # Before format 6, the end of maintenance erases the check's result.
+            self._resend_soon()
+
+    def _on_watch_error(self, error: BaseException) -> None:
+        if isinstance(error, ClusterMismatch):
+            self._on_cluster_replaced()
+        else:
+            _log.warning(
+                "%s will not notice if it is replaced or removed, as it lacks the permission "
+                "service:read: %s",
+                self._label,
+                error,
+            )
 
     async def _check_removal(self, session: Session) -> None:
         """Find out whether the instance ended with its session, or was removed."""
@@ -460,8 +668,10 @@ class _InstanceStream(ClientStream[None]):
         link: ClusterConnection,
         instance_key: tuple[str, str, str],
         on_change: Callable[[int, Instance | None], None],
+        on_error: Callable[[BaseException], None],
     ) -> None:
         super().__init__()
+        self._on_error = on_error
         self._link = link
         self._is_supported = False
         self._instance_key = instance_key
@@ -476,6 +686,12 @@ class _InstanceStream(ClientStream[None]):
             # of its instances. Nothing has this name, so the stream stays empty.
             service = f"{service}/{instance}"
         return ServiceWatch(namespace, service, instance=instance)
+
+    def set_exception(self, error: BaseException, /) -> None:
+        super().set_exception(error)
+        # Later, because the connection may be in the middle of failing all of its calls.
+        if isinstance(error, ClusterMismatch | PermissionDenied):
+            self._link.own_loop.call_soon(self._on_error, error)
 
     def deliver(self, raw: Raw) -> None:
         item = ServiceWatch.decode_item(raw)

@@ -7,7 +7,7 @@ from typing import ClassVar
 from msgspec import Struct
 
 from .kv import Id
-from .requests import ChangeRequest, RepeatableRequest, StreamRequest, tagged_requests
+from .requests import OVERLOOKED, ChangeRequest, RepeatableRequest, StreamRequest, tagged_requests
 from .tickets import ChangeResult, ListGrants
 
 PASSING = "passing"
@@ -21,7 +21,10 @@ PROGRESS = "progress"
 """Feature of members whose service watches report their progress."""
 PROBING = "probing"
 """Feature of members that support `ServiceRegister.probe`."""
+PROBE_OPTIONS = "probe-options"
+"""Feature of members that support `ServiceRegister.probe_options`."""
 STATUSES = (PASSING, WARNING, CRITICAL, DRAINING, MAINTENANCE)
+"""The statuses, in rising order of precedence."""
 
 
 HTTP, TCP, GRPC = "http", "tcp", "grpc"
@@ -41,11 +44,72 @@ class Probe(Struct, array_like=True, gc=False):
     failures: int = 3
 
 
+class ProbeOptions(Struct, array_like=True, gc=False):
+    """Further settings of a probe. They may hold secrets, so an `Instance` does not show them.
+
+    ``successes`` consecutive successes end a failure. The others are for ``http`` probes:
+    ``headers`` are sent with the request, and ``tls`` makes it HTTPS. The certificate must be valid
+    for ``server_name``, by default the instance's address, unless ``verify`` is false.
+    """
+
+    successes: int = 1
+    headers: dict[str, str] = {}
+    tls: bool = False
+    verify: bool = True
+    server_name: str = ""
+
+
+class StatusReport(Struct, array_like=True, gc=False):
+    """What a process says about its instance, and separately the result of its health checks.
+
+    ``awaits_probe`` makes a newly registered instance ``critical`` until its probe passes.
+    """
+
+    status: str = PASSING
+    reason: str = ""
+    check: str = PASSING
+    check_reason: str = ""
+    awaits_probe: bool = False
+
+
+class StatusSources(Struct, array_like=True, gc=False):
+    """The statuses from which that of an instance is derived; empty where a source has set none.
+
+    ``process`` is set by the instance's process, ``check`` by its health checks, ``probe`` by the
+    cluster's probe, ``operator`` by an operator, and ``host`` by a drain of its host.
+    ``incarnation`` is that of its registration.
+    """
+
+    process: str = PASSING
+    process_reason: str = ""
+    check: str = ""
+    check_reason: str = ""
+    probe: str = ""
+    probe_reason: str = ""
+    operator: str = ""
+    operator_reason: str = ""
+    host: str = ""
+    host_reason: str = ""
+    incarnation: list[str] = []
+
+    def effective(self) -> tuple[str, str]:
+        """Return the status that has the highest precedence, and its reason."""
+        stated = (
+            (self.operator, self.operator_reason),
+            (self.host, self.host_reason),
+            (self.process, self.process_reason),
+            (self.check, self.check_reason),
+            (self.probe, self.probe_reason),
+        )
+        return max(stated, key=lambda pair: STATUSES.index(pair[0]) if pair[0] in STATUSES else -1)
+
+
 class Instance(Struct, array_like=True, gc=False):
     """One instance of a service. ``revision`` is that of its last change.
 
     ``status_after_probe`` is the status that it returns to once its probe passes; empty unless the
-    probe is failing.
+    probe is failing. ``sources`` explains the status, from format 6 on. ``session`` is 0 for a
+    permanent instance.
     """
 
     # gc=False: it can't be part of a cycle, and lists of thousands are cheaper untracked.
@@ -67,6 +131,7 @@ class Instance(Struct, array_like=True, gc=False):
     revision: int = 0
     probe: Probe | None = None
     status_after_probe: str = ""
+    sources: StatusSources | None = None
 
 
 class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.register"):
@@ -78,9 +143,19 @@ class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.regi
 
     With ``probe`` the cluster checks the instance itself. An instance registered as ``critical``
     then gets traffic once the probe passes.
+
+    A ``permanent`` instance has ``session`` 0, and stays until it is removed. ``report`` is as in
+    `ServiceSetStatus`. ``incarnation`` identifies one run of the server: a drain applies to later
+    registrations that have one of these strings in common with the drained one.
     """
 
-    fields_since: ClassVar = {"probe": 4}
+    fields_since: ClassVar = {
+        "probe": 4,
+        "probe_options": 6,
+        "report": OVERLOOKED,
+        "incarnation": OVERLOOKED,
+        "permanent": 6,
+    }
 
     namespace: str
     service: str
@@ -96,6 +171,10 @@ class ServiceRegister(ChangeRequest["ServiceRegisterResult"], tag="services.regi
     status: str = PASSING
     renews: Id = 0
     probe: Probe | None = None
+    probe_options: ProbeOptions | None = None
+    report: StatusReport | None = None
+    incarnation: list[str] = []
+    permanent: bool = False
 
 
 class ServiceDeregister(ChangeRequest["ServiceResult"], tag="services.deregister"):
@@ -113,7 +192,13 @@ class ServiceSetStatus(ChangeRequest["ServiceResult"], tag="services.set_status"
     With ``session`` the caller is the instance's own process, and the instance must be attached to
     that session. Without it the caller is an operator, whose ``maintenance`` stays until an
     operator sets another status.
+
+    From format 6 on, a process's ``report`` is used instead of ``status`` and ``reason``. With
+    ``host_drain`` an operator begins (``draining``) or ends (``passing``) the drain of the
+    instance's host, and changes nothing else.
     """
+
+    fields_since: ClassVar = {"report": OVERLOOKED, "host_drain": 6}
 
     namespace: str
     service: str
@@ -121,6 +206,8 @@ class ServiceSetStatus(ChangeRequest["ServiceResult"], tag="services.set_status"
     status: str
     reason: str = ""
     session: Id = 0
+    report: StatusReport | None = None
+    host_drain: bool = False
 
 
 class ServiceDiscover(RepeatableRequest["ServiceDiscoverResult"], tag="services.discover"):

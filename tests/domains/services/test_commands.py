@@ -16,6 +16,7 @@ from coordinator_sdk.protocol.services import (
     ServiceRegister,
     ServiceRegisterResult,
     ServiceSetStatus,
+    StatusSources,
 )
 from tests.domains.fake_txn import FakeMachine, whole
 
@@ -58,6 +59,7 @@ def test_an_instance_is_registered_with_all_its_fields(machine):
         3,
         registered_ms=1_000_000,
         revision=machine.published,
+        sources=StatusSources(),
     )
 
 
@@ -124,10 +126,12 @@ def test_a_status_carries_a_reason_and_keeps_the_session(machine):
 @pytest.mark.parametrize(
     ("status", "kept"), [("maintenance", True), ("critical", False), ("draining", False)]
 )
-def test_only_maintenance_survives_a_registration(machine, status, kept):
-    """An instance in maintenance stays there when it registers again; other statuses do not."""
+@pytest.mark.parametrize(("format", "session"), [(5, 0), (6, 1)])
+def test_only_maintenance_survives_a_registration(machine, status, kept, format, session):
+    """Of a process's statuses, and before format 6 of an operator's, only maintenance stays."""
+    machine.format = format
     register(machine)
-    machine.apply(ServiceSetStatus(NS, "orders", "i1", status, "why"))
+    machine.apply(ServiceSetStatus(NS, "orders", "i1", status, "why", session))
     register(machine, port=2)
     (found,) = instances(machine)
     assert (found.status, found.status_reason) == ((status, "why") if kept else ("passing", ""))

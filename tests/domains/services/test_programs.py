@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 
 from coordinator.domains.services.api import API
-from coordinator_sdk import Client, NotFound, Registration, SessionNotFound
+from coordinator_sdk import Client, InvalidRequest, NotFound, Registration, SessionNotFound
 from coordinator_sdk.protocol.services import ServiceDeregister
 from tests.support.member import Running, running
 
@@ -87,6 +87,28 @@ async def test_a_registration_notices_its_successor(
     await new.deregister()
 
 
+async def test_a_permanent_instance_stays_until_it_is_removed(
+    member: Running, client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    """It outlives the client that registered it; a wildcard address gets a warning."""
+    async with Client(f"http://127.0.0.1:{member.port}") as gone:
+        await gone.services.register_permanent("db", instance="main", address="::", port=5432)
+    assert "wildcard address ::" in caplog.text
+    assert [(one.port, one.session) for one in await client.services.discover("db")] == [(5432, 0)]
+    assert (await client.services.deregister("db", "main")).changed
+    assert await client.services.discover("db") == []
+
+
+async def test_a_refused_update_is_not_kept(client: Client) -> None:
+    """An update changes only what it names, and an invalid one changes nothing."""
+    async with client.services.register("tagged", tags=["a"], weight=2) as registration:
+        with pytest.raises(InvalidRequest):
+            await registration.update(weight=-1)
+        await registration.update(tags=["b"])
+        [instance] = await client.services.discover("tagged")
+        assert (instance.tags, instance.weight) == (["b"], 2)
+
+
 async def test_a_registration_notices_its_removal(client: Client, other: Client) -> None:
     """A registration that a third party removes reports it."""
     registration = await register(client, 80)
@@ -153,12 +175,11 @@ async def test_an_operator_and_a_health_check_share_the_status(
         while registration._stream is None:
             await client.cluster.ping()
         await other.services.set_status("orders", "node-1", "passing")
-        await until_status("passing")
-        await until_status("critical", "OSError: no route")
+        assert await found(other) == [(0, "critical")]
         await other.services.set_status("orders", "node-1", "maintenance", "new disk")
         await until_status("maintenance", "new disk")
         troubles.clear()
-        while registration._check_failure:
+        while registration.status == "critical":
             await client.cluster.ping()
         assert await found(other) == [(0, "maintenance")]
         await other.services.set_status("orders", "node-1", "passing")

@@ -76,6 +76,7 @@ async def use_registration(registration: Registration) -> None:
         registration.status,
     )
     await registration.deregister()
+    await registration.update(tags=["a"], metadata={"a": "b"}, weight=1)
     show(await registration.drain())
     show(await registration.maintenance("why"))
     show(await registration.passing())
@@ -289,7 +290,7 @@ async def use_cache(cache: Cache) -> None:
     show(cache.get("a", max_age=1.5))
     show(cache.instances("a", statuses=["a"], max_age=1.5))
     show(await cache.open(may_be_empty=True))
-    show(cache.picker("a", zone="a"))
+    show(cache.picker("a", zone="a", tags=["a"], version="a"))
     show(cache.range(prefix="a", max_age=1.5))
     await cache.reached(1, timeout=1.5)
 
@@ -429,11 +430,30 @@ async def use_services(services: Services) -> None:
             check=healthy,
             every=1.5,
             failures=1,
+            successes=1,
             probe=probes.Http("/a", every=1, failures=1),
         )
     )
+    show(
+        await services.register_permanent(
+            "a",
+            instance="a",
+            address="a",
+            port=1,
+            tags=["a"],
+            metadata={"a": "b"},
+            zone="a",
+            version="a",
+            weight=1,
+            status="a",
+            probe=probes.Tcp(),
+        )
+    )
+    show(await services.deregister("a", "a"))
     show(await services.set_status("a", "a", "a", reason="why"))
     show(services.transport(zone="a", disk=Path("a"), inner=httpx.AsyncHTTPTransport()))
+    show(services.transport(tags=["a"], version="a", trust_env=False))
+    show(services.channel("a", tags=["a"], version="a"))
     show(services.channel("a", zone="a", disk=Path("a"), connect=grpc.aio.insecure_channel))
     show(services.watch(service="a", statuses=["a"]))
 

@@ -39,6 +39,17 @@ def _complaint(before: Instance | None, now: Instance) -> str:
     trouble = trouble_at(now.port)
     if now.status_reason not in ("", SAID, trouble):
         return f"at port {now.port} is {now.status}, as {now.status_reason}"
+    if (sources := now.sources) is not None:
+        if sources.process not in (PASSING, WARNING) and now.status != sources.process:
+            return f"said {sources.process}, is {now.status}"
+        if sources.probe and now.status in (PASSING, WARNING):
+            return f"fails its probe, is {now.status}"
+        if sources.probe_reason not in ("", trouble):
+            return f"at port {now.port} fails its probe, as {sources.probe_reason}"
+        if before is None or before.version != now.version or before.sources is None:
+            return ""
+        is_wrong = before.sources.probe != sources.probe and bool(sources.probe) != bool(trouble)
+        return f"at port {now.port} has the probe result {sources.probe!r}" if is_wrong else ""
     if before is None or before.version != now.version or now.status_reason == SAID:
         return ""  # A client has done it.
     if now.status == CRITICAL:

@@ -327,6 +327,7 @@ def test_candidacies_belong_to_their_user():
 def test_registrations_belong_to_their_user():
     """Only a user who may operate services replaces, removes or drains another user's instance."""
     member = guarded()
+    member.machine.format = 6
     allow(member, "a", "session:open", DomainPermission("service:register", "*", "web"))
     allow(member, "b", "session:open", "service:register")
     allow(member, "o", DomainPermission("service:operate", "*", "web"))
@@ -340,7 +341,16 @@ def test_registrations_belong_to_their_user():
     assert not may(member, "b", ServiceDeregister("default", "web", "i"))
     assert may(member, "a", ServiceSetStatus("default", "web", "i", "warning"))
     assert may(member, "o", ServiceSetStatus("default", "web", "i", "maintenance"))
+    assert not may(member, "a", ServiceSetStatus("default", "web", "i", "passing"))
+    assert may(member, "a", ServiceSetStatus("default", "web", "i", "passing", "", 1))
     assert may(member, "o", ServiceDeregister("default", "web", "i"))
+    assert not may(member, "b", ServiceSetStatus("default", "web", "i", "passing"))
+    assert may(member, "o", ServiceSetStatus("default", "web", "i", "passing"))
+    permanent = ServiceRegister("default", "web", 0, "p", permanent=True)
+    assert not may(member, "b", permanent)
+    assert may(member, "o", permanent)
+    assert not may(member, "b", ServiceRegister("default", "web", 2, "p"))
+    assert not may(member, "b", ServiceDeregister("default", "web", "p"))
 
 
 def test_publishing_and_creating_topics_are_separate_rights():

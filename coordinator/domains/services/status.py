@@ -1,0 +1,185 @@
+"""How commands change the sources of an instance's status, from format 6 on. Pure.
+
+Each command changes only its own source. `StatusSources.effective` derives the status.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+from msgspec import Struct
+
+from coordinator.domains.services import model
+from coordinator.wire import systemkey
+from coordinator_sdk.protocol.services import (
+    CRITICAL,
+    MAINTENANCE,
+    PASSING,
+    WARNING,
+    Instance,
+    ServiceRegister,
+    ServiceSetStatus,
+    StatusReport,
+    StatusSources,
+)
+
+if TYPE_CHECKING:
+    from coordinator.state.domain import DomainTxn
+    from coordinator_sdk.protocol.kv import KeyValue
+
+FORMAT = 6
+"""The format from which the sources are kept apart."""
+OVERRIDE_SWEEP_MS = 86_400_000
+"""The interval at which an override is removed if its instance is not registered."""
+
+Names = tuple[str, str, str]
+"""The namespace, service and id of an instance."""
+
+
+class Override(Struct, array_like=True):
+    """What operators have set for one run of a server; the fields are as in `StatusSources`."""
+
+    operator: str = ""
+    operator_reason: str = ""
+    host: str = ""
+    host_reason: str = ""
+    incarnation: list[str] = []
+
+
+_decode_override = msgspec.msgpack.Decoder(Override).decode
+
+
+def stored_sources(txn: DomainTxn, names: Names, instance: Instance | None) -> StatusSources:
+    """Return the sources of an instance, which may be absent or date from an earlier format."""
+    if instance is not None and instance.sources is not None:
+        return msgspec.structs.replace(instance.sources)
+    sources = StatusSources()
+    if (record := txn.get(model.override_key(*names))) is not None:
+        sources = StatusSources(**msgspec.structs.asdict(_decode_override(record.value)))
+    if (record := txn.get(model.maintenance_key(*names))) is not None:
+        sources.operator, sources.operator_reason = MAINTENANCE, record.value.decode()
+    elif instance is not None and instance.status_after_probe:
+        sources.process = instance.status_after_probe
+        sources.probe, sources.probe_reason = CRITICAL, instance.status_reason
+    elif instance is not None:
+        sources.process, sources.process_reason = instance.status, instance.status_reason
+    return sources
+
+
+def registered_sources(
+    txn: DomainTxn, command: ServiceRegister, earlier: Instance | None
+) -> StatusSources:
+    """Return the sources of an instance after a registration, which may replace ``earlier``."""
+    before = stored_sources(txn, (command.namespace, command.service, command.instance), earlier)
+    sources = StatusSources(command.status, incarnation=command.incarnation)
+    if command.report is not None:
+        apply_report(sources, command.report)
+    if before.process == MAINTENANCE and not (command.report and command.renews):
+        sources.process, sources.process_reason = before.process, before.process_reason
+    if command.incarnation and before.incarnation:
+        is_same_server = not set(command.incarnation).isdisjoint(before.incarnation)
+    else:
+        is_same_server = earlier is not None or bool(command.renews)
+    if is_same_server or before.operator == MAINTENANCE:
+        sources.operator, sources.operator_reason = before.operator, before.operator_reason
+    if is_same_server:
+        sources.host, sources.host_reason = before.host, before.host_reason
+    if command.probe is not None:
+        target = command.address, command.port, command.probe
+        is_same_probe = earlier and target == (earlier.address, earlier.port, earlier.probe)
+        if is_same_probe:
+            sources.probe, sources.probe_reason = before.probe, before.probe_reason
+        if command.report is None and sources.process == CRITICAL:
+            sources.process, sources.probe = PASSING, CRITICAL  # It waits for its first probe.
+        elif (
+            command.report
+            and command.report.awaits_probe
+            and not (is_same_probe and command.renews)
+        ):
+            sources.probe = CRITICAL
+    return sources
+
+
+def apply_report(sources: StatusSources, report: StatusReport) -> None:
+    """Record what a process says about itself and its checks."""
+    sources.process, sources.process_reason = report.status, report.reason
+    sources.check, sources.check_reason = report.check, report.check_reason
+
+
+def apply_status(sources: StatusSources, command: ServiceSetStatus) -> None:
+    """Record a status in the source that has set it."""
+    stated = ("", "") if command.status == PASSING else (command.status, command.reason)
+    if command.session and command.report is not None:
+        apply_report(sources, command.report)
+    elif command.session:
+        sources.process, sources.process_reason = command.status, command.reason
+    elif command.host_drain:
+        sources.host, sources.host_reason = stated
+        _forget_unreliable_failure(sources, command)
+    else:
+        if command.status in model.DEFAULT_STATUSES and sources.operator in ("", WARNING):
+            # With no status of an operator to withdraw, this ends a drain or overrules the process.
+            if sources.host:
+                sources.host = sources.host_reason = ""
+            else:
+                sources.process, sources.process_reason = PASSING, command.reason
+        sources.operator, sources.operator_reason = stated
+        _forget_unreliable_failure(sources, command)
+
+
+def _forget_unreliable_failure(sources: StatusSources, command: ServiceSetStatus) -> None:
+    """Reset ``critical`` when an operator restores traffic to a process that sends no reports.
+
+    Such a process does not say that it has recovered while it is out of traffic, but it repeats a
+    failure once it is back.
+    """
+    is_restoring = command.status in model.DEFAULT_STATUSES
+    if is_restoring and not sources.check and sources.process == CRITICAL:
+        sources.process, sources.process_reason = PASSING, ""
+
+
+def store_overrides(txn: DomainTxn, names: Names, sources: StatusSources) -> bool:
+    """Store what operators have set, to outlast the instance; return whether it has changed."""
+    maintenance = None
+    override = Override(host=sources.host, host_reason=sources.host_reason)
+    if sources.operator == MAINTENANCE:
+        maintenance = sources.operator_reason.encode()
+    else:
+        override.operator, override.operator_reason = sources.operator, sources.operator_reason
+    override.incarnation = sources.incarnation
+    value = msgspec.msgpack.encode(override) if override.operator or override.host else None
+    key = model.override_key(*names)
+    has_changed = _store(txn, key, value)
+    if has_changed and value is None:
+        txn.cancel_timer(key)
+    elif has_changed:
+        txn.set_timer(key, OVERRIDE_SWEEP_MS)
+    return _store(txn, model.maintenance_key(*names), maintenance) or has_changed
+
+
+def _store(txn: DomainTxn, key: bytes, value: bytes | None) -> bool:
+    """Write a record, or delete it if ``value`` is None; return whether it has changed."""
+    record = txn.get(key)
+    if value == (None if record is None else record.value):
+        return False
+    if value is None:
+        txn.delete(key)
+    else:
+        txn.put(key, value)
+    return True
+
+
+def sweep_override(txn: DomainTxn, key: bytes) -> None:
+    """Remove an override whose instance is gone; otherwise look again later."""
+    namespace, _, _, service, instance = map(str, systemkey.unpack(key))
+    if txn.get(model.instance_key(namespace, service, instance)) is None:
+        txn.delete(key)
+    elif txn.get(key) is not None:
+        txn.set_timer(key, OVERRIDE_SWEEP_MS)
+
+
+def restart_sweep(txn: DomainTxn, record: KeyValue) -> None:
+    """Start the timer of an override that a restore has brought back."""
+    if systemkey.unpack(record.key)[2] == "override":
+        txn.set_timer(record.key, OVERRIDE_SWEEP_MS)

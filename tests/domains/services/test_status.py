@@ -1,0 +1,114 @@
+"""The sources of an instance's status: older clients, older formats and overrides."""
+
+from __future__ import annotations
+
+import socket
+import sys
+from typing import Any
+
+import pytest
+
+from coordinator.domains.services import model
+from coordinator.domains.services.commands import DOMAIN
+from coordinator_sdk._base.health import CHECK_FAILURES, CHECK_SUCCESSES, HealthCheck
+from coordinator_sdk._instances.incarnation import listening_sockets
+from coordinator_sdk.protocol.services import ServiceRegister, ServiceSetStatus, StatusReport
+from tests.domains.fake_txn import FakeMachine
+from tests.support.waiting import until
+
+NAMES = ("default", "orders", "one")
+
+
+@pytest.fixture
+def machine() -> FakeMachine:
+    return FakeMachine(DOMAIN, sessions=3)
+
+
+def register(machine: FakeMachine, session: int, **fields: Any) -> None:
+    machine.apply(ServiceRegister("default", "orders", session, "one", **fields))
+
+
+def status(machine: FakeMachine) -> str:
+    record = machine.get(model.instance_key(*NAMES))
+    assert record is not None
+    return model.instance_view(record).status
+
+
+def test_a_drain_outlasts_workers_but_not_their_server(machine: FakeMachine) -> None:
+    """A worker of the same server inherits the drain, even after a gap; a new server does not."""
+    register(machine, 1, incarnation=["socket"])
+    machine.apply(ServiceSetStatus(*NAMES, "draining", host_drain=True))
+    machine.end_session(1)
+    register(machine, 2, incarnation=["socket", "another"])
+    assert status(machine) == "draining"
+    register(machine, 3, incarnation=["new"])
+    assert status(machine) == "passing"
+    assert not machine.timers
+
+
+def test_an_unused_override_is_removed(machine: FakeMachine) -> None:
+    """Its timer keeps it while the instance is registered, and removes it afterwards."""
+    register(machine, 1)
+    machine.apply(ServiceSetStatus(*NAMES, "draining"))
+    key = model.override_key(*NAMES)
+    machine.run_timer(key)
+    assert machine.get(key) is not None
+    machine.end_session(1)
+    machine.run_timer(key)
+    assert (machine.get(key), machine.timers) == (None, {})
+
+
+def test_a_released_client_is_passing_after_its_repair(machine: FakeMachine) -> None:
+    """It does not report a recovery during maintenance, so its ``critical`` ends with that."""
+    register(machine, 1)
+    machine.apply(ServiceSetStatus(*NAMES, "critical", "sick", 1))
+    machine.apply(ServiceSetStatus(*NAMES, "maintenance", "repair"))
+    machine.apply(ServiceSetStatus(*NAMES, "passing"))
+    assert status(machine) == "passing"
+
+
+def test_format_5_ignores_reports(machine: FakeMachine) -> None:
+    """The record is the one that a released member writes, and gets its sources later."""
+    machine.format = 5
+    register(machine, 1, report=StatusReport(check="critical"), incarnation=["a"])
+    released = FakeMachine(DOMAIN, sessions=3)
+    released.format = 5
+    register(released, 1)
+    assert machine.live == released.live
+    machine.apply(ServiceSetStatus(*NAMES, "maintenance", "repair"))
+    machine.format = 6
+    machine.apply(ServiceSetStatus(*NAMES, "critical", "", 1, StatusReport(check="critical")))
+    assert status(machine) == "maintenance"
+    machine.apply(ServiceSetStatus(*NAMES, "passing"))
+    assert status(machine) == "critical"
+
+
+def test_a_listening_socket_identifies_its_server() -> None:
+    """The id is stable while the socket lives, and differs for the next socket on the port."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        first = listening_sockets(port)
+        assert first == listening_sockets(port)
+        assert bool(first) == (sys.platform == "linux")
+    with socket.create_server(("127.0.0.1", port)):
+        assert set(first).isdisjoint(listening_sockets(port))
+
+
+async def test_a_flapping_check_stays_failed() -> None:
+    """With the default thresholds, single passes between failures are not reported."""
+    results = ([False] * CHECK_FAILURES + [True]) * 4 + [True]
+    reported: list[tuple[int, bool]] = []
+
+    async def check() -> bool:
+        return results.pop(0) if results else True
+
+    async def on_result(reason: str) -> None:
+        reported.append((len(results), not reason))
+
+    health = HealthCheck(check, 0.001, CHECK_FAILURES, CHECK_SUCCESSES)
+    health.timeout = 60
+    health.start(on_result)
+    await until(lambda: not results)
+    await until(lambda: reported[-1][1])
+    health.stop()
+    assert all(has_passed == (left == 0) for left, has_passed in reported)
