@@ -59,6 +59,9 @@ RETRY_SECONDS: Final = 0.02
 """First pause after a failed progress poll; doubled up to `RETRY_SECONDS_MAX`."""
 RETRY_SECONDS_MAX: Final = 0.5
 
+_RETAIN_SECONDS: Final = 30.0
+"""How long instances have to register with a cluster that has replaced theirs, before the copy
+drops them. Time during which the new cluster is unreachable does not count."""
 _PHASE: Final = random.random()
 """Offset of the polls: the copies of one process poll in one frame, while processes spread out."""
 _FIRST_REVISION: Final = 1
@@ -80,7 +83,8 @@ class Cache(WarnsIfUnused):
     """A local copy of keys and instances, always consistent at one revision.
 
     Create it with `Client.cache`, and use it in ``async with``. Reads are served from memory, and
-    keep working while the cluster is unreachable.
+    keep working while the cluster is unreachable. If the cluster is restored or comes back empty,
+    the known instances are kept until they have registered again, for up to 30 s.
 
     Attributes:
         restarts: How often the copy was reloaded from a different cluster, as after a restore.
@@ -108,6 +112,7 @@ class Cache(WarnsIfUnused):
         self._file = None if disk is None else CopyFile(disk, self._scope, urls)
         self._copy = LocalCopy()
         self._cluster = 0
+        self._retain_seconds = 0.0
         self._own_link: ClusterConnection | None = None
         self._confirmed_at = float("-inf")
         self._is_confirmed = self._is_from_disk = False
@@ -207,16 +212,20 @@ class Cache(WarnsIfUnused):
             by_id = sorted(self._copy.services.get(service, {}).items())
         return [instance for _, instance in by_id if "*" in wanted or instance.status in wanted]
 
-    def picker(self, service: str, *, zone: str = "") -> Picker:
+    def picker(
+        self, service: str, *, zone: str = "", tags: Sequence[str] = (), version: str = ""
+    ) -> Picker:
         """Return a load balancer over the instances of a service.
 
-        For each call it draws two instances by weight, and takes the less busy one. An instance
-        that fails five times in a row is ejected for 30 s, but never more than half of the
-        instances are.
+        Calls are shared by weight, but an instance is passed over while it has more than its share
+        of the calls in flight. An instance that fails five times in a row is ejected for 30 s, but
+        never more than half of the instances are.
 
         Args:
             service: Name of the service; one that the copy covers.
-            zone: The zone of this process; instances in it are preferred.
+            zone: The zone of this process; its instances are preferred unless they all fail.
+            tags: Only instances that have all of these tags are chosen.
+            version: Only instances of this version are chosen.
 
         Raises:
             InvalidRequest: The copy does not cover the service.
@@ -227,7 +236,7 @@ class Cache(WarnsIfUnused):
             self._check_age(None)
             return self._copy.services.get(service, _NO_INSTANCES)
 
-        return Picker(service, find, zone=zone)
+        return Picker(service, find, zone=zone, tags=tags, version=version)
 
     def _check_service(self, service: str) -> None:
         if service not in self._scope.services:
@@ -314,7 +323,7 @@ class Cache(WarnsIfUnused):
         await self._read_file()
         has_copy = self._copy.revision > 0
         try:
-            await self._load(DISK_OPEN_SECONDS if has_copy else OPEN_SECONDS)
+            await self._load_first(DISK_OPEN_SECONDS if has_copy else OPEN_SECONDS)
         except CoordinatorError as error:
             is_unreachable = error.retryable or isinstance(error, ClusterMismatch)
             if not is_unreachable or not (has_copy or may_be_empty):
@@ -326,6 +335,21 @@ class Cache(WarnsIfUnused):
                 )
         self._task = asyncio.create_task(self._follow(), name="coordinator-cache")
         return self
+
+    async def _load_first(self, limit: float) -> None:
+        """Load the copy; services are looked up even if the client's cluster was replaced."""
+        try:
+            await self._load(limit)
+        except ClusterMismatch:
+            if not self._scope.services:
+                raise
+            await self._switch_cluster()
+            try:
+                await self._load(limit)
+            except BaseException:
+                link, self._own_link = self._link, None
+                await link.stop()
+                raise
 
     async def close(self) -> None:
         """Stop updating the copy; it can still be read."""
@@ -421,6 +445,8 @@ class Cache(WarnsIfUnused):
                 "revision %d",
                 revision,
             )
+            copy.retain()
+            self._retain_seconds = _RETAIN_SECONDS
         copy.take(revision, scope, results)
         self._cluster, self._is_from_disk = cluster, False
         if not is_leaderless:
@@ -522,6 +548,12 @@ class Cache(WarnsIfUnused):
 
     def _confirm(self, at: float) -> None:
         """Record that the copy was up to date at time ``at``, and store it if that is due."""
+        if self._copy.retained:
+            # A longer gap between confirmations is an outage, in which nobody could register.
+            self._retain_seconds -= min(max(0.0, at - self._confirmed_at), 2 * CONFIRM_SECONDS)
+            if self._retain_seconds <= 0:
+                self._copy.drop_retained()
+                self._stored_revision = 0  # The file is outdated, although the revision is not.
         self._confirmed_at = max(self._confirmed_at, at)
         self._is_confirmed, self._has_warned = True, False
         if self._file is not None and self._store_task is None:
@@ -546,6 +578,7 @@ class Cache(WarnsIfUnused):
         if stored is not None:
             copy, age = stored
             self._copy.replace(copy.revision, copy.keys, copy.services)
+            self._copy.retained, self._retain_seconds = copy.retained, copy.retain_seconds
             self._cluster, self._is_from_disk = copy.cluster, True
             self._confirmed_at = now() - age
 
@@ -562,6 +595,8 @@ class Cache(WarnsIfUnused):
                 time.time() - (at - self._confirmed_at),
                 list(copy.keys.values()),
                 {service: list(by_id.values()) for service, by_id in copy.services.items()},
+                {service: set(ids) for service, ids in copy.retained.items()},
+                self._retain_seconds,
             )
         try:
             await asyncio.to_thread(self._file.write, stored)

@@ -1,7 +1,7 @@
 """Client-side load balancing: choose an instance of a service for each call.
 
-Two instances are drawn by weight, from the caller's zone if possible, and the less busy one is
-taken. Instances that keep failing are ejected for a while.
+An instance is drawn by weight, from the caller's zone if possible, and is passed over while it has
+more than its share of the calls in flight. Instances that keep failing are ejected for a while.
 """
 
 from __future__ import annotations
@@ -28,6 +28,14 @@ ERRORS_MAX: Final = 5
 EJECT_SECONDS: Final = 30.0
 LISTED_MAX: Final = 10
 """How many instances an error message lists."""
+_OWED_MAX: Final = 4
+"""How many calls an instance can make up for after it was passed over."""
+_OVERDUE_FACTOR: Final = 1.25
+"""A call is overdue after this multiple of the service's average response time."""
+_OVERDUE_SECONDS_MIN: Final = 0.01
+_SMOOTHING: Final = 0.2
+"""The weight of the latest response time in the moving average."""
+_NEVER: Final = float("-inf")
 
 
 def host_of(instance: Instance) -> str:
@@ -47,12 +55,18 @@ class _Load:
         calls: Calls in flight.
         errors: Consecutive failed calls.
         ejected_until: When its ejection ends.
+        failing_since: When the first of the consecutive errors was counted.
+        succeeded_at: When a call last succeeded.
+        abandoned_at: When an abandoned call was last counted as an error.
     """
 
     session: int
     calls: int = 0
     errors: int = 0
     ejected_until: float = 0.0
+    failing_since: float = _NEVER
+    succeeded_at: float = _NEVER
+    abandoned_at: float = _NEVER
 
 
 class Picker:
@@ -73,6 +87,8 @@ class Picker:
         find: Callable[[], Mapping[str, Instance]],
         *,
         zone: str = "",
+        tags: Sequence[str] = (),
+        version: str = "",
         now: Callable[[], float] = _now,
         random: Callable[[], float] = _random.random,
     ) -> None:
@@ -82,15 +98,23 @@ class Picker:
             service: Name of the service.
             find: Returns all its instances by id; must return a new mapping after every change.
             zone: The caller's zone; instances in it are preferred.
+            tags: Only instances that have all of these tags are chosen.
+            version: Only instances of this version are chosen.
             now: Returns the time, in seconds.
             random: Returns a number from 0 to 1.
         """
         self._service, self._find, self._zone = service, find, zone
+        self._tags, self._version = to_str_list(tags, "tags"), version
         self._now, self._random = now, random
         self._lock = RLock()  # Reentrant: the garbage collector may end a `Pick` at any point.
         self._loads: dict[str, _Load] = {}
         self._seen: Mapping[str, Instance] | None = None
         self._serving: list[Instance] = []
+        self._owed: dict[str, int] = {}
+        """How many calls each instance has missed because it was busy when it was drawn."""
+        self._response_seconds: float | None = None
+        """The moving average of the response times of all instances."""
+        self._succeeded_at = _NEVER
 
     @classmethod
     def of_hosts(cls, hosts: Sequence[str], *, name: str = "hosts") -> Picker:
@@ -134,8 +158,7 @@ class Picker:
             pool = pool or [
                 instance for instance in self._serving if instance.instance not in tried
             ]
-            in_zone = [instance for instance in pool if self._zone and instance.zone == self._zone]
-            chosen = self._choose(in_zone or pool)
+            chosen = self._choose(self._preferred(pool))
             if chosen is None:
                 raise NoInstance(self._why_none(tried), service=self._service)
             load = self._loads.setdefault(chosen.instance, _Load(chosen.session))
@@ -143,15 +166,31 @@ class Picker:
             return Pick(self, chosen, load)
 
     def hosts(self) -> list[str]:
-        """Return the ``host:port`` of every available instance, those in its zone first.
+        """Return the ``host:port`` of every available instance, the preferred zone first.
 
         This is for drivers that do their own balancing over a list of hosts.
         """
         with self._lock:
             available = sorted(self._available(), key=lambda instance: instance.instance)
-            if self._zone:
-                available.sort(key=lambda instance: instance.zone != self._zone)
+            preferred = {instance.instance for instance in self._preferred(available)}
+            available.sort(key=lambda instance: instance.instance not in preferred)
             return [host_of(instance) for instance in available]
+
+    def _preferred(self, pool: list[Instance]) -> list[Instance]:
+        """Return the instances in the caller's zone, or the others if only those work."""
+        if not self._zone:
+            return pool
+        local = [instance for instance in pool if instance.zone == self._zone]
+        # The limit on ejections may have left failing instances in the pool.
+        if all(map(self._is_failing, local)):
+            remote = [instance for instance in pool if instance.zone != self._zone]
+            if not local or not all(map(self._is_failing, remote)):
+                return remote
+        return local
+
+    def _is_failing(self, instance: Instance) -> bool:
+        load = self._loads.get(instance.instance)
+        return load is not None and load.ejected_until > self._now()
 
     def _available(self) -> list[Instance]:
         """Return the instances that take calls and are not ejected."""
@@ -159,7 +198,7 @@ class Picker:
         if instances is not self._seen:
             self._seen = instances
             self._serving = [
-                instance for instance in instances.values() if not _why_unusable(instance)
+                instance for instance in instances.values() if not self._why_excluded(instance)
             ]
             # An instance with a new session is a new process: forget its statistics.
             self._loads = {
@@ -167,6 +206,7 @@ class Picker:
                 for id, load in self._loads.items()
                 if id in instances and instances[id].session == load.session
             }
+            self._owed = {id: calls for id, calls in self._owed.items() if id in self._loads}
         serving, at = self._serving, self._now()
         ejected = [
             (load.ejected_until, id) for id, load in self._loads.items() if load.ejected_until > at
@@ -180,12 +220,26 @@ class Picker:
         return [instance for instance in serving if instance.instance not in ids]
 
     def _choose(self, pool: list[Instance]) -> Instance | None:
-        """Draw two by weight, and take the less busy instance."""
+        """Draw an instance by weight, and pass it over if it is busier than a second one.
+
+        An instance with a small weight is over its share with a single call in flight, so being
+        passed over would cost it much of its traffic. It therefore makes up for those calls once
+        it is less busy. A slow instance stays busy, and loses them.
+        """
         if len(pool) < 2:
             return pool[0] if pool else None
-        first = self._draw(pool)
-        second = self._draw([instance for instance in pool if instance is not first])
-        return min(first, second, key=self._busyness)
+        drawn = self._draw(pool)
+        others = [instance for instance in pool if instance is not drawn]
+        for other in others if self._owed else ():
+            if other.instance in self._owed and not self._is_busier(other, drawn):
+                if owed := self._owed.pop(other.instance) - 1:
+                    self._owed[other.instance] = owed
+                return other
+        second = self._draw(others)
+        if not self._is_busier(drawn, second):
+            return drawn
+        self._owed[drawn.instance] = min(self._owed.get(drawn.instance, 0) + 1, _OWED_MAX)
+        return second
 
     def _draw(self, pool: list[Instance]) -> Instance:
         at = self._random() * sum(instance.weight for instance in pool)
@@ -195,19 +249,58 @@ class Picker:
                 return instance
         return pool[-1]
 
-    def _busyness(self, instance: Instance) -> float:
-        load = self._loads.get(instance.instance)
-        return load.calls / instance.weight if load else 0.0
+    def _is_busier(self, instance: Instance, other: Instance) -> bool:
+        """Whether ``other``, given one more call, would still be no busier for its weight."""
+        return self._calls(instance) * other.weight >= (self._calls(other) + 1) * instance.weight
 
-    def _record_end(self, load: _Load, is_error: bool | None) -> None:
+    def _calls(self, instance: Instance) -> int:
+        load = self._loads.get(instance.instance)
+        return load.calls if load else 0
+
+    def _record_end(self, load: _Load, is_error: bool | None, seconds: float) -> None:
+        """Record the outcome of a call whose response took ``seconds``."""
         with self._lock:
             load.calls -= 1
             if is_error:
-                load.errors += 1
-                if load.errors >= ERRORS_MAX:
-                    load.ejected_until = self._now() + EJECT_SECONDS
+                self._count_error(load, may_eject=True)
             elif is_error is not None:
                 load.errors, load.ejected_until = 0, 0.0
+                load.succeeded_at = self._succeeded_at = self._now()
+                average = seconds if self._response_seconds is None else self._response_seconds
+                self._response_seconds = average + _SMOOTHING * (seconds - average)
+
+    def _record_abandoned(self, load: _Load, waiting_since: float) -> None:
+        """Record a call that its caller stopped waiting for.
+
+        A timeout around a call arrives as a cancellation, like any other. So the call counts as
+        an error only if it was overdue and its instance completed no other call meanwhile. Calls
+        that waited at the same time count once, since one event may have cancelled them all.
+        """
+        with self._lock:
+            load.calls -= 1
+            at, average = self._now(), self._response_seconds
+            if average is None or waiting_since < max(load.succeeded_at, load.abandoned_at):
+                return
+            if at - waiting_since >= max(_OVERDUE_FACTOR * average, _OVERDUE_SECONDS_MIN):
+                load.abandoned_at = at
+                # If no other instance responds either, the caller is just impatient.
+                self._count_error(load, may_eject=self._succeeded_at >= load.failing_since)
+
+    def _count_error(self, load: _Load, *, may_eject: bool) -> None:
+        if not load.errors:
+            load.failing_since = self._now()
+        load.errors += 1
+        if may_eject and load.errors >= ERRORS_MAX:
+            load.ejected_until = self._now() + EJECT_SECONDS
+
+    def _why_excluded(self, instance: Instance) -> str:
+        """Return why an instance gets no calls from this picker; empty if it does."""
+        if self._version and instance.version != self._version:
+            return f"is not of version {self._version!r}"
+        for tag in self._tags:
+            if tag not in instance.tags:
+                return f"lacks the tag {tag!r}"
+        return _why_unusable(instance)
 
     def _why_none(self, tried: Mapping[str, str]) -> str:
         """Explain why no instance can be chosen."""
@@ -216,7 +309,7 @@ class Picker:
             return f"no instance of service {self._service!r} is registered"
         reasons = [
             f"{instance.instance}{f' at {host_of(instance)}' if instance.address else ''} "
-            + (tried.get(instance.instance) or _why_unusable(instance))
+            + (tried.get(instance.instance) or self._why_excluded(instance))
             for instance in instances[:LISTED_MAX]
         ]
         if len(instances) > LISTED_MAX:
@@ -258,6 +351,8 @@ class Pick:
         self.instance = instance
         self._picker, self._load = picker, load
         self._has_ended = False
+        self._waiting_since = picker._now()
+        self._response_seconds: float | None = None
 
     @property
     def host(self) -> str:
@@ -272,7 +367,21 @@ class Pick:
         """
         if not self._has_ended:
             self._has_ended = True
-            self._picker._record_end(self._load, is_error)
+            self._picker._record_end(self._load, is_error, self._note_response())
+
+    def _note_response(self) -> float:
+        """Note that a part of the response has arrived; return how long the first part took."""
+        at = self._picker._now()
+        if self._response_seconds is None:
+            self._response_seconds = at - self._waiting_since
+        self._waiting_since = at
+        return self._response_seconds
+
+    def _abandon(self) -> None:
+        """End a call that was cancelled while it waited for the instance."""
+        if not self._has_ended:
+            self._has_ended = True
+            self._picker._record_abandoned(self._load, self._waiting_since)
 
     def __enter__(self) -> Instance:
         return self.instance
@@ -285,8 +394,12 @@ class Pick:
     ) -> None:
         if error is None:
             self.end()
-        else:  # A cancellation says nothing about the instance.
-            self.end(is_error=isinstance(error, Exception) or None)
+        elif isinstance(error, Exception):
+            self.end(is_error=True)
+        elif isinstance(error, GeneratorExit):  # The consumer stopped; nobody was waiting.
+            self.end(is_error=None)
+        else:
+            self._abandon()
 
     def __del__(self) -> None:
         self.end(is_error=None)

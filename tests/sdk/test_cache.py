@@ -262,6 +262,49 @@ async def test_a_copy_is_rebuilt_after_a_restore(
 
 
 @pytest.mark.slow
+async def test_instances_outlive_a_replaced_cluster_for_a_while(
+    tmp_path: Path, unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """When the cluster comes back empty, a copy and its file keep the known instances until they
+    register again; those that never do are dropped."""
+    monkeypatch.setattr(cache, "CONFIRM_SECONDS", 0.05)
+    disk = tmp_path / "copies"
+
+    def ports(copy: cache.Cache) -> list[int]:
+        return sorted(instance.port for instance in copy.instances("web"))
+
+    async with serving(tmp_path / "old", unused_tcp_port) as member:
+        await member.node.save_backup(tmp_path / "empty.db")
+        client = Client(url(member), retry=FAST)
+        await client.connect()
+        owner = Client(url(member), retry=RetryPolicy(deadline=0.1))
+        await owner.connect()
+        for port in (1, 2):
+            await owner.services.register("web", address="10.0.0.5", port=port, ttl=60)
+        near = await client.cache(services=["web"], disk=disk).open()
+    await owner.close()
+    await restore_directory(
+        str(tmp_path / "empty.db"), str(tmp_path / "new"), DOMAINS, Origin(1001, 2002)
+    )
+    async with serving(tmp_path / "new", unused_tcp_port) as member, Client(url(member)) as other:
+        await until(lambda: near.restarts == 1 and near._stored_revision == near.revision)
+        assert ports(near) == [1, 2]
+        assert near.picker("web").hosts() != []
+        async with other.cache(services=["web"], disk=disk) as restarted:
+            assert (restarted.restarts, ports(restarted)) == (0, [1, 2])
+        async with other.services.register("web", instance="again", address="10.0.0.5", port=1):
+            await until(lambda: "again" in [found.instance for found in near.instances("web")])
+            assert ports(near) == [1, 2]
+            async with client.cache(services=["web"]) as opened_late:
+                assert ports(opened_late) == [1]
+            near._retain_seconds = 0.1
+            await until(lambda: ports(near) == [1])
+        await until(lambda: ports(near) == [])
+        await near.close()
+        await client.close()
+
+
+@pytest.mark.slow
 async def test_a_copy_keeps_its_instances_without_a_leader(tmp_path: Path) -> None:
     """A copy at a member that is cut off keeps its instances, and so does a new one there, which
     does not know how old they are."""

@@ -229,3 +229,24 @@ def test_old_half_written_files_are_removed(tmp_path: Path) -> None:
     os.utime(old, (0, 0))
     file.write(stored())
     assert {*tmp_path.iterdir()} == {file.path, fresh}
+
+
+def test_retained_instances_stay_until_they_are_listed_again() -> None:
+    """A reload keeps them, a registration with the same id or address replaces one for good, and
+    the rest can be dropped."""
+
+    def at(name: str, port: int, session: int = 1) -> Instance:
+        return Instance("default", "web", name, session, "10.0.0.5", port)
+
+    copy = LocalCopy()
+    copy.replace(9, [], {"web": [at("a", 1), at("b", 2), at("c", 3), at("d", 4)]})
+    copy.retain()
+    copy.replace(1, [], {"web": []})
+    assert set(copy.services["web"]) == set("abcd")
+    copy.replace(2, [], {"web": [at("a", 5, 2), at("renamed", 2, 2)]})
+    assert set(copy.services["web"]) == {"a", "renamed", "c", "d"}
+    assert copy.services["web"]["a"].session == 2
+    copy.replace(3, [], {"web": [at("c", 3, 2)]})
+    assert set(copy.services["web"]) == {"c", "d"}
+    copy.drop_retained()
+    assert copy.services["web"] == {"c": at("c", 3, 2)}

@@ -62,6 +62,7 @@ class LocalCopy:
         revision: The revision; 0 while the copy is empty.
         keys: The records, by key.
         services: The instances, by service.
+        retained: Ids of the instances that only a previous cluster listed, by service.
         lock: Held during changes, and for reads of more than one item.
         streams: The watches that feed it.
         on_change: Called after each replacement or advance.
@@ -71,6 +72,7 @@ class LocalCopy:
         self.revision = 0
         self.keys: dict[bytes, KeyValue] = {}
         self.services: dict[str, Instances] = {}
+        self.retained: dict[str, set[str]] = {}
         self.lock = Lock()
         self.streams: Sequence[EventStream | ServiceStream] = ()
         self.on_change: Callable[[], object] | None = None
@@ -78,15 +80,47 @@ class LocalCopy:
     def replace(
         self, revision: int, records: Iterable[KeyValue], instances: dict[str, list[Instance]]
     ) -> None:
-        """Replace all contents."""
+        """Replace all contents, except for retained instances."""
         keys = {record.key: record for record in records}
         services = {
             service: {instance.instance: instance for instance in listed}
             for service, listed in instances.items()
         }
         with self.lock:
+            for service, listed in instances.items():
+                retained = {id: self.services[service][id] for id in self.retained.get(service, ())}
+                self._supersede(service, retained, listed)
+                services[service].update(retained)
             self.revision, self.keys, self.services = revision, keys, services
         self._notify()
+
+    def retain(self) -> None:
+        """Keep each current instance until it registers again, or until `drop_retained`."""
+        self.retained = {service: set(by_id) for service, by_id in self.services.items() if by_id}
+
+    def drop_retained(self) -> None:
+        """Remove the retained instances that have not registered again."""
+        with self.lock:
+            for service, ids in self.retained.items():
+                self.services[service] = {
+                    id: instance for id, instance in self.services[service].items() if id not in ids
+                }
+            self.retained = {}
+        self._notify()
+
+    def _supersede(self, service: str, instances: Instances, listed: Sequence[Instance]) -> None:
+        """Remove the retained ``instances`` that are ``listed`` again, by id or by address."""
+        retained = self.retained.get(service)
+        if retained is None:
+            return
+        ids = {instance.instance for instance in listed}
+        addresses = {(instance.address, instance.port) for instance in listed if instance.port}
+        for id in list(retained):
+            if id in ids or (instances[id].address, instances[id].port) in addresses:
+                retained.remove(id)
+                del instances[id]
+        if not retained:
+            del self.retained[service]
 
     def take(
         self,
@@ -138,6 +172,7 @@ class LocalCopy:
         instances = {**self.services.get(stream.service, {})}
         while stream.items and stream.items[0].revision <= revision_max:
             change = stream.take()
+            self._supersede(stream.service, instances, [*change.changed, *change.removed])
             for instance in change.changed:
                 instances[instance.instance] = instance
             for instance in change.removed:

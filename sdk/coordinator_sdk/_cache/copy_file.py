@@ -45,6 +45,8 @@ class StoredCopy(msgspec.Struct, array_like=True):
         confirmed_time: The same moment as Unix time.
         keys: The records.
         services: The instances, by service.
+        retained: Ids of the instances that only a previous cluster listed, by service.
+        retain_seconds: How much longer those are kept.
     """
 
     cluster: int
@@ -54,6 +56,8 @@ class StoredCopy(msgspec.Struct, array_like=True):
     confirmed_time: float
     keys: list[KeyValue]
     services: dict[str, list[Instance]]
+    retained: dict[str, set[str]] = {}
+    retain_seconds: float = 0.0
 
     def age(self, boot: str, at: float, time_of_day: float) -> float:
         """Return the seconds since the cluster confirmed it; infinite if no clock can tell.

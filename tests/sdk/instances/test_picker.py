@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections import Counter
+from contextlib import suppress
 
 import pytest
 
@@ -133,3 +135,86 @@ def test_hosts_are_listed_for_drivers() -> None:
         zone="eu",
     )
     assert world.picker.hosts() == ["[::1]:80", "10.0.0.5:80"]
+
+
+@pytest.mark.parametrize("concurrency", [1, 2, 16, 64])
+def test_weights_hold_at_any_concurrency(concurrency: int) -> None:
+    """With weights 99 and 1, the small instance gets between 0.5 % and 2 % of the calls."""
+    world = World(instance("stable", weight=99), instance("canary", weight=1))
+    assert 50 <= world.serve(10_000, concurrency, stable=1, canary=1)["canary"] <= 200
+
+
+def test_a_busy_moment_does_not_cost_an_instance_its_share() -> None:
+    """A small instance makes up for the calls that it missed while it had one in flight."""
+    world = World(instance("stable", weight=9), instance("canary", weight=1))
+    assert 850 <= world.serve(10_000, 8, stable=1, canary=1)["canary"] <= 1150
+
+
+def test_a_slow_instance_is_avoided() -> None:
+    """An instance that is twenty times slower gets a small part of its share by weight."""
+    world = World(instance("fast", weight=3), instance("slow", weight=3))
+    assert world.serve(2000, 16, fast=1, slow=20)["slow"] < 200
+
+
+def test_a_failing_zone_is_left() -> None:
+    """Calls leave a zone in which all instances fail, although only half may be ejected; they
+    return when the ejection ends, or when the other zones fail too."""
+    local = (instance(name, zone="eu") for name in "abc")
+    world = World(*local, instance("d", zone="us", address="far"), zone="eu")
+    for name in "abc":
+        world.fail(name, 5)
+    assert world.shares(50) == {"d": 1.0}
+    assert world.picker.hosts()[0] == "far:80"
+    world.at += 30
+    assert set(world.shares(50)) == set("abc")
+    for name in "dabc":
+        world.at += 1
+        world.fail(name, 5)
+    assert "d" not in world.shares(50)
+
+
+def test_overdue_calls_that_are_cancelled_eject_an_instance() -> None:
+    """A timeout around a call is a cancellation; five count if another instance responds."""
+    world = World(instance("a"), instance("b"))
+    for _ in range(5):
+        assert len(world.picker.hosts()) == 2
+        world.succeed("b", 0.1)
+        world.cancel("a", 0.2)
+    assert world.shares(50) == {"b": 1.0}
+
+
+@pytest.mark.parametrize("kind", ["early", "all at once", "everywhere", "among successes"])
+def test_ordinary_cancellations_eject_no_instance(kind: str) -> None:
+    """Cancellations are not errors unless they show that one instance has stopped responding."""
+    world = World(instance("a"), instance("b"))
+    world.succeed("b", 0.1)
+    for _ in range(4 if kind == "all at once" else 20):
+        if kind == "everywhere":
+            world.cancel("a", 5)
+            world.cancel("b", 5)
+        elif kind == "among successes":
+            with suppress(asyncio.CancelledError), world.picker.pick("b"):
+                world.succeed("a", 0.1)
+                world.at += 5
+                raise asyncio.CancelledError
+            world.succeed("b", 0.1)
+        else:
+            world.cancel("a", *((0.05, 1) if kind == "early" else (5, 20)))
+            world.succeed("b", 0.1)
+        assert len(world.picker.hosts()) == 2
+
+
+def test_calls_can_be_limited_to_tags_and_a_version() -> None:
+    """Only instances with all tags and the version get calls; the error says why others don't."""
+    world = World(
+        instance("a", tags=["gpu", "fast"], version="2"),
+        instance("b", tags=["gpu"], version="2"),
+        instance("c", tags=["gpu", "fast"], version="1"),
+        tags=["gpu", "fast"],
+        version="2",
+    )
+    assert world.shares(50) == {"a": 1.0}
+    with pytest.raises(NoInstance, match="b at .* lacks the tag 'fast'; c .* not of version '2'"):
+        world.picker.pick(["a"])
+    with pytest.raises(InvalidRequest, match="tags: expected a list"):
+        World(tags="gpu")
