@@ -1,6 +1,6 @@
 """Transports for httpx that call services by name: ``http://orders/`` goes to an instance.
 
-Created by `Services.transport`. Other URLs are passed to the inner transport unchanged.
+Created by `Services.transport`. Other URLs are requested as httpx would without the transport.
 """
 
 from __future__ import annotations
@@ -11,16 +11,18 @@ import threading
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
 from urllib.parse import urlsplit
+from urllib.request import getproxies
 
 import httpx
 
+from ._base.arguments import to_str_list
 from ._connection.clock import now
 from ._connection.process import PROCESS
 from .errors import ClientClosed, CoordinatorError, Exhausted, NoInstance
 
 if TYPE_CHECKING:
     import os
-    from collections.abc import AsyncIterator, Iterator
+    from collections.abc import AsyncIterator, Iterator, Sequence
 
     from . import sync
     from .cache import Cache
@@ -30,6 +32,7 @@ if TYPE_CHECKING:
 __all__ = ["ServiceTransport", "SyncServiceTransport"]
 
 Copy = TypeVar("Copy", bound="Cache | sync.Cache")
+_HttpClient = TypeVar("_HttpClient", httpx.AsyncClient, httpx.Client)
 
 TRIES_MAX: Final = 5
 """The most instances at which one request is tried."""
@@ -44,8 +47,24 @@ class NowhereToConnect(NoInstance, httpx.ConnectError, code=""):
     """`NoInstance`, for programs that expect the errors of httpx."""
 
 
+class _ConnectTimedOut(NowhereToConnect, httpx.ConnectTimeout, code=""):
+    """No instance is left to try, and connecting to at least one of them timed out."""
+
+
+def _proxy_client(kind: type[_HttpClient]) -> _HttpClient | None:
+    """Return a plain client with the proxies of the environment; None if there are none.
+
+    httpx ignores the environment's proxies once it is given a transport, and has no public way to
+    ask which proxy a URL takes. Borrowing a plain client's transports keeps its exact rules.
+    """
+    return kind() if getproxies().keys() & {"http", "https", "all"} else None
+
+
 def is_service(url: httpx.URL) -> bool:
-    """Whether a URL names a service: its host has no dot and no port, and is not ``localhost``."""
+    """Whether a URL names a service: its host has no dot and no port, and is not ``localhost``.
+
+    httpx removes the scheme's default port while parsing, so ``http://name:80/`` names a service.
+    """
     host = url.host
     is_name = bool(host) and "." not in host and ":" not in host and host != "localhost"
     return is_name and url.port is None
@@ -54,8 +73,9 @@ def is_service(url: httpx.URL) -> bool:
 class _ResponseBody(httpx.AsyncByteStream, httpx.SyncByteStream):
     """A response body; its instance counts as busy until the body is closed."""
 
-    def __init__(self, stream: object, pick: Pick, is_error: bool) -> None:
-        self._stream, self._pick, self._is_error = stream, pick, is_error
+    def __init__(self, response: httpx.Response, pick: Pick, is_error: bool) -> None:
+        self._stream, self._pick, self._is_error = response.stream, pick, is_error
+        self._has_length = "content-length" in response.headers
 
     def __iter__(self) -> Iterator[bytes]:
         assert isinstance(self._stream, httpx.SyncByteStream)
@@ -70,8 +90,14 @@ class _ResponseBody(httpx.AsyncByteStream, httpx.SyncByteStream):
         try:
             async for part in self._stream:
                 yield part
+                self._pick._note_response()
         except httpx.TransportError:
             self._is_error = True
+            raise
+        except asyncio.CancelledError:
+            # A body without a length may be an endless stream, which only a cancellation ends.
+            if self._has_length and not self._is_error:
+                self._pick._abandon()
             raise
 
     def close(self) -> None:
@@ -98,6 +124,7 @@ class _Attempts:
         self._dropped_once: set[str] = set()
         """Instances that dropped a connection once, which may just have been an idle one."""
         self._pick: Pick | None = None
+        self._has_timed_out = False
 
     def next(self) -> httpx.Request:
         """Return the request, addressed to the next instance.
@@ -110,7 +137,8 @@ class _Attempts:
             try:
                 self._pick = pick = self._picker._pick_again(self._tried)
             except NoInstance as error:
-                raise NowhereToConnect(error.message, **error.details) from None
+                kind = _ConnectTimedOut if self._has_timed_out else NowhereToConnect
+                raise kind(error.message, **error.details) from None
             try:
                 parts = urlsplit(f"//{pick.host}")
                 if parts.path:
@@ -138,8 +166,13 @@ class _Attempts:
         instance = self._pick.instance.instance
         is_local_fault = isinstance(error, httpx.PoolTimeout | httpx.LocalProtocolError)
         is_unsent = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-        may_repeat = self._request.method in SAFE_METHODS and isinstance(
-            self._request.stream, httpx.ByteStream
+        is_timeout = isinstance(error, httpx.TimeoutException)
+        self._has_timed_out |= is_timeout
+        # After a timeout the instance may still be working: repeating would multiply the load.
+        may_repeat = (
+            not is_timeout
+            and self._request.method in SAFE_METHODS
+            and isinstance(self._request.stream, httpx.ByteStream)
         )
         if (
             may_repeat
@@ -163,15 +196,20 @@ class _Attempts:
         if response.is_closed:
             self._pick.end(is_error=is_error)
         else:
-            response.stream = _ResponseBody(response.stream, self._pick, is_error)
+            self._pick._note_response()
+            response.stream = _ResponseBody(response, self._pick, is_error)
         return response
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if error is not None and self._pick is not None:
+        if error is None or self._pick is None:
+            return
+        if isinstance(error, Exception):
             self._pick.end(is_error=None)
+        else:
+            self._pick._abandon()
 
 
 def _lookup_error(service: str, reason: str) -> NowhereToConnect:
@@ -198,8 +236,14 @@ class _FollowedServices(Generic[Copy]):
     """The caches and pickers of the services that a transport has called."""
 
     def __init__(
-        self, client: Client | sync.Client, zone: str, disk: str | os.PathLike[str] | None
+        self,
+        client: Client | sync.Client,
+        zone: str,
+        disk: str | os.PathLike[str] | None,
+        tags: Sequence[str],
+        version: str,
     ) -> None:
+        self._tags, self._version = to_str_list(tags, "tags"), version
         self._client, self._zone, self._disk = client, zone, disk
         self._caches: dict[str, Copy] = {}
         self._pickers: dict[str, Picker] = {}
@@ -226,7 +270,9 @@ class _FollowedServices(Generic[Copy]):
             self._failures[service] = now(), str(error)
             raise _lookup_error(service, str(error)) from error
         self._caches[service] = cache
-        self._pickers[service] = cache.picker(service, zone=self._zone)
+        self._pickers[service] = cache.picker(
+            service, zone=self._zone, tags=self._tags, version=self._version
+        )
 
 
 class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
@@ -238,16 +284,22 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
         zone: str,
         disk: str | os.PathLike[str] | None,
         inner: httpx.AsyncBaseTransport | None,
+        *,
+        tags: Sequence[str] = (),
+        version: str = "",
+        trust_env: bool = True,
     ) -> None:
-        super().__init__(client, zone, disk)
-        self._inner = inner or httpx.AsyncHTTPTransport()
+        super().__init__(client, zone, disk, tags, version)
+        self._inner = inner or httpx.AsyncHTTPTransport(trust_env=trust_env)
+        self._uses_proxies = trust_env and inner is None
+        self._proxies: httpx.AsyncClient | None = None
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request, and retry it at other instances where that is safe."""
         service = request.url.host
         if not is_service(request.url):
-            return await self._inner.handle_async_request(request)
+            return await self._transport_to(request.url).handle_async_request(request)
         picker = self._pickers.get(service) or await self._follow(service)
         with _Attempts(picker, request) as attempts:
             while True:
@@ -256,6 +308,14 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
                     return attempts.answered(await self._inner.handle_async_request(target))
                 except httpx.TransportError as error:
                     attempts.failed(error)
+
+    def _transport_to(self, url: httpx.URL) -> httpx.AsyncBaseTransport:
+        """Return the transport for a host that is not a service."""
+        # Proxies are set up on first use, so that an unusable one does not affect services.
+        if self._uses_proxies and self._proxies is None:
+            self._proxies = _proxy_client(httpx.AsyncClient)
+            self._uses_proxies = self._proxies is not None
+        return self._inner if self._proxies is None else self._proxies._transport_for_url(url)
 
     async def _follow(self, service: str) -> Picker:
         asked_at = now()
@@ -270,6 +330,9 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
     async def aclose(self) -> None:
         """Close the connections, and stop following services."""
         await self._inner.aclose()
+        proxies, self._proxies = self._proxies, None
+        if proxies is not None:
+            await proxies.aclose()
         self._pickers.clear()
         while self._caches:
             await self._caches.popitem()[1].close()
@@ -284,15 +347,22 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
         zone: str,
         disk: str | os.PathLike[str] | None,
         inner: httpx.BaseTransport | None,
+        *,
+        tags: Sequence[str] = (),
+        version: str = "",
+        trust_env: bool = True,
     ) -> None:
-        super().__init__(client, zone, disk)
-        self._given_inner = inner
+        super().__init__(client, zone, disk, tags, version)
+        self._given_inner, self._trust_env = inner, trust_env
         self._reset()
 
     def _reset(self) -> None:
         """Start afresh in this process: a forked child must not use its parent's connections."""
         self._generation = PROCESS.generation
-        self._inner = self._given_inner or httpx.HTTPTransport()
+        self._inner = self._given_inner or httpx.HTTPTransport(trust_env=self._trust_env)
+        self._uses_proxies = self._trust_env and self._given_inner is None
+        self._proxies: httpx.Client | None = None
+        self._proxies_lock = threading.Lock()
         self._locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
         self._caches, self._pickers, self._failures = {}, {}, {}
 
@@ -302,7 +372,7 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
             self._reset()
         service = request.url.host
         if not is_service(request.url):
-            return self._inner.handle_request(request)
+            return self._transport_to(request.url).handle_request(request)
         picker = self._pickers.get(service) or self._follow(service)
         with _Attempts(picker, request) as attempts:
             while True:
@@ -311,6 +381,14 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
                     return attempts.answered(self._inner.handle_request(target))
                 except httpx.TransportError as error:
                     attempts.failed(error)
+
+    def _transport_to(self, url: httpx.URL) -> httpx.BaseTransport:
+        """Return the transport for a host that is not a service."""
+        with self._proxies_lock:
+            if self._uses_proxies and self._proxies is None:
+                self._proxies = _proxy_client(httpx.Client)
+                self._uses_proxies = self._proxies is not None
+            return self._inner if self._proxies is None else self._proxies._transport_for_url(url)
 
     def _follow(self, service: str) -> Picker:
         asked_at = now()
@@ -325,6 +403,9 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
     def close(self) -> None:
         """Close the connections, and stop following services."""
         self._inner.close()
+        proxies, self._proxies = self._proxies, None
+        if proxies is not None:
+            proxies.close()
         self._pickers.clear()
         while self._caches:
             self._caches.popitem()[1].close()

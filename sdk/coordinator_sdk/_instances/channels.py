@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeVar
 import grpc
 import grpc.aio
 
+from .._base.arguments import to_str_list
 from .._connection.clock import now
 from ..errors import ClientClosed, CoordinatorError, NoInstance
 from ..picker import host_of
@@ -24,7 +25,7 @@ from .registration import check_service
 
 if TYPE_CHECKING:
     import os
-    from collections.abc import Callable, Coroutine, Sequence
+    from collections.abc import Callable, Coroutine, Iterator, Sequence
 
     from .. import sync
     from ..cache import Cache
@@ -61,8 +62,24 @@ CONNECTING: Final = grpc.ChannelConnectivity.CONNECTING
 PENDING: Final = (IDLE, CONNECTING)
 
 
-def _end_pick(pick: Pick, code: grpc.StatusCode) -> None:
-    pick.end(is_error=None if code is grpc.StatusCode.CANCELLED else code in INSTANCE_FAULTS)
+def _end_pick(pick: Pick, code: grpc.StatusCode, *, is_waiting: bool = True) -> None:
+    """Record how a call ended; ``is_waiting`` says that no response had begun to arrive."""
+    if code is not grpc.StatusCode.CANCELLED:
+        pick.end(is_error=code in INSTANCE_FAULTS)
+    elif is_waiting:
+        pick._abandon()
+    else:
+        pick.end(is_error=None)
+
+
+@contextlib.contextmanager
+def _waiting_for(pick: Pick) -> Iterator[None]:
+    """Record it if the caller stops waiting for an instance."""
+    try:
+        yield
+    except asyncio.CancelledError:
+        pick._abandon()
+        raise
 
 
 class _Route:
@@ -117,8 +134,11 @@ class _BaseChannel(Generic[Copy]):
         service: str,
         zone: str,
         disk: str | os.PathLike[str] | None,
+        tags: Sequence[str],
+        version: str,
     ) -> None:
         check_service(service)
+        self._tags, self._version = to_str_list(tags, "tags"), version
         self._new_cache: Callable[[], Any] = partial(client.cache, services=[service], disk=disk)
         self._service, self._zone = service, zone
         self._cache: Copy | None = None
@@ -128,6 +148,14 @@ class _BaseChannel(Generic[Copy]):
     def _check_open(self) -> None:
         if self._is_closed:
             raise ClientClosed("the channel has been closed")
+
+    def _keep(self, cache: Copy) -> Picker:
+        """Keep an opened cache, and return its picker."""
+        picker = cache.picker(
+            self._service, zone=self._zone, tags=self._tags, version=self._version
+        )
+        self._cache, self._picker = cache, picker
+        return picker
 
     def _registered_hosts(self) -> set[str]:
         if self._cache is None:  # The channel was closed meanwhile.
@@ -151,8 +179,11 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         zone: str,
         disk: str | os.PathLike[str] | None,
         connect: Callable[[str], grpc.aio.Channel] | None,
+        *,
+        tags: Sequence[str] = (),
+        version: str = "",
     ) -> None:
-        super().__init__(client, service, zone, disk)
+        super().__init__(client, service, zone, disk, tags, version)
         self._connect = connect or grpc.aio.insecure_channel
         self._opening = asyncio.Lock()
         self._subchannels: dict[str, grpc.aio.Channel] = {}
@@ -176,7 +207,7 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
                 except ClientClosed:  # meanwhile
                     await cache.close()
                     raise
-                self._cache, self._picker = cache, cache.picker(self._service, zone=self._zone)
+                return self._keep(cache)
             return self._picker
 
     async def _route(self) -> _Route:
@@ -201,8 +232,9 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
                     self._spawn(self._subchannels.pop(host).close(CLOSE_SECONDS))
                 self._subchannels[pick.host] = self._connect(pick.host)
             subchannel = self._subchannels[pick.host]
-            if await _is_ready(subchannel):
-                return pick, subchannel
+            with _waiting_for(pick):
+                if await _is_ready(subchannel):
+                    return pick, subchannel
             route.failed(pick)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -229,9 +261,10 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
                 credentials=details.credentials,
                 wait_for_ready=details.wait_for_ready,
             )
-            if kind.startswith("unary") and await _was_never_sent(call):
-                route.failed(pick)  # It has just gone away.
-                continue
+            with _waiting_for(pick):
+                if kind.startswith("unary") and await _was_never_sent(call):
+                    route.failed(pick)  # It has just gone away.
+                    continue
             self._spawn(_end_pick_after(call, pick))
             return call
 
@@ -314,7 +347,11 @@ async def _was_never_sent(call: Any) -> bool:
 
 
 async def _end_pick_after(call: grpc.aio.Call, pick: Pick) -> None:
-    _end_pick(pick, await call.code())
+    await call.initial_metadata()  # This also returns if the call ends without a response.
+    is_waiting = call.done()
+    if not is_waiting:
+        pick._note_response()
+    _end_pick(pick, await call.code(), is_waiting=is_waiting)
 
 
 # gRPC uses each interceptor object for only one kind of method.
@@ -418,8 +455,11 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         zone: str,
         disk: str | os.PathLike[str] | None,
         connect: Callable[[str], grpc.Channel] | None,
+        *,
+        tags: Sequence[str] = (),
+        version: str = "",
     ) -> None:
-        super().__init__(client, service, zone, disk)
+        super().__init__(client, service, zone, disk, tags, version)
         self._connect = connect or grpc.insecure_channel
         self._lock = threading.Lock()
         self._subchannels: dict[str, _Subchannel] = {}
@@ -432,7 +472,7 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
             if self._picker is None:
                 cache = self._new_cache()
                 cache.open()
-                self._cache, self._picker = cache, cache.picker(self._service, zone=self._zone)
+                return self._keep(cache)
             return self._picker
 
     def _route(self) -> _Route:
@@ -461,6 +501,7 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
             if subchannel.is_ready(min(CONNECT_SECONDS, deadline - now())):
                 return pick, subchannel.channel
             if now() >= deadline:
+                pick._abandon()
                 raise NotReached(TIMED_OUT, grpc.StatusCode.DEADLINE_EXCEEDED)
             route.failed(pick)
 
@@ -537,7 +578,11 @@ class _Method:
                 raise
         if isinstance(result, grpc.Future):  # The call is still running.
             call: Any = result
-            call.add_done_callback(lambda ended: _end_pick(pick, ended.code()))
+            # Cancelling is the usual way to end a stream of responses.
+            is_waiting = self._kind.endswith("unary")
+            call.add_done_callback(
+                lambda ended: _end_pick(pick, ended.code(), is_waiting=is_waiting)
+            )
         else:
             pick.end()
         return result

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 from collections.abc import Iterator
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
 from queue import SimpleQueue
 from typing import Any
 
 import grpc
+import httpx
 import pytest
 
 from coordinator_sdk import Client, ClientClosed, InvalidRequest, sync
@@ -155,3 +158,96 @@ async def test_no_reachable_instance_means_unavailable(
     with threads.services.channel("nobody") as nobody:
         with pytest.raises(grpc.RpcError, match="no instance of service 'nobody'"):
             nobody.unary_unary("/Greeter/Greet", bytes, bytes)(b"!")
+
+
+@contextmanager
+def instance_of(threads: sync.Client, service: str, handle: Any, **fields: Any) -> Iterator[None]:
+    """Run and register an instance whose method ``/Test/Call`` is ``handle``."""
+    methods: Any = {"Call": grpc.unary_unary_rpc_method_handler(handle)}
+    with ThreadPoolExecutor(16) as pool:
+        server = grpc.server(pool, handlers=[grpc.method_handlers_generic_handler("Test", methods)])
+        port = server.add_insecure_port("127.0.0.1:0")
+        server.start()
+        try:
+            with threads.services.register(service, address="127.0.0.1", port=port, **fields):
+                yield
+        finally:
+            server.stop(0).wait()
+
+
+async def test_calls_can_be_limited_to_a_tag_or_version(
+    client: Client, threads: sync.Client
+) -> None:
+    """Both channels and both transports use only the instances that match."""
+
+    def port_of(request: httpx.Request) -> httpx.Response:
+        return httpx.Response(200, text=str(request.url.port))
+
+    with (
+        instance_of(threads, "mixed", lambda *_: b"old", version="1", tags=["stable"]),
+        instance_of(threads, "mixed", lambda *_: b"new", version="2"),
+    ):
+        limits: list[tuple[Any, bytes]] = [
+            ({"version": "2"}, b"new"),
+            ({"tags": ["stable"]}, b"old"),
+        ]
+        for limit, answer in limits:
+            async with client.services.channel("mixed", **limit) as channel:
+                call = channel.unary_unary("/Test/Call", bytes, bytes)
+                assert {await call(b"") for _ in range(12)} == {answer}
+            with threads.services.channel("mixed", **limit) as blocking:
+                assert {
+                    blocking.unary_unary("/Test/Call", bytes, bytes)(b"") for _ in range(12)
+                } == {answer}
+            [wanted] = await client.services.discover("mixed", **limit)
+            options = {"inner": httpx.MockTransport(port_of), **limit}
+            async with httpx.AsyncClient(transport=client.services.transport(**options)) as http:
+                ports = {(await http.get("http://mixed/")).text for _ in range(12)}
+            with httpx.Client(transport=threads.services.transport(**options)) as plain:
+                for _ in range(12):
+                    ports.add((await asyncio.to_thread(plain.get, "http://mixed/")).text)
+            assert ports == {str(wanted.port)}
+
+
+@pytest.mark.slow
+async def test_a_hung_instance_is_ejected_under_asyncio_timeout(
+    client: Client, threads: sync.Client
+) -> None:
+    """Calls that a timeout cancels count as errors of an instance that never responds."""
+    hung_calls: list[bytes] = []
+
+    def hang(request: bytes, context: grpc.ServicerContext) -> bytes:
+        hung_calls.append(request)
+        ended = threading.Event()
+        if context.add_callback(ended.set):
+            ended.wait()
+        return b""
+
+    with instance_of(threads, "half", hang), instance_of(threads, "half", lambda *_: b"well"):
+        async with client.services.channel("half") as channel:
+            for _ in range(80):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(0.4):
+                        await channel.unary_unary("/Test/Call", bytes, bytes)(b"")
+    assert len(hung_calls) < 22
+
+
+@pytest.mark.slow
+async def test_concurrent_calls_follow_the_weights(client: Client, threads: sync.Client) -> None:
+    """With weights 99 and 1, the small instance gets few calls from either channel."""
+    with (
+        instance_of(threads, "weighted", lambda *_: b"stable", weight=99),
+        instance_of(threads, "weighted", lambda *_: b"canary", weight=1),
+    ):
+        async with client.services.channel("weighted") as channel:
+
+            async def call() -> list[bytes]:
+                return [
+                    await channel.unary_unary("/Test/Call", bytes, bytes)(b"") for _ in range(500)
+                ]
+
+            answers = await asyncio.gather(*(call() for _ in range(4)))
+        assert 1 <= sum(some.count(b"canary") for some in answers) <= 60
+        with threads.services.channel("weighted") as blocking, ThreadPoolExecutor(4) as callers:
+            results = callers.map(blocking.unary_unary("/Test/Call", bytes, bytes), [b""] * 2000)
+            assert 1 <= (await asyncio.to_thread(list, results)).count(b"canary") <= 60

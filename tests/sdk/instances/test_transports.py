@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack
 from typing import Any
 
+import anyio
 import httpx
 import pytest
 
-from coordinator_sdk import Client, Exhausted, NoInstance, cache, sync, transports
+from coordinator_sdk import Client, Exhausted, NoInstance, Picker, cache, sync, transports
 from coordinator_sdk._connection.clock import now
 from tests.sdk.instances.world import World, instance
 
@@ -249,3 +252,147 @@ async def test_concurrent_requests_share_one_service_lookup(
 
     await asyncio.to_thread(call_from_threads)
     assert opened[2:] == ["api"]
+
+
+@pytest.mark.parametrize("error", [httpx.ReadTimeout("late"), httpx.WriteTimeout("late")])
+async def test_a_request_that_timed_out_is_not_repeated(error: Exception) -> None:
+    """Even a safe request runs on one instance only, and the caller gets the timeout."""
+    fleet = Fleet(a=error, b=error, c=error)
+    with pytest.raises(type(error)):
+        await fleet.http.get("http://web/")
+    assert len(fleet.asked) == 1
+
+
+async def test_connect_timeouts_are_raised_as_a_timeout() -> None:
+    """When no instance is left to try, the error is a timeout as well as a `NoInstance`."""
+    fleet = Fleet(a=httpx.ConnectTimeout("late"), b=httpx.ConnectTimeout("late"))
+    with pytest.raises(httpx.ConnectTimeout) as caught:
+        await fleet.http.get("http://web/")
+    assert isinstance(caught.value, NoInstance)
+    assert isinstance(caught.value, httpx.ConnectError)
+
+
+async def test_the_default_port_still_names_a_service() -> None:
+    """httpx removes it before the transport sees the URL; a mount reaches such a host."""
+    fleet = Fleet(a=200)
+    await fleet.http.get("http://web:80/")
+    assert fleet.asked == ["a"]
+    mounts = {"http://web": httpx.MockTransport(lambda _: httpx.Response(204))}
+    async with httpx.AsyncClient(transport=fleet.http._transport, mounts=mounts) as http:
+        assert (await http.get("http://web:80/")).status_code == 204
+
+
+def transport_for(world: World, answer: Any) -> Any:
+    """Return an asynchronous transport whose service ``web`` is served by ``answer``."""
+    client = Client("http://127.0.0.1:1")
+    transport: Any = client.services.transport(inner=httpx.MockTransport(answer))
+    transport._pickers["web"] = world.picker
+    return transport
+
+
+@pytest.mark.parametrize("hangs_in", ["head", "body"])
+@pytest.mark.parametrize("limit", [asyncio.timeout, anyio.fail_after])
+async def test_a_hung_instance_is_ejected_under_any_timeout(limit: Any, hangs_in: str) -> None:
+    """Timeouts that cancel the request count as errors, also in the middle of a body."""
+    world = World(instance("hung", address="hung"), instance("well", address="well"))
+    world.succeed("well", 0.001)
+
+    async def hang() -> None:
+        world.at += 1
+        await asyncio.Event().wait()
+
+    class HungBody(httpx.AsyncByteStream):
+        async def __aiter__(self) -> AsyncIterator[bytes]:
+            yield b"half"
+            await hang()
+
+    async def answer(request: httpx.Request) -> httpx.Response:
+        if request.url.host == "well":
+            return httpx.Response(200)
+        if hangs_in == "head":
+            await hang()
+        return httpx.Response(200, headers={"content-length": "8"}, stream=HungBody())
+
+    timeouts = 0
+    async with httpx.AsyncClient(transport=transport_for(world, answer)) as http:
+        for _ in range(60):
+            try:
+                async with AsyncExitStack() as stack:
+                    if limit is asyncio.timeout:
+                        await stack.enter_async_context(limit(0.001))
+                    else:
+                        stack.enter_context(limit(0.001))
+                    await http.get("http://web/")
+            except TimeoutError:
+                timeouts += 1
+    assert 5 <= timeouts < 10
+    assert world.picker.hosts() == ["well:80"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("concurrency", [1, 2, 16, 64])
+async def test_requests_follow_the_weights(concurrency: int) -> None:
+    """With weights 99 and 1, the small instance gets 0.5 % to 2 % of overlapping requests."""
+    world = World(instance("a", weight=99), instance("b", address="canary", weight=1))
+    hosts: list[str] = []
+
+    async def answer(request: httpx.Request) -> httpx.Response:
+        hosts.append(request.url.host)
+        await asyncio.sleep(0)
+        return httpx.Response(200)
+
+    transport, request = transport_for(world, answer), httpx.Request("GET", "http://web/")
+    numbers = iter(range(10_000))
+
+    async def call() -> None:
+        for _ in numbers:
+            await transport.handle_async_request(request)
+
+    await asyncio.gather(*(call() for _ in range(concurrency)))
+    assert 50 <= hosts.count("canary") <= 200
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("environment", "trust_env", "expected"),
+    [
+        ({"HTTP_PROXY": "{proxy}"}, True, "proxy"),
+        ({"all_proxy": "{proxy}"}, True, "proxy"),
+        ({"HTTPS_PROXY": "{proxy}"}, True, "direct"),
+        ({"HTTP_PROXY": "{proxy}", "NO_PROXY": "example.org, 127.0.0.1"}, True, "direct"),
+        ({"HTTP_PROXY": "{proxy}"}, False, "direct"),
+    ],
+)
+async def test_other_hosts_use_the_proxy_of_the_environment(
+    environment: dict[str, str], trust_env: bool, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Both transports route other hosts as plain httpx does, and reach instances directly."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        # Only a proxy is sent the whole URL.
+        is_proxied = (await reader.readuntil(b"\r\n\r\n")).startswith(b"GET http://")
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + (b"proxy" if is_proxied else b"direct"))
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        port = server.sockets[0].getsockname()[1]
+        url, picker = f"http://127.0.0.1:{port}", Picker.of_hosts([f"127.0.0.1:{port}"])
+        for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+            monkeypatch.delenv(name)
+        for name, value in environment.items():
+            monkeypatch.setenv(name, value.format(proxy=url))
+
+        def call_from_thread() -> list[str]:
+            with sync.Client("http://127.0.0.1:1", connect_timeout=0) as client:
+                transport: Any = client.services.transport(trust_env=trust_env)
+                transport._pickers["web"] = picker
+                with httpx.Client(transport=transport) as http:
+                    return [http.get(url).text, http.get("http://web/").text]
+
+        assert await asyncio.to_thread(call_from_thread) == [expected, "direct"]
+        client = Client("http://127.0.0.1:1")
+        transport: Any = client.services.transport(trust_env=trust_env)
+        transport._pickers["web"] = picker
+        async with httpx.AsyncClient(transport=transport) as http:
+            assert (await http.get(url)).text == expected
+            assert (await http.get("http://web/")).text == "direct"
