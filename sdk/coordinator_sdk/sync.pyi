@@ -72,7 +72,7 @@ from .protocol.publishing import PlannedMessage, TopicPublishManyResult
 from .protocol.schedules import ScheduleInfo, ScheduleResult
 from .protocol.search import SearchResult
 from .protocol.semaphores import SemaphoreInfo, SemaphoreResult
-from .protocol.services import Instance, ServiceResult, ServiceSummary
+from .protocol.services import Instance, ServiceRegisterResult, ServiceResult, ServiceSummary
 from .protocol.sessions import SessionInfo
 from .protocol.signals import TopicAnswer, TopicSignal
 from .protocol.tickets import HandOverResult, WaitListResult
@@ -117,8 +117,8 @@ class Signal:
 class LiveConfig(Generic[T]):
     """This process's live copy of a configuration document; created by `Configuration.follow`.
 
-    Any thread may read it. A forked child starts following the document itself when it first reads
-    it. The copy is updated until it or its client is closed.
+    Any thread may read it. A forked child begins with its parent's value, and follows the document
+    itself from its first read. The copy is updated until it or its client is closed.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -707,8 +707,8 @@ class Registration:
     """One registered instance; created by `Services.register`.
 
     It stays registered until it is deregistered: if its session is lost, it registers again as soon
-    as the cluster can be reached. It stops only if another process registers the same id, or
-    somebody removes the instance; see `gone`.
+    as the cluster can be reached, even if that was restored or has lost its data. It stops only if
+    another process registers the same id, or somebody removes the instance; see `gone`.
 
     Attributes:
         state: ``new``, ``registered``, ``lost`` (registering again), ``deregistered``,
@@ -750,9 +750,9 @@ class Registration:
     def set_status(self, status: str, reason: str = "") -> ServiceResult:
         """Set the status.
 
-        This has no effect while an operator keeps the instance in maintenance, or after another
-        process has taken over its id. While the instance is registering again, it gets the status
-        with the new registration.
+        A failing health check, a drain by an operator and maintenance take precedence while they
+        last. This has no effect after another process has taken over the id. While the instance is
+        registering again, it gets the status with the new registration.
 
         Args:
             status: ``passing``, ``warning``, ``critical``, ``draining`` or ``maintenance``.
@@ -769,7 +769,28 @@ class Registration:
         """
     @property
     def status(self) -> str:
-        """The status last set."""
+        """The status according to this process and its health check, regardless of operators."""
+    def update(
+        self,
+        *,
+        tags: Sequence[str] | None = None,
+        metadata: Mapping[str, str] | None = None,
+        weight: int | None = None,
+    ) -> None:
+        """Change the instance while it runs; whatever is omitted stays as it is.
+
+        The changes outlast a lost session. While the instance is registering again, this waits.
+
+        Args:
+            tags: Its new tags.
+            metadata: Its new metadata.
+            weight: Its new share of traffic.
+
+        Raises:
+            InvalidRequest: An argument is invalid.
+            NotFound: The instance is no longer registered.
+            SessionNotFound: It could not register again within the client's timeout.
+        """
 
 class LeaveRequest(Signal):
     """An event that is set, and true, while the holder is asked to leave; ``reason`` says why."""
@@ -1618,16 +1639,20 @@ class Cache:
             CoordinatorError: The cluster refuses the read, or does not answer and there is no copy
                 on disk.
         """
-    def picker(self, service: str, *, zone: str = "") -> Picker:
+    def picker(
+        self, service: str, *, zone: str = "", tags: Sequence[str] = (), version: str = ""
+    ) -> Picker:
         """Return a load balancer over the instances of a service.
 
-        For each call it draws two instances by weight, and takes the less busy one. An instance
-        that fails five times in a row is ejected for 30 s, but never more than half of the
-        instances are.
+        Calls are shared by weight, but an instance is passed over while it has more than its share
+        of the calls in flight. An instance that fails five times in a row is ejected for 30 s, but
+        never more than half of the instances are.
 
         Args:
             service: Name of the service; one that the copy covers.
-            zone: The zone of this process; instances in it are preferred.
+            zone: The zone of this process; its instances are preferred unless they all fail.
+            tags: Only instances that have all of these tags are chosen.
+            version: Only instances of this version are chosen.
 
         Raises:
             InvalidRequest: The copy does not cover the service.
@@ -1968,6 +1993,8 @@ class Services:
         zone: str = "",
         disk: str | os.PathLike[str] | None = None,
         connect: Callable[[str], grpc.Channel] | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
     ) -> grpc.Channel:
         """Return a gRPC channel to the instances of a service; needs `grpcio`.
 
@@ -1985,9 +2012,18 @@ class Services:
                 cluster is unreachable; see `Client.cache`.
             connect: Creates the channel to one instance from its ``host:port``, for example with
                 TLS; ``grpc.insecure_channel`` by default.
+            tags: Only instances that have all of these tags are called.
+            version: Only instances of this version are called.
 
         Returns:
             The channel; its calls end with ``UNAVAILABLE`` if no instance can be reached.
+        """
+    def deregister(self, service: str, instance: str) -> ServiceResult:
+        """Remove any instance, as an operator; ``changed`` is false if there was none.
+
+        Args:
+            service: Name of the service.
+            instance: Id of the instance.
         """
     def discover(
         self,
@@ -2056,6 +2092,7 @@ class Services:
         check: Check | None = None,
         every: Duration = 5.0,
         failures: int = 3,
+        successes: int = 2,
         probe: Http | Tcp | Grpc | None = None,
     ) -> Registration:
         """Register an instance of a service.
@@ -2084,6 +2121,8 @@ class Services:
             every: Seconds between checks.
             failures: Consecutive failed checks after which the instance is ``critical``. One is
                 enough for the check that runs before the registration.
+            successes: Consecutive passed checks after which it gets traffic again. One is enough
+                if only the check before the registration has failed.
             probe: A health check from `coordinator_sdk.probes` that the cluster runs itself, if its
                 operator allows that. An instance registered as ``critical`` gets traffic once the
                 probe passes.
@@ -2095,10 +2134,46 @@ class Services:
         Raises:
             InvalidRequest: An argument is invalid.
         """
+    def register_permanent(
+        self,
+        service: str,
+        *,
+        instance: str,
+        address: str = "",
+        port: int = 0,
+        tags: Sequence[str] = (),
+        metadata: Mapping[str, str] | None = None,
+        zone: str = "",
+        version: str = "",
+        weight: int = 1,
+        status: str = "passing",
+        probe: Http | Tcp | Grpc | None = None,
+    ) -> ServiceRegisterResult:
+        """Register an external service, which stays until `deregister`; needs ``service:operate``.
+
+        Args:
+            service: Name of the service.
+            instance: Its id. Registering the same id again replaces the registration.
+            address: The address at which it listens.
+            port: The port at which it listens.
+            tags: Labels to find it by.
+            metadata: Further information, as pairs of strings.
+            zone: The zone in which it runs.
+            version: The version of its software.
+            weight: Its share of traffic relative to others.
+            status: Its initial status.
+            probe: A health check that the cluster runs; see `register`.
+
+        Raises:
+            InvalidRequest: An argument is invalid, or the member is of an older release.
+            UpgradeNeeded: Other members are of an older release.
+        """
     def set_status(
         self, service: str, instance: str, status: str, reason: str = ""
     ) -> ServiceResult:
         """Set the status of any instance, as an operator.
+
+        ``passing`` withdraws what an operator has set; a failing check or probe still counts.
 
         Args:
             service: Name of the service.
@@ -2116,6 +2191,9 @@ class Services:
         zone: str = "",
         disk: str | os.PathLike[str] | None = None,
         inner: httpx.BaseTransport | None = None,
+        tags: Sequence[str] = (),
+        version: str = "",
+        trust_env: bool = True,
     ) -> httpx.BaseTransport:
         """Return an `httpx` transport that calls services by name; needs `httpx`.
 
@@ -2126,14 +2204,19 @@ class Services:
 
         A host without a dot or a port, other than ``localhost``, is the name of a service, and
         `Cache.picker` chooses among its instances. A request is retried at another instance if it
-        could not connect, or if its method is safe. Other hosts are called as usual.
+        could not connect, or if the connection broke and its method is safe. A request that was
+        sent and timed out is not retried. Other hosts are called as usual.
 
         Args:
             zone: The zone of this process; instances in it are preferred.
             disk: A folder in which to store the instances, so that the process can start while the
                 cluster is unreachable; see `Client.cache`.
             inner: The transport that makes the connections; ``httpx.HTTPTransport()`` by
-                default.
+                default. If it is given, the environment's proxies are not used.
+            tags: Only instances that have all of these tags are called.
+            version: Only instances of this version are called.
+            trust_env: Whether to use the environment's certificates and, for hosts that are not
+                services, its proxies. A transport can't see this option of its httpx client.
 
         Returns:
             The transport. If no instance can take a request, it raises an error that is both a
@@ -3260,7 +3343,7 @@ class Configuration:
     Each is a JSON object under the key ``config/NAMESPACE/NAME``, readable by any etcd client.
     """
     def delete(self, name: str) -> None:
-        """Delete a document; `rollback` brings it back.
+        """Delete a document and its archive; `rollback` restores it until history is compacted.
 
         Programs that follow it keep their current value.
 
@@ -3326,8 +3409,9 @@ class Configuration:
             limit: Maximum number of versions.
 
         Returns:
-            The versions since the document was created, as far as the history reaches back. Author
-            and time are left out if the client lacks the permission to see them.
+            The versions since the document was created, as far as the history or the archive
+            reaches back. Author and time are left out if they are compacted, or if the client lacks
+            the permission to see them.
         """
     def list(self, prefix: str = "", *, revision: int = 0) -> builtins.list[ConfigVersion]:
         """List the documents whose names start with a prefix.
@@ -3396,7 +3480,7 @@ class Configuration:
 
         Raises:
             NotFound: The history has no other document.
-            Compacted: The history does not reach back to ``revision``.
+            Compacted: ``revision`` is compacted, and is not that of an archived version.
             Conflict: The document's revision is not ``if_revision``.
         """
 

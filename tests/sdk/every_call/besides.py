@@ -175,6 +175,7 @@ def operations(lock: sdk.Lock, lease: sdk.Lease) -> list[Op]:
 
 
 def choose(instances: dict[str, sdk.Instance]) -> str:
+    show(sdk.Picker("a", lambda: instances, tags=["a"], version="a"))
     picker = sdk.Picker("a", lambda: instances, zone="a", now=time.monotonic, random=random.random)
     pick: sdk.Pick = picker.pick(avoid=["a"])
     with pick as instance:
