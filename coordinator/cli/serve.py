@@ -1,4 +1,4 @@
-"""The command ``coordinator``: serve, migrate, show the configuration."""
+"""The command ``coordinator``: run a member or an agent, migrate, show the configuration."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator import __version__
 from coordinator.cli import completion
 from coordinator.cli.help import HelpfulParser
-from coordinator.cli.server import import_etcd, log_lines
+from coordinator.cli.server import agent, import_etcd, log_lines
 from coordinator.cli.server.open_files import fit_connections
 from coordinator.cli.server.settings import add_settings
 from coordinator.cli.server.systemd import Systemd, reporting_startup
@@ -78,6 +78,16 @@ def build_parser() -> HelpfulParser:
         examples=SERVE_EXAMPLES,
     )
     add_settings(serve)
+    local_agent = commands.add_parser(
+        "agent",
+        help="serve Consul's discovery API on this host",
+        usage=f"{PROGRAM} agent [flags]",
+        description="Run a local agent, through which Consul's clients register and find services, "
+        "and read and write keys. Credentials and TLS files come from the SDK's environment "
+        "variables, such as COORDINATOR_API_KEY.",
+        examples=("coordinator agent --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379",),
+    )
+    agent.add_arguments(local_agent)
     examples = ("coordinator config show --origin",)
     config = commands.add_parser("config", help="show the configuration", examples=examples)
     actions = config.add_subparsers(dest="action", metavar="ACTION", required=True)
@@ -144,6 +154,8 @@ def main(argv: Sequence[str] | None = None) -> int:
             return 0
         if arguments.command == "import-etcd":
             return import_etcd.run(arguments)
+        if arguments.command == "agent":
+            return _run_agent(arguments)
         config = settings_of(arguments, os.environ)
         if arguments.command == "config":
             return _show(config, arguments.origin)
@@ -166,6 +178,16 @@ def _show(config: Config, with_origin: bool) -> int:
         print(f"{line}  # {config.origins[setting.name]}" if with_origin else line)
     sys.stdout.flush()
     return 0
+
+
+def _run_agent(arguments: argparse.Namespace) -> int:
+    settings = agent.settings_of(arguments)
+
+    async def run() -> int:
+        return await agent.run(settings, _watch_signals())
+
+    with asyncio.Runner(loop_factory=_loop_factory()) as runner:
+        return runner.run(run())
 
 
 def _migrate(data_dir: str) -> int:

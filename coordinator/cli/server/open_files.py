@@ -23,7 +23,7 @@ logger = logging.getLogger("coordinator")
 
 def fit_connections(config: Config) -> Config:
     """Raise the open-file limit for ``max_connections``, or return the settings with it lowered."""
-    allowed = _raise_limit(config.max_connections + OWN_FILES)
+    allowed = raise_limit(config.max_connections + OWN_FILES)
     # Under a low limit, reserve only half: enough for a quiet member, and clients can connect.
     reserved = min(OWN_FILES, max(OWN_FILES_MIN, allowed // 2))
     limit = max(1, allowed - reserved)
@@ -40,7 +40,7 @@ def fit_connections(config: Config) -> Config:
     return replace(config, max_connections=limit)
 
 
-def _raise_limit(wanted: int) -> int:
+def raise_limit(wanted: int) -> int:
     """Raise the open-file limit toward ``wanted``; return how many of those files may be open."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= wanted:

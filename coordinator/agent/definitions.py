@@ -1,0 +1,200 @@
+"""Validate the definitions of services and checks that programs register."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from msgspec import Struct
+
+from coordinator.agent.errors import Refusal, unsupported
+from coordinator.agent.fields import Fields, is_blank
+from coordinator_sdk.protocol.services import CRITICAL, GRPC, HTTP, PASSING, TCP, WARNING
+
+TTL: Final = "ttl"
+SEVERITY: Final = {PASSING: 0, WARNING: 1, CRITICAL: 2}
+"""The statuses of a check, from the best to the worst."""
+RESERVED_META: Final = "agent."
+"""The prefix of the metadata that agents add to their instances."""
+CHECKS_MAX: Final = 32
+INTERVAL_SECONDS_MIN: Final = 1.0
+DEFAULT_TIMEOUT_SECONDS: Final = 10.0
+OUTPUT_CHARACTERS_MAX: Final = 4096
+_TOKEN: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+
+
+class CheckDefinition(Struct, frozen=True):
+    """A health check; durations are in seconds, and ``period`` is its TTL or its interval."""
+
+    id: str
+    name: str
+    kind: str
+    target: str
+    period: float
+    timeout: float
+    notes: str
+    initial_status: str
+    deregister_after: float
+    successes_before_passing: int
+    failures_before_warning: int
+    failures_before_critical: int
+    output_max: int
+    method: str
+    headers: dict[str, list[str]]
+    body: str
+    follows_redirects: bool
+    verifies_tls: bool
+    tls_server_name: str
+
+
+class ServiceDefinition(Struct, frozen=True):
+    """A service of this host; ``address`` is empty for the advertised one."""
+
+    id: str
+    name: str
+    address: str
+    port: int
+    tags: list[str]
+    meta: dict[str, str]
+    weight: int
+    warning_weight: int
+    checks: list[CheckDefinition]
+
+
+def parse_service(value: object) -> ServiceDefinition:
+    """Validate the body of a service's registration.
+
+    Raises:
+        Refusal: It is invalid, or asks for something that the agent does not support.
+    """
+    fields = Fields(value, "a service")
+    name = fields.text("Name")
+    if not name:
+        raise Refusal("Name: a service needs a name")
+    id = fields.text("ID") or name
+    meta = fields.take("Meta", dict[str, str], {})
+    if any(key.startswith(RESERVED_META) for key in meta):
+        raise Refusal(f"Meta: keys that begin with {RESERVED_META!r} are reserved")
+    weights = Fields(fields.take("Weights", dict[str, Any], {}), "the weights")
+    given = [fields.take("Check", dict[str, Any], {}), *fields.take("Checks", list[Any], [])]
+    given = [check for check in given if not is_blank(check)]
+    checks = [
+        _parse_check(
+            Fields(check, "a check"),
+            f"service:{id}:{number}" if len(given) > 1 else f"service:{id}",
+            f"Service '{name}' check",
+        )
+        for number, check in enumerate(given, 1)
+    ]
+    if len({check.id for check in checks}) < len(checks):
+        raise Refusal("Checks: two checks have the same id")
+    service = ServiceDefinition(
+        id=id,
+        name=name,
+        address=fields.text("Address"),
+        port=fields.count("Port"),
+        tags=fields.take("Tags", list[str], []),
+        meta=meta,
+        weight=weights.count("Passing", 1),
+        warning_weight=weights.count("Warning", 1),
+        checks=checks,
+    )
+    if not service.weight:
+        raise Refusal("Weights: Passing must be 1 or more")
+    for feature in ("Connect", "Proxy"):
+        if fields.take(feature, dict[str, Any], {}).keys() & {"SidecarService", "sidecar_service"}:
+            raise unsupported("Connect")
+    weights.refuse_rest()
+    fields.refuse_rest()
+    return service
+
+
+def parse_added_check(value: object) -> tuple[str, CheckDefinition]:
+    """Validate a check that is registered by itself; return its service's id, and the check.
+
+    Raises:
+        Refusal: It is invalid, or asks for something that the agent does not support.
+    """
+    fields = Fields(value, "a check")
+    name, service = fields.text("Name"), fields.text("ServiceID")
+    if not name:
+        raise Refusal("Name: a check needs a name")
+    if not service:
+        raise unsupported("checks of a node: pass a ServiceID")
+    return service, _parse_check(fields, name, name)
+
+
+def _parse_check(fields: Fields, default_id: str, default_name: str) -> CheckDefinition:
+    for name in ("Args", "ScriptArgs", "Script", "DockerContainerID"):
+        if fields.take(name, object, None):
+            raise unsupported("script checks")
+    targets = {kind: target for kind in (HTTP, TCP, GRPC) if (target := fields.text(kind.upper()))}
+    ttl, interval = fields.seconds("TTL"), fields.seconds("Interval")
+    kind, target = next(iter(targets.items()), (TTL, ""))
+    failures = fields.count("FailuresBeforeCritical")
+    check_id, id = fields.text("CheckID"), fields.text("ID")
+    check = CheckDefinition(
+        id=check_id or id or default_id,
+        name=fields.text("Name") or default_name,
+        kind=kind,
+        target=target,
+        period=ttl or max(interval, INTERVAL_SECONDS_MIN),
+        timeout=fields.seconds("Timeout") or DEFAULT_TIMEOUT_SECONDS,
+        notes=fields.text("Notes"),
+        initial_status=fields.text("Status") or CRITICAL,
+        deregister_after=fields.seconds("DeregisterCriticalServiceAfter"),
+        successes_before_passing=fields.count("SuccessBeforePassing"),
+        failures_before_warning=fields.count("FailuresBeforeWarning") or failures,
+        failures_before_critical=failures,
+        output_max=min(fields.count("OutputMaxSize") or 0xFFFF, OUTPUT_CHARACTERS_MAX),
+        method=fields.text("Method") or "GET",
+        headers=fields.take("Header", dict[str, list[str]], {}),
+        body=fields.text("Body"),
+        follows_redirects=not fields.take("DisableRedirects", bool, False),
+        verifies_tls=not fields.take("TLSSkipVerify", bool, False),
+        tls_server_name=fields.text("TLSServerName"),
+    )
+    fields.refuse_rest()
+    if len(targets) + bool(ttl) != 1 or bool(targets) != bool(interval):
+        raise Refusal("a check needs either a TTL, or an Interval and one of HTTP, TCP and GRPC")
+    _validate(check)
+    return check
+
+
+def _validate(check: CheckDefinition) -> None:
+    if check.initial_status not in SEVERITY:
+        raise Refusal("Status: expected passing, warning or critical")
+    if check.failures_before_warning > check.failures_before_critical:
+        raise Refusal("FailuresBeforeWarning: must not exceed FailuresBeforeCritical")
+    if check.kind == TTL:
+        if check.successes_before_passing > 1 or check.failures_before_critical > 1:
+            raise unsupported("thresholds of successes or failures for a TTL check")
+    else:
+        try:
+            split_target(check.kind, check.target)
+        except ValueError as error:
+            raise Refusal(f"{check.kind.upper()}: {error}") from None
+    if check.kind != HTTP and (check.headers or check.body or check.method != "GET"):
+        raise Refusal("Method, Header and Body apply only to HTTP checks")
+    values = [value for values in check.headers.values() for value in values]
+    if not all(map(_TOKEN.fullmatch, (check.method, *check.headers))):
+        raise Refusal("Method or Header: a name has characters that HTTP does not allow")
+    if not all(value.isprintable() for value in values):
+        raise Refusal("Header: a value has control characters")
+
+
+def split_target(kind: str, target: str) -> tuple[str, int]:
+    """Return the host and the port that a check connects to.
+
+    Raises:
+        ValueError: The target is malformed.
+    """
+    url = urlsplit(target if kind == HTTP else f"//{target}")
+    if kind == HTTP:
+        if url.scheme not in ("http", "https") or not url.hostname:
+            raise ValueError("expected a URL that begins with http:// or https://")
+        return url.hostname, url.port or (443 if url.scheme == "https" else 80)
+    if not url.port or not re.fullmatch(r"(/[\w.]{0,120})?" if kind == GRPC else "", url.path):
+        raise ValueError("expected host:port" + " or host:port/service" * (kind == GRPC))
+    return url.hostname or "localhost", url.port

@@ -1,0 +1,48 @@
+"""The errors of the agent."""
+
+from __future__ import annotations
+
+from coordinator_sdk.errors import (
+    ClusterMismatch,
+    CoordinatorError,
+    Exhausted,
+    InvalidRequest,
+    PermissionDenied,
+    Unauthenticated,
+)
+
+
+class CannotStart(Exception):
+    """The data directory or the port can't be used."""
+
+
+class Refusal(Exception):
+    """An error that is sent to the caller as plain text.
+
+    Attributes:
+        status: The HTTP status.
+    """
+
+    def __init__(self, message: str, status: int = 400) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+def unsupported(what: str, status: int = 400) -> Refusal:
+    """Return the error for a feature of Consul that the agent lacks."""
+    return Refusal(f"coordinator agent does not support {what}", status)
+
+
+def is_outage(error: CoordinatorError) -> bool:
+    """Return whether an error means that the cluster did not answer, rather than refused."""
+    refusals = (InvalidRequest, Unauthenticated, PermissionDenied, Exhausted)
+    return isinstance(error, ClusterMismatch) or not isinstance(error, refusals)
+
+
+def refusal_of(error: CoordinatorError) -> Refusal:
+    """Translate an error of the cluster; never into 404, which clients take for an empty answer."""
+    if is_outage(error):
+        return Refusal(f"the cluster did not answer: {error}", 503)
+    if isinstance(error, Unauthenticated | PermissionDenied):
+        return Refusal(f"the cluster refuses the agent's credential: {error}", 403)
+    return Refusal(f"the cluster refuses: {error}", 429 if isinstance(error, Exhausted) else 400)

@@ -1,0 +1,170 @@
+"""The routes below ``agent``: this host's services, their checks and their maintenance."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+from starlette.responses import Response
+
+from coordinator import __version__
+from coordinator.agent.definitions import SEVERITY, TTL, parse_added_check, parse_service
+from coordinator.agent.errors import Refusal
+from coordinator.agent.fields import Fields
+from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, json_answer
+from coordinator_sdk.protocol.services import CRITICAL, PASSING, WARNING
+
+if TYPE_CHECKING:
+    from coordinator.agent.definitions import CheckDefinition, ServiceDefinition
+    from coordinator.agent.http.queries import Query
+    from coordinator.agent.http.rendering import Renderer
+    from coordinator.agent.publisher import Publisher
+    from coordinator.agent.registry import Registry
+    from coordinator.agent.settings import Settings
+
+_BEATS: Final = {"pass": PASSING, "warn": WARNING, "fail": CRITICAL}
+
+
+class AgentRoutes:
+    """Changes and lists the registry."""
+
+    def __init__(
+        self, settings: Settings, registry: Registry, publisher: Publisher, renderer: Renderer
+    ) -> None:
+        self._settings = settings
+        self._registry = registry
+        self._publisher = publisher
+        self._render = renderer
+
+    def routes(self) -> list[Endpoint]:
+        """Return the routes."""
+        # Clients add these to every read. Local state is always current, and has no index.
+        read, service, check = READ_PARAMETERS, "agent/service", "agent/check"
+        return [
+            *(
+                Endpoint(
+                    "PUT", f"{check}/{verb}/{{id:path}}", partial(self._beat, status), ("note",)
+                )
+                for verb, status in _BEATS.items()
+            ),
+            Endpoint("PUT", check + "/update/{id:path}", self._update_check),
+            Endpoint("PUT", check + "/register", self._add_check),
+            Endpoint("PUT", check + "/deregister/{id:path}", self._remove_check),
+            Endpoint("PUT", service + "/register", self._register, ("replace-existing-checks",)),
+            Endpoint("PUT", service + "/deregister/{id:path}", self._deregister),
+            Endpoint(
+                "PUT", service + "/maintenance/{id:path}", self._maintain, ("enable", "reason")
+            ),
+            Endpoint("GET", service + "/{id}", self._service, ("stale", "consistent")),
+            Endpoint("GET", "agent/services", self._services, read),
+            Endpoint("GET", "agent/checks", self._checks, read),
+            Endpoint("GET", "agent/self", self._self, read),
+        ]
+
+    async def _self(self, query: Query) -> Response:
+        settings = self._settings
+        config = {
+            "Datacenter": settings.datacenter,
+            "NodeName": settings.node,
+            "NodeID": self._render.own_node()["ID"],
+            "Server": False,
+            "Version": __version__,
+        }
+        member = {"Name": settings.node, "Addr": settings.advertise, "Port": settings.port}
+        member |= {"Tags": {"dc": settings.datacenter}, "Status": 1}
+        return json_answer({"Config": config, "Member": member, "Meta": {}})
+
+    async def _services(self, query: Query) -> Response:
+        services = self._registry.services.items()
+        return json_answer({id: self._render.local_service(s.definition) for id, s in services})
+
+    async def _service(self, query: Query) -> Response:
+        service = self._registry.service(query.path_params["id"])
+        return json_answer(self._render.local_service(service.definition))
+
+    async def _checks(self, query: Query) -> Response:
+        lists = map(self._render.local_checks, self._registry.services.values())
+        return json_answer({check["CheckID"]: check for checks in lists for check in checks})
+
+    async def _register(self, query: Query) -> Response:
+        definition, registry = parse_service(await query.document()), self._registry
+        replaces_checks = query.flag("replace-existing-checks")
+        async with registry.changing:
+            former = registry.services.get(definition.id)
+            if former is not None and not replaces_checks:
+                definition = _with_checks(definition, former.definition.checks, definition.checks)
+            await registry.put(definition, former.maintenance if former else None)
+        try:
+            await self._publisher.settle(definition.id)
+        except Refusal:
+            async with registry.changing:
+                current = registry.services.get(definition.id)
+                if current is not None and current.definition is definition:
+                    if former is None:
+                        await registry.remove(definition.id)
+                    else:
+                        await registry.put(former.definition, current.maintenance)
+            raise
+        return Response()
+
+    async def _deregister(self, query: Query) -> Response:
+        id = query.path_params["id"]
+        async with self._registry.changing:
+            await self._registry.remove(id)
+        return await self._settled(id)
+
+    async def _maintain(self, query: Query) -> Response:
+        if not query.text("enable"):
+            raise Refusal("enable: expected true or false")
+        reason = (query.text("reason") or "maintenance") if query.flag("enable") else None
+        async with self._registry.changing:
+            definition = self._registry.service(query.path_params["id"]).definition
+            await self._registry.put(definition, reason)
+        return await self._settled(definition.id)
+
+    async def _add_check(self, query: Query) -> Response:
+        id, check = parse_added_check(await query.document())
+        async with self._registry.changing:
+            service = self._registry.service(id)
+            definition = _with_checks(service.definition, service.definition.checks, [check])
+            await self._registry.put(definition, service.maintenance)
+        return await self._settled(id)
+
+    async def _remove_check(self, query: Query) -> Response:
+        id = query.path_params["id"]
+        async with self._registry.changing:
+            service = self._registry.owner_of(id)
+            kept = [check for check in service.definition.checks if check.id != id]
+            await self._registry.put(_with_checks(service.definition, kept), service.maintenance)
+        return await self._settled(service.definition.id)
+
+    async def _update_check(self, query: Query) -> Response:
+        fields = Fields(await query.document(), "an update of a check")
+        status, output = fields.text("Status"), fields.text("Output")
+        fields.refuse_rest()
+        if status not in SEVERITY:
+            raise Refusal("Status: expected passing, warning or critical")
+        return await self._beat(status, query, output)
+
+    async def _beat(self, status: str, query: Query, output: str = "") -> Response:
+        id = query.path_params["id"]
+        service = self._registry.owner_of(id)
+        check = service.checks[id]
+        if check.definition.kind != TTL:
+            raise Refusal(f"the check {id!r} has no TTL: the agent runs it")
+        is_change = status != check.status
+        check.beat(status, output or query.text("note"))
+        return await self._settled(service.definition.id) if is_change else Response()
+
+    async def _settled(self, id: str) -> Response:
+        """Answer a change that stands even if the cluster refuses it; the publisher logs that."""
+        with contextlib.suppress(Refusal):
+            await self._publisher.settle(id)
+        return Response()
+
+
+def _with_checks(service: ServiceDefinition, *lists: list[CheckDefinition]) -> ServiceDefinition:
+    """Return a service with these checks; of two with the same id, the later one counts."""
+    return replace(service, checks=list({c.id: c for checks in lists for c in checks}.values()))

@@ -1,0 +1,197 @@
+"""The routes below ``catalog``, ``health`` and ``status``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
+
+import msgspec
+
+from coordinator.agent.catalog import EVERYTHING, NAMES, topic_of
+from coordinator.agent.definitions import SEVERITY
+from coordinator.agent.errors import Refusal
+from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, IndexedAnswer, json_answer
+from coordinator.agent.http.rendering import id_of, node_of
+from coordinator_sdk.protocol.services import PASSING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Hashable
+
+    from starlette.responses import Response
+
+    from coordinator.agent.catalog import Catalog
+    from coordinator.agent.cluster import Cluster
+    from coordinator.agent.http.queries import Query
+    from coordinator.agent.http.rendering import Json, Renderer
+    from coordinator.agent.settings import Settings
+    from coordinator.agent.waiting import Waiters
+    from coordinator_sdk.protocol.cluster import MemberInfo
+    from coordinator_sdk.protocol.services import Instance
+
+
+class CatalogRoutes:
+    """Answers queries about all services from the catalog."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        cluster: Cluster,
+        catalog: Catalog,
+        waiters: Waiters,
+        renderer: Renderer,
+    ) -> None:
+        self._settings = settings
+        self._cluster = cluster
+        self._catalog = catalog
+        self._waiters = waiters
+        self._render = renderer
+
+    def routes(self) -> list[Endpoint]:
+        """Return the routes."""
+        read = READ_PARAMETERS
+        return [
+            Endpoint("GET", "health/service/{name:path}", self._health, (*read, "tag", "passing")),
+            Endpoint("GET", "health/checks/{name:path}", self._service_checks, read),
+            Endpoint("GET", "health/state/{name}", self._checks_in_state, read),
+            Endpoint("GET", "health/node/{name:path}", self._node_checks, read),
+            Endpoint("GET", "catalog/services", self._services, read),
+            Endpoint("GET", "catalog/service/{name:path}", self._service, (*read, "tag")),
+            Endpoint("GET", "catalog/nodes", self._nodes, read),
+            Endpoint("GET", "catalog/node/{name:path}", self._node, read),
+            Endpoint("GET", "catalog/datacenters", self._datacenters, read),
+            Endpoint("GET", "status/leader", self._leader, read),
+            Endpoint("GET", "status/peers", self._peers, read),
+        ]
+
+    async def _answer(
+        self, query: Query, topic: Hashable, build: Callable[[], object], *options: Hashable
+    ) -> Response:
+        """Block if the caller is up to date, then answer; ``options`` select the answer."""
+        catalog, index, seconds = self._catalog, query.number("index"), query.wait_seconds
+        consistent, form = query.is_consistent, (query.scope["path"], *options)
+        if consistent or not catalog.revision:
+            await self._cluster.require_catalog(consistent=consistent)
+        if index >= catalog.index_of(topic):
+            await self._waiters.wait(topic, seconds, query.caller_left)
+            if consistent:
+                await self._cluster.require_catalog(consistent=True)
+        body = catalog.answer(topic, form, lambda: msgspec.json.encode(build()))
+        return IndexedAnswer(body, catalog.index_of(topic), self._cluster.age)
+
+    def _instances(self, name: str | None, tags: frozenset[str] = frozenset()) -> list[Instance]:
+        instances = self._catalog.instances(name)
+        tagged = (i for i in instances if tags <= {tag.lower() for tag in i.tags})
+        return sorted(tagged, key=lambda instance: (node_of(instance), id_of(instance)))
+
+    def _checks(self, instances: list[Instance]) -> list[Json]:
+        return [check for instance in instances for check in self._render.checks(instance)]
+
+    def _all_checks(self) -> list[Json]:
+        instances = self._instances(None)
+        nodes = [self._render.node_check(node["Node"]) for node in self._render.nodes(instances)]
+        return nodes + self._checks(instances)
+
+    async def _health(self, query: Query) -> Response:
+        name, tags, only_passing = _service_name(query), _tags(query), query.flag("passing")
+
+        def build() -> list[Json]:
+            render, entries = self._render, []
+            for instance in self._instances(name, tags):
+                checks = [render.node_check(node_of(instance)), *render.checks(instance)]
+                if not only_passing or all(check["Status"] == PASSING for check in checks):
+                    node, service = render.node(instance), render.service(instance)
+                    entries.append({"Node": node, "Service": service, "Checks": checks})
+            return entries
+
+        return await self._answer(query, topic_of(name), build, tags, only_passing)
+
+    async def _service_checks(self, query: Query) -> Response:
+        name = _service_name(query)
+        return await self._answer(
+            query, topic_of(name), lambda: self._checks(self._instances(name))
+        )
+
+    async def _checks_in_state(self, query: Query) -> Response:
+        state = query.path_params["name"]
+        if state != "any" and state not in SEVERITY:
+            raise Refusal("expected the state any, passing, warning or critical")
+        return await self._answer(
+            query,
+            EVERYTHING,
+            lambda: [c for c in self._all_checks() if state in ("any", c["Status"])],
+        )
+
+    async def _node_checks(self, query: Query) -> Response:
+        name = query.path_params["name"].lower()
+        return await self._answer(
+            query, EVERYTHING, lambda: [c for c in self._all_checks() if c["Node"].lower() == name]
+        )
+
+    async def _services(self, query: Query) -> Response:
+        def build() -> dict[str, list[str]]:
+            tags: dict[str, set[str]] = {}
+            for instance in self._catalog.instances():
+                tags.setdefault(instance.service, set()).update(instance.tags)
+            return {name: sorted(tags[name]) for name in sorted(tags)}
+
+        return await self._answer(query, NAMES, build)
+
+    async def _service(self, query: Query) -> Response:
+        name, tags = _service_name(query), _tags(query)
+
+        def build() -> list[Json]:
+            return [self._render.catalog_entry(i) for i in self._instances(name, tags)]
+
+        return await self._answer(query, topic_of(name), build, tags)
+
+    async def _nodes(self, query: Query) -> Response:
+        return await self._answer(
+            query, EVERYTHING, lambda: self._render.nodes(self._catalog.instances())
+        )
+
+    async def _node(self, query: Query) -> Response:
+        name = query.path_params["name"].lower()
+
+        def build() -> Json | None:
+            instances = [i for i in self._instances(None) if node_of(i).lower() == name]
+            nodes = [n for n in self._render.nodes(instances) if n["Node"].lower() == name]
+            services: Json = {}
+            for instance in instances:
+                # Without an agent, ids are unique only within their service.
+                id = id_of(instance)
+                key = f"{instance.service}:{id}" if id in services else id
+                services[key] = self._render.service(instance)
+            return {"Node": nodes[0], "Services": services} if nodes else None
+
+        return await self._answer(query, EVERYTHING, build)
+
+    async def _datacenters(self, query: Query) -> Response:
+        return json_answer([self._settings.datacenter])
+
+    async def _leader(self, query: Query) -> Response:
+        if not self._cluster.is_live:
+            return json_answer("")
+        cluster = self._cluster.client.cluster
+        leader = (await cluster.status()).leader
+        members = await cluster.members()
+        return json_answer(next((_address(m) for m in members if m.member == leader), ""))
+
+    async def _peers(self, query: Query) -> Response:
+        members = await self._cluster.client.cluster.members()
+        return json_answer([_address(member) for member in members if not member.is_learner])
+
+
+def _service_name(query: Query) -> str:
+    name: str = query.path_params["name"]
+    if not name:
+        raise Refusal("the path needs the name of a service")
+    return name
+
+
+def _tags(query: Query) -> frozenset[str]:
+    return frozenset(tag.lower() for tag in query.query_params.getlist("tag") if tag)
+
+
+def _address(member: MemberInfo) -> str:
+    urls = member.client_urls or member.peer_urls
+    return urlsplit(urls[0]).netloc if urls else member.name

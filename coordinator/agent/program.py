@@ -1,0 +1,133 @@
+"""Assemble an agent, and run it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import TYPE_CHECKING, Final
+
+from coordinator.agent.catalog import Catalog
+from coordinator.agent.cluster import Cluster
+from coordinator.agent.errors import Refusal
+from coordinator.agent.http.agent_routes import AgentRoutes
+from coordinator.agent.http.application import Application
+from coordinator.agent.http.catalog_routes import CatalogRoutes
+from coordinator.agent.http.key_routes import KeyRoutes
+from coordinator.agent.http.rendering import Renderer
+from coordinator.agent.http.server import HttpServer, listen
+from coordinator.agent.keys import Keys
+from coordinator.agent.publisher import Publisher
+from coordinator.agent.registry import Registry
+from coordinator.agent.store import Store, StoredCatalog
+from coordinator.agent.waiting import Waiters
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Callable
+
+    from coordinator.agent.settings import Settings
+
+UPKEEP_SECONDS: Final = 1.0
+COPY_AGE_SECONDS: Final = 60.0
+"""How often an unchanged catalog is written again, to refresh its age."""
+logger = logging.getLogger("coordinator.agent")
+
+
+async def run(settings: Settings, stop: asyncio.Event, on_ready: Callable[[], None]) -> None:
+    """Run an agent until ``stop`` is set.
+
+    Raises:
+        CannotStart: The data directory or the port can't be used.
+        InvalidRequest: An endpoint or a credential is invalid.
+    """
+    with (
+        contextlib.closing(Store(settings.data_dir)) as store,
+        listen(settings.host, settings.port) as listener,
+    ):
+        await _Agent(settings, store).serve(listener, stop, on_ready)
+
+
+class _Agent:
+    """The parts of a running agent."""
+
+    def __init__(self, settings: Settings, store: Store) -> None:
+        self._settings, self._store = settings, store
+        self._waiters = Waiters()
+        self._catalog = catalog = Catalog(self._waiters)
+        self._cluster = cluster = Cluster(settings, catalog)
+        self._registry = registry = Registry(store)
+        self._publisher = Publisher(settings, registry, cluster, catalog)
+        self._keys = Keys(cluster, self._waiters)
+        renderer = Renderer(settings, registry)
+        routes = [
+            *CatalogRoutes(settings, cluster, catalog, self._waiters, renderer).routes(),
+            *AgentRoutes(settings, registry, self._publisher, renderer).routes(),
+            *KeyRoutes(cluster, self._keys, self._waiters).routes(),
+        ]
+        self._server = HttpServer(Application(routes, settings.datacenter))
+        self._saved_index, self._saved_at = 0, 0.0
+        self._is_disk_failing = False
+
+    async def serve(
+        self, listener: socket.socket, stop: asyncio.Event, on_ready: Callable[[], None]
+    ) -> None:
+        """Serve until ``stop`` is set; an unexpected failure of any part ends the agent."""
+        self._load()
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                loops = self._cluster.run(), self._publisher.run(), self._keep_up()
+                background = [tasks.create_task(loop) for loop in loops]
+                serving = tasks.create_task(self._server.serve([listener]))
+                on_ready()
+                await stop.wait()
+                self._waiters.close()
+                self._server.should_exit = True
+                await serving
+                for task in background:
+                    task.cancel()
+        finally:
+            self._keys.close()
+            self._registry.stop()
+            await self._save()
+            await self._cluster.close()
+
+    def _load(self) -> None:
+        # After a longer stop the instances have left the cluster, and have to prove their health.
+        self._registry.load(trusts_statuses=self._store.downtime < self._settings.session_ttl)
+        copy = self._store.read_catalog()
+        if copy is not None and copy.namespace == self._settings.namespace:
+            self._catalog.index = copy.index - 1  # Loading counts as a change.
+            self._catalog.update(copy.cluster, copy.revision, copy.instances)
+            self._cluster.confirmed_at = copy.confirmed_at
+
+    async def _keep_up(self) -> None:
+        while True:
+            await asyncio.sleep(UPKEEP_SECONDS)
+            await self._save()
+
+    async def _save(self) -> None:
+        catalog, confirmed_at = self._catalog, self._cluster.confirmed_at
+        is_due = (
+            catalog.index != self._saved_index or confirmed_at > self._saved_at + COPY_AGE_SECONDS
+        )
+        try:
+            await self._registry.maintain()
+            self._store.mark_running()
+            if catalog.revision and is_due:
+                copy = StoredCatalog(
+                    self._settings.namespace,
+                    catalog.cluster,
+                    catalog.revision,
+                    catalog.index,
+                    confirmed_at,
+                    list(catalog.listed.values()),
+                )
+                await self._store.write_catalog(copy)
+                self._saved_index, self._saved_at = copy.index, confirmed_at
+        except (OSError, Refusal) as error:
+            if not self._is_disk_failing:
+                logger.error("the agent's state is not being saved: %s", error)
+            self._is_disk_failing = True
+        else:
+            self._is_disk_failing = False

@@ -1,0 +1,256 @@
+"""Write the host's registrations to the cluster, and again whenever the cluster has lost them."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from coordinator.agent.definitions import RESERVED_META, ServiceDefinition
+from coordinator.agent.errors import is_outage, refusal_of
+from coordinator_sdk.errors import CoordinatorError, NotFound, NotHeld, SessionNotFound
+from coordinator_sdk.protocol.services import (
+    ServiceDeregister,
+    ServiceRegister,
+    ServiceSetStatus,
+)
+
+if TYPE_CHECKING:
+    from coordinator.agent.catalog import Catalog
+    from coordinator.agent.cluster import Cluster
+    from coordinator.agent.registry import LocalService, Registry
+    from coordinator.agent.settings import Settings
+    from coordinator_sdk import Client
+    from coordinator_sdk.sessions import Session
+
+NODE: Final = f"{RESERVED_META}node"
+NODE_ADDRESS: Final = f"{RESERVED_META}address"
+WARNING_WEIGHT: Final = f"{RESERVED_META}warning-weight"
+RETRY_SECONDS: Final = 1.0
+SETTLE_SECONDS: Final = 2.0
+"""How long a request waits for its change to appear in the catalog."""
+ANNOUNCE_SECONDS: Final = 0.25
+"""After this time, local queries learn of a change that has not reached the cluster."""
+BATCH: Final = 64
+logger = logging.getLogger("coordinator.agent")
+
+
+@dataclass
+class _Written:
+    """What the cluster has, or may have, of one service.
+
+    Attributes:
+        name: The name of the service.
+        sessions: The sessions that it may be attached to.
+        definition: What was registered; None if it has to be registered again.
+        revision: The revision of the registration.
+    """
+
+    name: str
+    sessions: set[int]
+    definition: ServiceDefinition | None = None
+    revision: int = 0
+
+
+class Publisher:
+    """Makes the cluster's instances of this host equal to the registry."""
+
+    _title = "the registrations of this host"
+    """What the SDK reports as lost with the session."""
+
+    def __init__(
+        self, settings: Settings, registry: Registry, cluster: Cluster, catalog: Catalog
+    ) -> None:
+        self._settings = settings
+        self._registry = registry
+        self._cluster = cluster
+        self._catalog = catalog
+        self._written: dict[str, _Written] = {}
+        self._pending: dict[str, int] = {}
+        """For each service that has to be written, the number of its last change."""
+        self._changes = 0
+        self._refusals: dict[str, CoordinatorError] = {}
+        self._session: Session | None = None
+        self._client: Client | None = None
+        self._moves: list[asyncio.Future[None]] = []
+        self._revision = 0
+        """The revision of the last write."""
+        self._wakeup = asyncio.Event()
+        self._progress = asyncio.Event()
+        registry.on_change = self._on_local_change
+        catalog.on_change = self._find_missing
+
+    async def settle(self, id: str) -> None:
+        """Wait until the catalog shows a service's last change, unless the cluster is unreachable.
+
+        Raises:
+            Refusal: The cluster has refused the change.
+        """
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(SETTLE_SECONDS):
+                while self._cluster.is_live and id in self._pending and id not in self._refusals:
+                    await self._progress.wait()
+                if self._cluster.is_live:
+                    await self._catalog.reached(self._revision)
+        if id in self._refusals:
+            raise refusal_of(self._refusals[id])
+
+    def session_lost(self, reason: str) -> asyncio.Future[None]:
+        """Register everything again; the SDK closes the old session once the result is done."""
+        self._start_over()
+        self._moves.append(asyncio.get_running_loop().create_future())
+        return self._moves[-1]
+
+    async def run(self) -> None:
+        """Write changes until cancelled."""
+        while True:
+            self._wakeup.clear()
+            ids, outages = list(self._pending), 0
+            while ids and not outages:
+                batch, ids = ids[:BATCH], ids[BATCH:]
+                outages = sum(await asyncio.gather(*map(self._attempt, batch)))
+                self._progress.set()
+                self._progress = asyncio.Event()
+            if self._pending.keys() <= self._refusals.keys():
+                while self._moves:
+                    self._moves.pop().set_result(None)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(RETRY_SECONDS if self._pending else None):
+                    await self._wakeup.wait()
+
+    def _mark(self, id: str) -> None:
+        self._changes += 1
+        self._pending[id] = self._changes
+        self._wakeup.set()
+
+    def _on_local_change(self, service: ServiceDefinition, matters: bool) -> None:
+        self._catalog.refresh(service.name)
+        if matters:
+            self._refusals.pop(service.id, None)
+            self._mark(service.id)
+            asyncio.get_running_loop().call_later(ANNOUNCE_SECONDS, self._announce, service)
+
+    def _announce(self, service: ServiceDefinition) -> None:
+        if service.id in self._pending:
+            self._catalog.announce(service.name)
+
+    def _start_over(self) -> None:
+        self._session, self._revision = None, 0
+        for id, written in self._written.items():
+            written.definition = None
+            self._mark(id)
+
+    def _find_missing(self) -> None:
+        """Register again what the cluster no longer lists, whatever has removed it."""
+        if self._client is not self._cluster.client:
+            self._client = self._cluster.client
+            self._start_over()
+        for id, written in self._written.items():
+            is_missing = (written.name, self._instance(id)) not in self._catalog.listed
+            if is_missing and written.definition and written.revision <= self._catalog.revision:
+                written.definition = None
+                self._mark(id)
+        if self._pending:
+            self._wakeup.set()
+
+    def _instance(self, id: str) -> str:
+        return f"{self._settings.node}:{id}"
+
+    async def _attempt(self, id: str) -> bool:
+        """Try to write one service; return whether the cluster was unreachable."""
+        change = self._pending[id]
+        try:
+            await self._write(id)
+        except SessionNotFound as error:
+            if self._session is not None:
+                self._session._end(str(error))
+        except (NotFound, NotHeld) as error:
+            logger.warning("registering %r again: %s", id, error)
+            if id in self._written:
+                self._written[id].definition = None
+        except CoordinatorError as error:
+            if is_outage(error):
+                return True
+            if self._pending[id] == change:
+                if id not in self._refusals:
+                    logger.error("the cluster refuses the service %r: %s", id, error)
+                self._refusals[id] = error
+        else:
+            self._refusals.pop(id, None)
+            if self._pending[id] == change:
+                del self._pending[id]
+        return False
+
+    async def _write(self, id: str) -> None:
+        service, written = self._registry.services.get(id), self._written.get(id)
+        if written and (service is None or service.definition.name != written.name):
+            await self._withdraw(id, written)
+        if service is not None:
+            await self._publish(service)
+
+    async def _withdraw(self, id: str, written: _Written) -> None:
+        key = written.name, self._instance(id)
+        written.definition = None
+        for session in written.sessions:
+            with contextlib.suppress(NotFound, NotHeld):
+                request = ServiceDeregister(self._settings.namespace, *key, session)
+                result = await self._cluster.call(request)
+                if result.changed:
+                    self._revision = max(self._revision, result.revision)
+        self._catalog.drop_carried([key])
+        del self._written[id]
+
+    async def _publish(self, service: LocalService) -> None:
+        definition, namespace = service.definition, self._settings.namespace
+        key = definition.name, self._instance(definition.id)
+        written = self._written.setdefault(definition.id, _Written(definition.name, set()))
+        if key in self._catalog.listed:  # It may be attached to the session of the last run.
+            written.sessions.add(self._catalog.listed[key].session)
+        session = await self._open_session()
+        status, reason = service.status()
+        if written.definition != definition:
+            former = set(written.sessions)
+            written.sessions.add(session.id)
+            try:
+                result = await self._cluster.call(self._request(definition, session.id, status))
+            except CoordinatorError as error:
+                if not is_outage(error):  # A refused registration needs no deregistration.
+                    written.sessions = former
+                raise
+            written.sessions, written.revision = {session.id}, result.revision
+            written.definition = definition if session is self._session else None
+            self._revision = max(self._revision, result.revision)
+        change = await self._cluster.call(
+            ServiceSetStatus(namespace, *key, status, reason, session.id)
+        )
+        if change.changed:
+            self._revision = max(self._revision, change.revision)
+
+    async def _open_session(self) -> Session:
+        session = await self._cluster.client.sessions.shared(self._settings.session_ttl)
+        if session is not self._session:
+            self._session = session
+            session.attach(self)
+            for written in self._written.values():
+                written.definition = None
+        return session
+
+    def _request(self, service: ServiceDefinition, session: int, status: str) -> ServiceRegister:
+        settings = self._settings
+        metadata = {**service.meta, NODE: settings.node, NODE_ADDRESS: settings.advertise}
+        if service.warning_weight != 1:
+            metadata[WARNING_WEIGHT] = str(service.warning_weight)
+        return ServiceRegister(
+            namespace=settings.namespace,
+            service=service.name,
+            session=session,
+            instance=self._instance(service.id),
+            address=service.address or settings.advertise,
+            port=service.port,
+            tags=service.tags,
+            metadata=metadata,
+            weight=service.weight,
+            status=status,
+        )

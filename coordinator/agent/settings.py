@@ -1,0 +1,32 @@
+"""The settings of an agent."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Settings:
+    """What the command line says, with its defaults resolved.
+
+    Attributes:
+        data_dir: The directory of the registrations and of the copy of the catalog.
+        host: The loopback address to listen on.
+        port: The port to listen on.
+        endpoints: URLs of members; empty for the SDK's default.
+        node: The name of this host, unique in the namespace.
+        advertise: The address of this host, and of services that register without one.
+        datacenter: The name of the only datacenter.
+        namespace: The namespace of the services.
+        session_ttl: Seconds for which the host's instances outlast the agent.
+    """
+
+    data_dir: str
+    host: str
+    port: int
+    endpoints: tuple[str, ...]
+    node: str
+    advertise: str
+    datacenter: str
+    namespace: str
+    session_ttl: float

@@ -1,0 +1,134 @@
+"""The agent's data directory: a file for each service, the copy of the catalog, and a lock."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import hashlib
+import logging
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from coordinator.agent.definitions import ServiceDefinition
+from coordinator.agent.errors import CannotStart
+from coordinator.storage.files import DiskFiles, discard, write_file
+from coordinator_sdk.protocol.services import Instance
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+COPY_FILE: Final = "catalog.msgpack"
+logger = logging.getLogger("coordinator.agent")
+
+
+class StoredService(msgspec.Struct):
+    """A registration, with its maintenance reason and the status of each check."""
+
+    definition: ServiceDefinition
+    maintenance: str | None
+    statuses: dict[str, str]
+
+
+class StoredCatalog(msgspec.Struct):
+    """The last copy of the catalog; ``confirmed_at`` is a time of the wall clock."""
+
+    namespace: str
+    cluster: int
+    revision: int
+    index: int
+    confirmed_at: float
+    instances: list[Instance]
+
+
+class Store:
+    """Locks a data directory, and writes its files atomically, durably and in the order of calls.
+
+    Attributes:
+        downtime: Seconds for which no agent had been running in the directory.
+
+    Raises:
+        CannotStart: The directory can't be used, or another agent has it.
+    """
+
+    def __init__(self, directory: str) -> None:
+        self._root = Path(directory).absolute()
+        self._services = self._root / "services"
+        self._files = DiskFiles()
+        try:
+            self._root.mkdir(0o700, parents=True, exist_ok=True)
+            self._files.make_directory(str(self._services))
+            for parent in (self._root, self._root.parent):
+                with contextlib.suppress(PermissionError):
+                    self._files.sync_directory(str(parent))
+            self._lock = os.open(self._root / "agent.lock", os.O_RDWR | os.O_CREAT, 0o600)
+        except OSError as error:
+            raise CannotStart(f"--data-dir {directory}: {error}") from None
+        try:
+            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError:
+            os.close(self._lock)
+            raise CannotStart(f"--data-dir {directory}: another agent is using it") from None
+        self.downtime = abs(time.time() - os.fstat(self._lock).st_mtime)
+        self._writer = ThreadPoolExecutor(1, "agent-store")
+
+    def close(self) -> None:
+        """Finish the writes, and release the directory."""
+        self._writer.shutdown()
+        os.close(self._lock)
+
+    def mark_running(self) -> None:
+        """Record that an agent is running now, for the next one's `downtime`."""
+        with contextlib.suppress(OSError):  # The next agent then merely distrusts the statuses.
+            os.utime(self._lock)
+
+    def read_services(self) -> list[StoredService]:
+        """Read all registrations.
+
+        Raises:
+            CannotStart: One is unreadable; skipping it would silently drop a service.
+        """
+        services = []
+        for path in sorted(self._services.glob("*.json")):
+            try:
+                services.append(msgspec.json.decode(path.read_bytes(), type=StoredService))
+            except (OSError, ValueError) as error:
+                raise CannotStart(f"{path} is unreadable; repair or delete it: {error}") from None
+        return services
+
+    def read_catalog(self) -> StoredCatalog | None:
+        """Read the copy of the catalog; None if there is no usable one."""
+        path = self._root / COPY_FILE
+        try:
+            return msgspec.msgpack.decode(path.read_bytes(), type=StoredCatalog)
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError) as error:
+            logger.warning("the copy of the catalog in %s is not used: %s", path, error)
+            return None
+
+    async def write_service(self, id: str, service: StoredService | None) -> None:
+        """Write a registration, or delete it if ``service`` is None."""
+        directory, name = str(self._services), f"{hashlib.sha256(id.encode()).hexdigest()}.json"
+
+        def write() -> None:
+            if service is None:
+                discard(self._files, f"{directory}/{name}")
+                self._files.sync_directory(directory)
+            else:
+                write_file(self._files, directory, name, msgspec.json.encode(service))
+
+        await self._run(write)
+
+    async def write_catalog(self, copy: StoredCatalog) -> None:
+        """Write the copy of the catalog."""
+        data = msgspec.msgpack.encode(copy)
+        await self._run(lambda: write_file(self._files, str(self._root), COPY_FILE, data))
+
+    async def _run(self, work: Callable[[], None]) -> None:
+        await asyncio.get_running_loop().run_in_executor(self._writer, work)

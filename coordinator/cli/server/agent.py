@@ -1,0 +1,151 @@
+"""The command ``coordinator agent``."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+import os
+import socket
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from coordinator.cli.server import log_lines
+from coordinator.cli.server.open_files import OWN_FILES, raise_limit
+from coordinator.cli.server.systemd import Systemd
+from coordinator.config import ConfigError
+
+if TYPE_CHECKING:
+    import argparse
+
+    from coordinator.agent.settings import Settings
+
+SESSION_TTL_RANGE: Final = (2.0, 3600.0)
+logger = logging.getLogger("coordinator")
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of the command."""
+    for flag, metavar, default, text in (
+        ("--data-dir", "DIR", "agent.coordinator", "where registrations are kept"),
+        (
+            "--endpoints",
+            "URLS",
+            "",
+            "members, separated by commas; COORDINATOR_ENDPOINTS by default",
+        ),
+        ("--listen", "ADDRESS:PORT", "127.0.0.1:8500", "a loopback address to serve on"),
+        ("--node", "NAME", "", "the unique name of this host; its host name by default"),
+        (
+            "--advertise",
+            "ADDRESS",
+            "",
+            "this host's address; by default, the one facing the cluster",
+        ),
+        ("--datacenter", "NAME", "dc1", "the datacenter that clients see"),
+        ("--namespace", "NAME", "default", "the namespace of the services"),
+        ("--session-ttl", "SECONDS", "30", "how long the host's services outlast the agent"),
+    ):
+        suffix = f" (default: {default})" if default else ""
+        parser.add_argument(flag, metavar=metavar, default=default, help=text + suffix)
+
+
+def settings_of(arguments: argparse.Namespace) -> Settings:
+    """Validate the flags, and resolve their defaults.
+
+    Raises:
+        ConfigError: A flag is invalid.
+    """
+    from coordinator.agent.settings import Settings
+    from coordinator.api.checks import check_name
+    from coordinator_sdk.client import endpoints_of
+    from coordinator_sdk.errors import InvalidRequest
+
+    node = arguments.node or socket.gethostname()
+    try:
+        urls = tuple(endpoint.url for endpoint in endpoints_of((arguments.endpoints,)))
+        check_name("--node", node)
+        check_name("--datacenter", arguments.datacenter)
+        check_name("--namespace", arguments.namespace)
+    except InvalidRequest as error:
+        raise ConfigError([str(error)]) from None
+    if ":" in node:
+        raise ConfigError(["--node: must not contain a colon, which separates it from ids"])
+    return Settings(
+        arguments.data_dir,
+        *_listen_address(arguments.listen),
+        endpoints=urls,
+        node=node,
+        advertise=arguments.advertise or _address_facing(urls),
+        datacenter=arguments.datacenter,
+        namespace=arguments.namespace,
+        session_ttl=_session_ttl(arguments.session_ttl),
+    )
+
+
+def _listen_address(text: str) -> tuple[str, int]:
+    try:
+        url = urlsplit(f"//{text}")
+        host = "127.0.0.1" if url.hostname == "localhost" else url.hostname or ""
+        if ipaddress.ip_address(host).is_loopback and url.port:
+            return host, url.port
+    except ValueError:
+        pass
+    reason = "every caller acts with the agent's credential"
+    raise ConfigError([f"--listen: expected a loopback address and a port, because {reason}"])
+
+
+def _session_ttl(text: str) -> float:
+    low, high = SESSION_TTL_RANGE
+    try:
+        if low <= (seconds := float(text.removesuffix("s"))) <= high:
+            return seconds
+    except ValueError:
+        pass
+    raise ConfigError([f"--session-ttl: expected {low:g} to {high:g} seconds"])
+
+
+def _address_facing(urls: tuple[str, ...]) -> str:
+    """Return the local address of the route to a member; this sends nothing to the member."""
+    for url in map(urlsplit, urls):
+        try:
+            family, kind, _, _, address = socket.getaddrinfo(
+                url.hostname, url.port or 1, type=socket.SOCK_DGRAM
+            )[0]
+            with socket.socket(family, kind) as route:
+                route.connect(address)
+                return str(route.getsockname()[0])
+        except OSError:
+            continue
+    raise ConfigError(["--advertise: needed, because there is no route to any endpoint"])
+
+
+async def run(settings: Settings, stop: asyncio.Event) -> int:
+    """Run the agent until ``stop`` is set.
+
+    Returns:
+        The exit status.
+    """
+    from coordinator.agent import program
+    from coordinator.agent.errors import CannotStart
+    from coordinator.agent.http.server import CONNECTIONS_MAX
+    from coordinator_sdk.errors import InvalidRequest
+
+    log_lines.configure("info", "text")
+    raise_limit(CONNECTIONS_MAX + OWN_FILES)
+    systemd = Systemd(os.environ)
+
+    def announce() -> None:
+        status = f"agent {settings.node} serves on {settings.host} port {settings.port}"
+        logger.info("%s, and advertises %s", status, settings.advertise)
+        systemd.notify(READY=1, STATUS=status)
+
+    watchdog = asyncio.create_task(systemd.feed_watchdog())
+    try:
+        await program.run(settings, stop, announce)
+    except (CannotStart, InvalidRequest) as error:
+        logger.error("%s", error)
+        return 1 if isinstance(error, CannotStart) else 2
+    finally:
+        watchdog.cancel()
+    return 0

@@ -1,0 +1,1 @@
+"""The local agent, as a real process beside a real member."""

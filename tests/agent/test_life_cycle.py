@@ -1,0 +1,88 @@
+"""Restarts of the agent, and outages and replacements of its cluster."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from coordinator_sdk import Client
+from coordinator_sdk.testing import CoordinatorProcess, free_port
+from tests.agent.process import AgentProcess
+from tests.support.waiting import block_until, poll
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+
+@pytest.fixture
+def member(tmp_path):
+    member = CoordinatorProcess(tmp_path / "member")
+    yield member
+    member.kill()
+
+
+async def test_a_restart_keeps_the_services_in_traffic(member, tmp_path):
+    member.start()
+    async with Client(member.url) as client:
+        with AgentProcess(tmp_path / "agent", member.url) as agent:
+            agent.until_live()
+            agent.register("web", Check={"TTL": "10m"})
+            agent.put("agent/check/pass/service:web")
+            async with client.services.watch("web") as watch:
+                (before,) = await anext(watch)
+                assert agent.stop() == 0
+                agent.start()
+                async for instances in watch:
+                    assert len(instances) == 1
+                    if instances[0].session != before.session:
+                        break
+            agent.put("agent/check/fail/service:web")
+            assert agent.passing("web") == []
+
+            agent.register("acknowledged")
+            agent.kill()
+            agent.start()
+            assert "acknowledged" in agent.get("agent/services")
+
+            second = [*agent.command, "--listen", f"127.0.0.1:{free_port()}"]
+            with subprocess.Popen(second, stderr=subprocess.PIPE) as refused:  # noqa: ASYNC220
+                assert b"another agent" in refused.communicate()[1]
+            assert refused.returncode == 1
+            assert "Traceback" not in agent.output()
+
+
+async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
+    with AgentProcess(tmp_path / "agent", member.url) as agent:
+        agent.register("web", Check={"TTL": "10m", "Status": "passing"})
+        assert agent.http.get("health/service/web").status_code == 503
+        member.start()
+        agent.until_live()
+        async with Client(member.url) as client:
+            await client.kv.put("setting", "1")
+            await client.services.register("other", address="10.0.0.1", ttl=600)
+            block_until("both", lambda: agent.passing("web") and agent.passing("other"))
+            assert agent.get("kv/setting?raw") == 1
+            member.kill()
+
+        block_until("the outage", lambda: agent.get("status/leader") == "")
+        stale = agent.http.get("health/service/other")
+        assert (len(stale.json()), stale.headers["X-Consul-KnownLeader"]) == (1, "false")
+        assert agent.get("kv/setting?raw") == 1
+        assert agent.http.get("health/service/other?consistent").status_code == 503
+        index = agent.index("health/service/web")
+        agent.put("agent/check/fail/service:web")
+        assert agent.get(f"health/service/web?passing&index={index}") == []
+        agent.put("agent/check/pass/service:web")
+
+        assert agent.stop() == 0
+        agent.start()
+        assert len(agent.passing("other")) == 1
+        for _ in range(2):
+            index = agent.index("health/service/web")
+            member.kill()
+            shutil.rmtree(tmp_path / "member")
+            member.start()
+            async with Client(member.url) as client:
+                await poll(lambda: client.services.discover("web"))
+            assert agent.index(f"health/service/web?index={index}") > index
+            assert len(agent.passing("other")) == 1
+        assert "Traceback" not in agent.output()
