@@ -267,6 +267,7 @@ class Sessions:
         followed: The number of registrations that follow their own state through a stream.
     """
 
+    _next: Sessions | None
     _make_link: Callable[[], ClusterConnection]
     """Creates another connection with the client's settings; set by the client."""
 
@@ -295,7 +296,7 @@ class Sessions:
         self._live_sessions: dict[int, Session] = {}
         self.bodies: dict[object, list[Grant]] = {}
         self.followed = 0
-        self._next: Sessions | None = None
+        self._next = None
 
     def open(
         self, ttl: Duration = DEFAULT_TTL, *, metadata: Mapping[str, str] | None = None

@@ -256,3 +256,12 @@ def test_a_drain_covers_critical_instances_and_leaves_maintenance(ctl: Ctl, on: 
     assert statuses() == ["draining", "maintenance"]
     assert ctl.start("drain", "host-11", "--off").ends() == 0
     assert statuses() == ["passing", "maintenance"]
+
+
+def test_a_permanent_instance_is_on_no_host(ctl: Ctl, on: Hosts) -> None:
+    """It outlives the command that registered it, and stays until it is deregistered."""
+    client = on("host-12")
+    assert ctl.start("service", "register", "db", "10.0.0.9:5432", "--permanent").ends() == 0
+    assert [(one.port, one.session) for one in client.services.discover("db")] == [(5432, 0)]
+    assert ctl.start("service", "deregister", "db", "10.0.0.9:5432").ends() == 0
+    assert client.services.discover("db") == []

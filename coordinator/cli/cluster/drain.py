@@ -244,7 +244,7 @@ class _Drain:
 
     def _needs_change(self, instance: Instance) -> bool:
         if instance.sources is not None and not _has_plain_drain(instance):
-            return bool(instance.sources.host) == self._is_undoing
+            return bool(instance.sources.host) == bool(self._is_undoing)
         if self._is_undoing:
             return instance.status == DRAINING and instance.status_reason.startswith(REASON)
         return instance.status in (PASSING, WARNING, CRITICAL)

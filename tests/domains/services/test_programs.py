@@ -97,6 +97,9 @@ async def test_a_permanent_instance_stays_until_it_is_removed(
     assert [(one.port, one.session) for one in await client.services.discover("db")] == [(5432, 0)]
     assert (await client.services.deregister("db", "main")).changed
     assert await client.services.discover("db") == []
+    body = {"session": "0000000000000000", "instance": "main", "permanent": True}
+    assert (await member.ask("POST", "/v1/services/db/instances", body)).status < 300
+    assert (await member.ask("DELETE", "/v1/services/db/instances/main")).json["changed"]
 
 
 async def test_a_refused_update_is_not_kept(client: Client) -> None:

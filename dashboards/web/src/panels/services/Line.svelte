@@ -21,7 +21,7 @@
   /** Tags and metadata, and every field that has no place of its own on the line. */
   const notes = $derived.by(() => {
     const { namespace, service, instance: _, session, address, port, zone, version, ...others } = instance;
-    const { tags, metadata, weight, status, status_reason, registered_ms, revision, ...fields } = others;
+    const { tags, metadata, weight, status, status_reason, registered_ms, revision, sources, ...fields } = others;
     const named = Object.entries<unknown>({ ...fields, ...metadata }).filter(([, value]) => value);
     const text = (value: unknown) => (typeof value === "object" ? JSON.stringify(value) : value);
     return [...tags, ...named.map(([key, value]) => `${key}=${text(value)}`)];
@@ -44,7 +44,11 @@
   <span class="name small thin">{address}</span>
   <span class="small dim">
     for <Since ms={instance.registered_ms} /> ·
-    <a class="name" href={href("sessions", [instance.session])}>session</a>
+    {#if /^0+$/.test(instance.session)}
+      permanent
+    {:else}
+      <a class="name" href={href("sessions", [instance.session])}>session</a>
+    {/if}
   </span>
 </span>
 <span class="cut name wide">{address}</span>
