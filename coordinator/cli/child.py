@@ -78,6 +78,11 @@ class Child:
         process = await spawn(command, environment, process_group=0 if has_group else None)
         return cls(process, has_group)
 
+    @property
+    def kill_target(self) -> int:
+        """The number by which `kill` reaches the command: negative for its process group."""
+        return -self._process.pid if self._has_group else self._process.pid
+
     async def wait(self) -> int:
         """Wait for the exit; returns the exit code, or 128 + n after signal n."""
         return await exit_status(self._process)

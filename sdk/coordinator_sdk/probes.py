@@ -9,14 +9,15 @@ Example::
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._base.arguments import Duration, check_seconds, to_milliseconds
+from ._base.arguments import Duration, check_seconds, to_milliseconds, to_str_dict
 from .errors import InvalidRequest
-from .protocol.services import GRPC, HTTP, TCP, Probe
+from .protocol.services import GRPC, HTTP, TCP, Probe, ProbeOptions
 
-__all__ = ["Grpc", "Http", "Tcp"]
+__all__ = ["Grpc", "Http", "Https", "Tcp"]
 
 
 @dataclass(frozen=True)
@@ -27,11 +28,29 @@ class Http:
         path: Path of the page.
         every: Seconds between probes, at least 1. A probe times out after half of that.
         failures: Consecutive failures after which the instance is ``critical``.
+        successes: Consecutive successes after which it gets traffic again.
+        headers: Headers of the request. Readers of the service do not see them.
     """
 
     path: str = "/"
     every: Duration = field(default=10.0, kw_only=True)
     failures: int = field(default=3, kw_only=True)
+    successes: int = field(default=1, kw_only=True)
+    headers: Mapping[str, str] | None = field(default=None, kw_only=True, repr=False, hash=False)
+
+
+@dataclass(frozen=True)
+class Https(Http):
+    """An `Http` probe over TLS.
+
+    Attributes:
+        verify: Whether the certificate must be trusted by the members' system trust store, and be
+            valid for ``server_name``. Without it, the headers go to whoever answers at the address.
+        server_name: The name in the certificate and in the request; by default the address.
+    """
+
+    verify: bool = field(default=True, kw_only=True)
+    server_name: str = field(default="", kw_only=True)
 
 
 @dataclass(frozen=True)
@@ -41,10 +60,12 @@ class Tcp:
     Attributes:
         every: Seconds between probes, at least 1. A probe times out after half of that.
         failures: Consecutive failures after which the instance is ``critical``.
+        successes: Consecutive successes after which it gets traffic again.
     """
 
     every: Duration = field(default=10.0, kw_only=True)
     failures: int = field(default=3, kw_only=True)
+    successes: int = field(default=1, kw_only=True)
 
 
 @dataclass(frozen=True)
@@ -55,11 +76,13 @@ class Grpc:
         service: Name of the gRPC service, such as ``shop.Orders``; empty for the whole server.
         every: Seconds between probes, at least 1. A probe times out after half of that.
         failures: Consecutive failures after which the instance is ``critical``.
+        successes: Consecutive successes after which it gets traffic again.
     """
 
     service: str = ""
     every: Duration = field(default=10.0, kw_only=True)
     failures: int = field(default=3, kw_only=True)
+    successes: int = field(default=1, kw_only=True)
 
 
 def request_of(probe: Any) -> Probe:
@@ -82,3 +105,13 @@ def request_of(probe: Any) -> Probe:
         )
     check_seconds(probe.every, "probe.every")
     return Probe(kind, target, to_milliseconds(probe.every, "probe.every"), probe.failures)
+
+
+def _options_of(probe: Http | Tcp | Grpc) -> ProbeOptions | None:
+    """Return the options of a probe; None if it needs none, so that older clusters accept it."""
+    options = ProbeOptions(probe.successes)
+    if isinstance(probe, Http):
+        options.headers = to_str_dict(probe.headers, "probe.headers")
+    if isinstance(probe, Https):
+        options.tls, options.verify, options.server_name = True, probe.verify, probe.server_name
+    return None if options == ProbeOptions() else options

@@ -7,20 +7,23 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import logging
 import os
 import random
 import sys
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._base.arguments import Duration, check_ttl, to_seconds, to_str_dict, to_str_list
-from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
-from ._base.work import Work
+from ._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
+from ._base.work import Work, check_function
+from ._instances.declared_config import DeclaredConfig
 from ._instances.registration import check_service
+from ._instances.run_channel import RunChannel
 from ._instances.served_port import ServedPort, check_port
-from ._instances.stop_signal import HeldSignal
+from ._instances.stop_signal import HeldSignal, noticing_stop
 from .client import Client
 from .errors import (
     ClientClosed,
@@ -34,6 +37,9 @@ from .sessions import DEFAULT_TTL
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from datetime import timedelta
+
+    import httpx
 
     from ._base.health import Check
     from ._instances.registration import Registration
@@ -41,17 +47,23 @@ if TYPE_CHECKING:
     Function = Callable[..., Awaitable[Any]]
     Functions = Sequence[Function] | Mapping[str, Function]
 
-__all__ = ["SERVICE_VARIABLE", "ServedPort", "coordinated"]
+__all__ = ["SERVICE_VARIABLE", "DeclaredConfig", "ServedPort", "coordinated"]
 
 SERVICE_VARIABLE = "COORD_SERVICE"
 """Names the service that the parent process, ``coordctl run``, registers for this one."""
 DRAIN_SECONDS = 3.0
 CONNECT_SECONDS = 5.0
-"""How long startup waits for the cluster."""
+"""How long startup waits for the cluster before it fails or warns."""
 RESTART_SECONDS = 1.0
 """Pause before a failed leader task is restarted; doubled after each failure."""
 RESTART_SECONDS_MAX = 60.0
 
+_DEFAULTS = {"ttl": DEFAULT_TTL, "weight": 1}
+_DESCRIPTION = ("address", "instance", "ttl", "tags", "metadata", "zone", "version", "weight")
+"""The arguments that are reported to ``coordctl run``."""
+
+_T = TypeVar("_T")
+_FunctionT = TypeVar("_FunctionT", bound="Callable[..., Any]")
 _log = logging.getLogger("coordinator_sdk")
 
 
@@ -70,9 +82,12 @@ class coordinated:
     The port is registered as soon as it accepts connections, once for all workers. On SIGTERM the
     instance is drained first, so that new requests go elsewhere, and the client's workers finish
     what they have begun; only then does the server get the signal and close its port. If the
-    cluster is unreachable, the application still serves, and is registered later.
+    cluster is unreachable, an application without ``once`` functions still serves, and is
+    registered later.
 
-    If there is a lifespan already, nest this one in it, after everything that requests need::
+    `schedule`, `handler`, `config` and `transport` declare at import time what the application uses
+    while it runs. If there is a lifespan already, nest this one in it, after everything that
+    requests need::
 
         async with database, orders(app):
             yield
@@ -99,6 +114,7 @@ class coordinated:
         check: Check | None = None,
         every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
+        successes: int = CHECK_SUCCESSES,
         grace: Duration | None = None,
     ) -> None:
         """Describe the instance; nothing happens until the application starts.
@@ -126,13 +142,13 @@ class coordinated:
                 another process takes over. A function that raises is restarted. One that returns is
                 not, unless it was asked to leave; then the next process runs it. In a mapping, each
                 key is the name of the election.
-            required: Whether startup fails without the cluster. Otherwise the application starts
-                anyway; if there are ``once`` functions, it waits 5 seconds first, and runs them
-                later.
+            required: Whether startup fails without the cluster. Otherwise an application with
+                ``once`` functions waits for the cluster, and any other starts without it.
             client: Creates the client; by default `Client`, configured from the environment.
             check: A health check of the application; see `Services.register`.
             every: Seconds between checks.
             failures: Consecutive failed checks after which the instance is ``critical``.
+            successes: Consecutive passed checks after which it gets traffic again.
             grace: Seconds that the client's running handlers, scheduled runs and jobs get to finish
                 when the application stops; by default the client's.
 
@@ -150,7 +166,7 @@ class coordinated:
             )
         check_port(port)
         ttl = check_ttl(ttl)
-        health_check(check, every, failures)
+        health_check(check, every, failures, successes)
         drain = to_seconds(drain, "drain")
         self._grace = to_seconds(grace, "grace")
         self._service = service
@@ -167,6 +183,7 @@ class coordinated:
             "check": check,
             "every": every,
             "failures": failures,
+            "successes": successes,
         }
         self._drain_seconds = 0.0 if _is_reloading() else drain
         self._once = _by_name(once, "once", service)
@@ -176,6 +193,8 @@ class coordinated:
         self._new_client = client or Client
         self._client: Client | None = None
         self._served: ServedPort | None = None
+        self._resources: list[Callable[[Client], AbstractAsyncContextManager[None]]] = []
+        self._workers: list[Callable[[Client], object]] = []
 
     @property
     def client(self) -> Client:
@@ -193,6 +212,81 @@ class coordinated:
         """The registration, to set its status; None at first, and under ``coordctl run``."""
         return None if self._served is None else self._served.registration
 
+    def schedule(
+        self, every: str | float | timedelta, name: str, **options: Any
+    ) -> Callable[[_FunctionT], _FunctionT]:
+        """Declare a scheduled function; a decorator with the arguments of `Schedules.every`.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from .schedules import Schedules
+
+        self._check_declaration(Schedules.every, every, name, **options)
+        return self._declare_worker(lambda client: client.schedules.every(every, name, **options))
+
+    def handler(
+        self, pattern: str, *, group: str, **options: Any
+    ) -> Callable[[_FunctionT], _FunctionT]:
+        """Declare a handler of messages; a decorator with the arguments of `Topics.handler`.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from .topics import Topics
+
+        options["group"] = group
+        self._check_declaration(Topics.handler, pattern, **options)
+        return self._declare_worker(lambda client: client.topics.handler(pattern, **options))
+
+    def config(self, name: str, model: type[_T], **options: Any) -> DeclaredConfig[_T]:
+        """Declare a configuration document, with the arguments of `Configuration.follow`.
+
+        It is loaded before the ``once`` functions run; if that fails, so does startup.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from .config import Configuration
+
+        self._check_declaration(Configuration.follow, name, model, **options)
+        declared = DeclaredConfig(name, model, options)
+        self._resources.append(declared._opened)
+        return declared
+
+    def transport(self, **options: Any) -> httpx.AsyncBaseTransport:
+        """Declare a transport that calls services by name; see `Services.transport`.
+
+        It is closed with the application, not with an `httpx` client that uses it.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from ._instances.declared_transport import DeclaredTransport
+        from .services import Services
+
+        self._check_declaration(Services.transport, **options)
+        declared = DeclaredTransport(options)
+        self._resources.append(declared._opened)
+        return declared
+
+    def _check_declaration(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> None:
+        if self._client is not None:
+            raise InvalidRequest(
+                f"the application of {self._service!r} is already running: use its `client`"
+            )
+        inspect.signature(method).bind(None, *args, **kwargs)  # Reports a misspelt argument now.
+
+    def _declare_worker(
+        self, decorator_of: Callable[[Client], Callable[[Any], object]]
+    ) -> Callable[[_FunctionT], _FunctionT]:
+        def declare(function: _FunctionT) -> _FunctionT:
+            check_function(function, is_async=True)
+            self._workers.append(lambda client: decorator_of(client)(function))
+            return function
+
+        return declare
+
     def __call__(self, app: object = None) -> AbstractAsyncContextManager[None]:
         """Return the lifespan for one run of the application."""
         return self._run()
@@ -202,16 +296,28 @@ class coordinated:
         async with AsyncExitStack() as stack:
             self._client = client = self._new_client()
             stack.callback(self._forget)
-            client._link.waits_for_cluster = False  # `_start_up` decides whether to wait.
+            client._link.waits_for_cluster = False  # `_wait_at_startup` decides whether to wait.
             workers = client._link.workers
             if self._grace is not None:
                 workers.grace = self._grace
+            # These close after the client, as its workers may use them until they have finished.
+            resources = await stack.enter_async_context(AsyncExitStack())
             await stack.enter_async_context(client)
             tasks = _Tasks()
             stack.push_async_callback(tasks.end)
+            parent = None
+            if os.environ.get(SERVICE_VARIABLE) == self._service:
+                parent = await stack.enter_async_context(self._channel_to_parent())
             if self._once or self._required:
-                await self._start_up(client, tasks)
-            if os.environ.get(SERVICE_VARIABLE) != self._service:
+                await self._wait_at_startup(client)
+            for opened in self._resources:
+                await resources.enter_async_context(opened(client))
+            await self._run_once(client)
+            for start_worker in self._workers:
+                start_worker(client)
+            if parent is not None:
+                await parent.ready()
+            else:
                 served = ServedPort(client, self._service, **self._options)
                 self._served = await stack.enter_async_context(served)
             for name, function in self._leader_only.items():
@@ -231,30 +337,45 @@ class coordinated:
     def _forget(self) -> None:
         self._client = self._served = None
 
-    async def _start_up(self, client: Client, tasks: _Tasks) -> None:
-        """Run the ``once`` functions, now or as soon as the cluster answers.
+    def _channel_to_parent(self) -> RunChannel:
+        options = self._options
+        given = {
+            name: options[name]
+            for name in _DESCRIPTION
+            if (options[name] != _DEFAULTS[name] if name in _DEFAULTS else options[name])
+        }
+        health = health_check(
+            *(options[name] for name in ("check", "every", "failures", "successes"))
+        )
+        return RunChannel(self._service, given, health)
+
+    async def _wait_at_startup(self, client: Client) -> None:
+        """Wait until the cluster answers.
 
         Raises:
-            ConnectFailed: The cluster is required, and does not answer.
+            ConnectFailed: The cluster is required and does not answer, or the server is stopped.
         """
+        waiting = asyncio.ensure_future(_wait_for_cluster(client, self._options["ttl"]))
         try:
-            async with asyncio.timeout(CONNECT_SECONDS):
-                await _wait_for_cluster(client, self._options["ttl"])
-        except TimeoutError:
-            if self._required:
-                raise ConnectFailed(
-                    f"{self._service} does not start without the cluster, which has not answered "
-                    f"for {CONNECT_SECONDS:g} s"
-                ) from None
-            names = ", ".join(self._once)
-            _log.warning("%s starts without the cluster; postponed: %s", self._service, names)
-            tasks.start(self._run_once_later(client))
-        else:
-            await self._run_once(client)
-
-    async def _run_once_later(self, client: Client) -> None:
-        await _wait_for_cluster(client, self._options["ttl"])
-        await self._run_once(client)
+            with noticing_stop(waiting.cancel):
+                await asyncio.wait([waiting], timeout=CONNECT_SECONDS)
+                if not waiting.done():
+                    if self._required:
+                        raise ConnectFailed(
+                            f"{self._service} does not start without the cluster, which has not "
+                            f"answered for {CONNECT_SECONDS:g} s"
+                        )
+                    _log.warning(
+                        "%s waits for the cluster, and takes no requests until it has run %s",
+                        self._service,
+                        ", ".join(self._once),
+                    )
+                    await asyncio.wait([waiting])
+        finally:
+            waiting.cancel()
+        if waiting.cancelled():
+            raise ConnectFailed(f"{self._service} was stopped while it waited for the cluster")
+        waiting.result()
 
     async def _run_once(self, client: Client) -> None:
         version = self._options["version"]

@@ -161,6 +161,19 @@ async def test_coredns_resolves_registered_services(tmp_path: Path, repository: 
         assert await dns.ask(f"six.{name}", "TXT") == (0, ["instance=six tags=a,b"])
         assert await dns.ask(f"ill.{name}", "A") == (NXDOMAIN, [])
 
+        standard = "_orders._tcp.svc.example"
+        targets = [(80, f"one.{standard}"), (81, f"two.{standard}"), (82, f"six.{standard}")]
+        assert await dns.ask(standard, "SRV") == (0, targets)
+        assert await dns.ask(f"one.{standard}", "A") == (0, ["10.0.0.5"])
+        await register("two", address="10.0.0.6", port=81, tags=["Primary", "a", "no/label"])
+        primary = "primary.orders._tag.svc.example"
+        assert await dns.ask(primary, "A") == (0, ["10.0.0.6"])
+        assert await dns.ask(primary, "SRV") == (0, [(81, f"two.{primary}")])
+        assert len((await dns.ask("a.orders._tag.svc.example", "SRV"))[1]) == 2
+        assert await dns.ask(name, "SRV") == (0, places)
+        await register("two", address="10.0.0.6", port=81)
+        assert await dns.ask(primary, "A") == (NXDOMAIN, [])
+
         await register("far", address="db.other", port=83)
         assert await dns.ask(f"far.{name}", "CNAME") == (0, [])
         assert await dns.ask(f"far.{name}", "A") == (0, ["10.0.0.9"])

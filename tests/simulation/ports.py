@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.services import Instance
 
 
-async def ask(instance: Instance) -> str:
+async def ask(instance: Instance, options: object) -> str:
     """Find out whether an instance works."""
     await asyncio.sleep(0.02)
     return trouble_at(instance.port)

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output
 from coordinator.cli.child import Child
+from coordinator.cli.domains.run_reports import Reports
+from coordinator.cli.domains.run_watchdog import watchdog
 from coordinator.cli.domains.service import registration_flags, registration_options
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, seconds
@@ -44,10 +46,15 @@ async def run(context: Context) -> int:
     if flags.port is None:
         raise UsageError("run needs --port, on which the command will listen")
     client = context.client(waits=flags.required)
-    options = registration_options(flags)
-    served = ServedPort(client, service, flags.port, address=flags.address, **options)
-    async with client:
-        child = await Child.start(command, {SERVICE_VARIABLE: service})
+    options = registration_options(flags) | {"address": flags.address}
+    served = ServedPort(client, service, flags.port, **options)
+    async with (
+        client,
+        Reports(served, service, options) as reports,
+        watchdog(reports.folder) as stop_if_killed,
+    ):
+        child = await Child.start(command, {SERVICE_VARIABLE: service, **reports.environment})
+        stop_if_killed(child.kill_target)
         async with served:
             code = await child.wait_and_forward(context.signals, partial(served.drain, flags.drain))
         if served.registration is None:

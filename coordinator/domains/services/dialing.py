@@ -1,4 +1,4 @@
-"""Probes instances over HTTP, TCP and gRPC, within the networks that the operator allows.
+"""Probes instances over HTTP, HTTPS, TCP and gRPC, within the networks that the operator allows.
 
 A name is resolved first, then the address is checked, and exactly that address is dialled: neither
 a name server nor an instance can send the probe elsewhere. Redirects are not followed.
@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
+import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from http.client import responses
 from ipaddress import ip_address
-from typing import Final
+from typing import Any, Final
 from urllib.parse import unquote_to_bytes
 
 import httptools
@@ -25,7 +26,7 @@ from h2.exceptions import ProtocolError
 
 from coordinator.domains.services.networks import Networks, host_and_port, unmapped
 from coordinator.domains.services.probing import REASON_CHARACTERS
-from coordinator_sdk.protocol.services import GRPC, HTTP, Instance, Probe
+from coordinator_sdk.protocol.services import GRPC, HTTP, Instance, Probe, ProbeOptions
 
 READ_BYTES: Final = 4096
 """Reading a response stops after this many bytes."""
@@ -50,31 +51,50 @@ class Dialer:
         self._networks = networks
         self._resolve = resolve or self._resolve_in_thread
         self._threads: ThreadPoolExecutor | None = None
+        self._contexts: dict[bool, ssl.SSLContext] = {}
+        """The TLS contexts, by whether they verify certificates."""
 
-    async def ask(self, instance: Instance) -> str:
+    async def ask(self, instance: Instance, options: ProbeOptions | None = None) -> str:
         """Probe an instance; return why it fails, or an empty string if it passes."""
         assert instance.probe is not None
+        options = options or ProbeOptions()
         try:
-            async with self._connected(instance) as (reader, writer):
-                return await _probe(instance, instance.probe, reader, writer)
+            async with self._connected(instance, options) as (reader, writer):
+                return await _probe(instance, instance.probe, options, reader, writer)
         except (ProtocolError, httptools.HttpParserError):
             return f"the answer is not {instance.probe.kind}"
+        except ssl.SSLCertVerificationError as error:
+            return f"certificate verification failed: {error.verify_message}"[:REASON_CHARACTERS]
+        except ssl.SSLError as error:
+            return f"TLS failed: {error.reason or type(error).__name__}"
         except OSError as error:
             number = error.errno or 0  # Resolver errors have negative numbers.
-            return os.strerror(number) if number > 0 else error.strerror or str(error)
+            reason = os.strerror(number) if number > 0 else error.strerror or str(error)
+            # A TLS handshake that is cut short raises an error without a text.
+            return reason or "the connection ended without an answer"
+
+    async def _tls_arguments(self, instance: Instance, options: ProbeOptions) -> dict[str, Any]:
+        if not options.tls:
+            return {}
+        if options.verify not in self._contexts:
+            # Loading the trust store reads files.
+            self._contexts[options.verify] = await asyncio.to_thread(_tls_context, options.verify)
+        name = options.server_name or instance.address
+        return {"ssl": self._contexts[options.verify], "server_hostname": name}
 
     @asynccontextmanager
     async def _connected(
-        self, instance: Instance
+        self, instance: Instance, options: ProbeOptions
     ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
         failure: OSError = OSError(f"{instance.address} has no address")
+        tls = await self._tls_arguments(instance, options)
         for resolved in await self._addresses(instance):
             address = unmapped(resolved)
             if refusal := self._networks.refusal(address):
                 failure = PermissionError(refusal)
                 continue
             try:
-                reader, writer = await asyncio.open_connection(address, instance.port)
+                reader, writer = await asyncio.open_connection(address, instance.port, **tls)
             except OSError as error:
                 failure = error
                 continue
@@ -103,12 +123,24 @@ class Dialer:
         return [str(address[0]) for *_, address in infos]
 
 
+def _tls_context(verify: bool) -> ssl.SSLContext:
+    if verify:
+        return ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
 async def _probe(
-    instance: Instance, probe: Probe, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    instance: Instance,
+    probe: Probe,
+    options: ProbeOptions,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
 ) -> str:
-    authority = host_and_port(instance.address, instance.port)
+    authority = host_and_port(options.server_name or instance.address, instance.port)
     if probe.kind == HTTP:
-        return await _probe_http(authority, probe.target, reader, writer)
+        return await _probe_http(authority, probe.target, options.headers, reader, writer)
     if probe.kind == GRPC:
         return await _probe_grpc(authority, probe.target, reader, writer)
     return ""
@@ -140,10 +172,16 @@ class _Response:
 
 
 async def _probe_http(
-    authority: str, path: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    authority: str,
+    path: str,
+    headers: dict[str, str],
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
 ) -> str:
     """Send a GET request; only a status from 200 to 299 passes."""
-    lines = f"GET {path} HTTP/1.1", f"host: {authority}", "user-agent: coordinator"
+    sent = {"host": authority, "user-agent": "coordinator"}
+    sent |= {name.lower(): value for name, value in headers.items()}
+    lines = f"GET {path} HTTP/1.1", *(f"{name}: {value}" for name, value in sent.items())
     writer.write("\r\n".join((*lines, "connection: close", "", "")).encode())
     response, read = _Response(), 0
     while not response.is_complete and read < READ_BYTES:
@@ -156,7 +194,8 @@ async def _probe_http(
             return ""
     if not response.status:
         return "the connection ended without an answer"
-    text = _printable(response.text)
+    # The body may repeat a secret header, and every reader of the service sees the reason.
+    text = "" if headers else _printable(response.text)
     title = f"{response.status} {responses.get(response.status, '')}".strip()
     return f"{title}: {text}" if text else title
 

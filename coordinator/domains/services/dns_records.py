@@ -4,6 +4,10 @@ A name server that reads its zones from etcd looks for ``orders.svc.example`` be
 ``/skydns/example/svc/orders/``. There an instance has a host record and a text record below its
 name, and the text record again at the name itself, where CoreDNS up to 1.9.1 looks for it. Each has
 its own ``ttl`` and no lease, as some name servers read a lease id as seconds.
+
+The host record is repeated below ``_tcp/_SERVICE/`` and ``_tag/SERVICE/TAG/``. These lie outside
+the service's own key, because a name server answers with everything below a name, and would list an
+instance once for each of its tags.
 """
 
 from __future__ import annotations
@@ -38,6 +42,8 @@ ROOT: Final = "/skydns"
 """Where SkyDNS, and CoreDNS unless told otherwise, look for records."""
 _HOST, _TEXT, _OLD_TEXT = b"/host", b"/text", b""
 """The suffixes of the keys of an instance's records."""
+_TCP, _TAG = "_tcp", "_tag"
+"""The labels below which instances have further names; no service has them in DNS."""
 _LABEL: Final = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
 _GENERATED: Final = re.compile(r"(?:\A|-)[0-9a-f]{10}\Z")
 """Matches the end of a label that `label_of` generated for an id that is no valid label."""
@@ -76,6 +82,8 @@ class Zone:
         if end is None or end > prefix_end(self.prefix + service + b"/"):
             return self.instances
         name = service.decode("latin-1")
+        if name in (_TCP, _TAG):
+            return self._instances_below(name, rest, key, end)
         if not _LABEL.fullmatch(name):
             return b"", b""
         instance, slash, _ = rest.partition(b"/")
@@ -86,15 +94,27 @@ class Zone:
             return model.instances(self._namespace, name, label)
         return model.instances(self._namespace, name)
 
+    def _instances_below(
+        self, branch: str, rest: bytes, key: bytes, end: bytes
+    ) -> tuple[bytes, bytes]:
+        """Do as `instances_for`, for a range that starts at ``rest`` within a branch."""
+        label, slash, _ = rest.partition(b"/")
+        if not slash:
+            return (b"", b"") if end == key + b"\0" else self.instances
+        if end > prefix_end(key.removesuffix(rest) + label + b"/"):
+            return self.instances
+        name = label.decode("latin-1").removeprefix("_" if branch == _TCP else "")
+        return model.instances(self._namespace, name) if _LABEL.fullmatch(name) else (b"", b"")
+
     def records(self, stored: KeyValue) -> list[KeyValue]:
         """Return the DNS records of an instance; they have the revisions of its record.
 
         It has none if it takes no traffic, or if its service's name is not a valid label.
         """
-        path, values = _encoded_records(stored.value)
         revisions = (stored.create_revision, stored.mod_revision, stored.version)
         return [
-            KeyValue(self.prefix + path + end, *revisions, value=value) for end, value in values
+            KeyValue(self.prefix + path, *revisions, value=value)
+            for path, value in _encoded_records(stored.value)
         ]
 
     def changes(self, event: Event) -> list[Event]:
@@ -104,10 +124,13 @@ class Zone:
         new = _by_key(self.records(stored)) if event.type == EventType.PUT else {}
         gone: Iterable[bytes] = old.keys() - new.keys()
         if before is None and stored.version != 1:
-            # The previous value is compacted, so any of its records may have existed.
+            # The previous value is compacted, so any of its records may have existed. Those of
+            # its former tags can't be named any more.
             service, instance = systemkey.unpack(stored.key)[-2:]
             path = self.prefix + _path_of(str(service), str(instance))
-            gone = {path + end for end in (_OLD_TEXT, _HOST, _TEXT)} - new.keys()
+            aliases = _aliases_of(str(service), str(instance), ())
+            possible = {path + end for end in (_OLD_TEXT, _HOST, _TEXT)}
+            gone = (possible | {self.prefix + alias for alias in aliases}) - new.keys()
         revision = stored.mod_revision
         return [
             *(Event(EventType.PUT, record, old.get(key)) for key, record in new.items()),
@@ -122,22 +145,35 @@ def _path_of(service: str, instance: str) -> bytes:
     return f"{service}/{label_of(instance)}".encode()
 
 
+def _aliases_of(service: str, instance: str, tags: Iterable[str]) -> list[bytes]:
+    """Return the further paths of an instance's host record."""
+    labels = sorted({tag.lower() for tag in tags if tag.isascii()})
+    names = [f"{_TAG}/{service}/{label}" for label in labels if _LABEL.fullmatch(label)]
+    if _LABEL.fullmatch(f"_{service}"):
+        names.append(f"{_TCP}/_{service}")
+    return [_path_of(name, instance) + _HOST for name in names]
+
+
 @lru_cache(maxsize=CACHED_MAX)
-def _encoded_records(value: bytes) -> tuple[bytes, tuple[tuple[bytes, bytes], ...]]:
-    """Return an instance's path within a zone, and its records as pairs of key suffix and value.
+def _encoded_records(value: bytes) -> tuple[tuple[bytes, bytes], ...]:
+    """Return an instance's records, as pairs of a path within a zone and a value.
 
     Cached, as name servers ask for the same instances again and again.
     """
     instance = model.decode_instance(value)
-    is_valid_label = _LABEL.fullmatch(instance.service) is not None
+    service = instance.service
+    is_valid_label = _LABEL.fullmatch(service) is not None and service not in (_TCP, _TAG)
     if not is_valid_label or instance.status not in model.DEFAULT_STATUSES or not instance.weight:
-        return b"", ()
+        return ()
     text = {"text": _text_of(instance)}
     records = ((_OLD_TEXT, text), (_HOST, _host_record(instance)), (_TEXT, text))
-    encoded = tuple(
-        (end, _encode(record | {"ttl": TTL_SECONDS})) for end, record in records if record
-    )
-    return _path_of(instance.service, instance.instance), encoded
+    path = _path_of(service, instance.instance)
+    encoded = {
+        path + end: _encode(record | {"ttl": TTL_SECONDS}) for end, record in records if record
+    }
+    if host := encoded.get(path + _HOST):
+        encoded |= dict.fromkeys(_aliases_of(service, instance.instance, instance.tags), host)
+    return tuple(encoded.items())
 
 
 def _by_key(records: list[KeyValue]) -> dict[bytes, KeyValue]:

@@ -24,7 +24,7 @@ from coordinator.wire import systemkey
 if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator_sdk.protocol.kv import KeyValue
-    from coordinator_sdk.protocol.services import Instance
+    from coordinator_sdk.protocol.services import Instance, ProbeOptions
 
 _log = logging.getLogger("coordinator.services")
 
@@ -33,7 +33,7 @@ PROBES_PER_LANE: Final = 64
 KEYS_PER_TICK: Final = 500
 REASON_CHARACTERS: Final = 200
 
-Ask = Callable[["Instance"], Awaitable[str]]
+Ask = Callable[["Instance", "ProbeOptions"], Awaitable[str]]
 """Probes an instance; returns why it fails, or an empty string if it passes."""
 
 
@@ -50,10 +50,11 @@ class _Lane:
 
 @dataclass(slots=True)
 class _ProbeFailures:
-    """The consecutive failures of an instance, with the same address, port and probe."""
+    """The consecutive results of an instance, with the same address, port and probe."""
 
     target: object = None
     count: int = 0
+    successes: int = 0
 
 
 class Prober:
@@ -128,14 +129,16 @@ class Prober:
         self._node.containment.report("Probing an instance", error, key, is_retried=True, log=_log)
         heappush(self._lanes[0].due, (self._node.replica.now_ms + RETRY_MS, key))
 
-    def _read(self, key: bytes) -> tuple[KeyValue, Instance] | None:
+    def _read(self, key: bytes) -> tuple[KeyValue, Instance, ProbeOptions] | None:
         """Read the instance of a probe key; None if it is gone or has no probe any more."""
         names = [str(part) for part in systemkey.unpack(key)[3:]]
-        record = NowView(self._node.keyspace).get(model.instance_key(*names))
+        view = NowView(self._node.keyspace)
+        record, indexed = view.get(model.instance_key(*names)), view.get(key)
         instance = None if record is None else model.instance_view(record)
         if record is None or instance is None or instance.probe is None:
             return None
-        return record, instance
+        options = model.decode_probe_options(b"" if indexed is None else indexed.value)
+        return record, instance, options
 
     def _start_due(self, lane: _Lane) -> None:
         now_ms = self._node.replica.now_ms
@@ -160,7 +163,9 @@ class Prober:
                 self._retry_later(key, error)
             self._start_due(lane)
 
-    async def _probe(self, key: bytes, record: KeyValue, instance: Instance) -> None:
+    async def _probe(
+        self, key: bytes, record: KeyValue, instance: Instance, options: ProbeOptions
+    ) -> None:
         probe, failures, replica = instance.probe, self._failures[key], self._node.replica
         assert probe is not None
         assert self._ask is not None
@@ -168,18 +173,19 @@ class Prober:
         timeout_s = probe.every_ms / 2000  # Half the interval.
         try:
             async with asyncio.timeout(timeout_s):
-                reason = await self._ask(instance)
+                reason = await self._ask(instance, options)
         except TimeoutError:
             reason, hangs = f"no answer within {timeout_s:g} s", True
         except Exception as error:  # No response may end the probing of an instance.
             reason = f"{type(error).__name__}: {error}"[:REASON_CHARACTERS]
         if self._failures.get(key) is not failures:  # Leadership has changed meanwhile.
             return
-        target = instance.address, instance.port, probe
-        if not reason or failures.target != target:
-            failures.target, failures.count = target, 0
-        failures.count += bool(reason)
-        if not reason or failures.count >= probe.failures:
+        target = instance.address, instance.port, probe, options
+        if failures.target != target:
+            failures.target, failures.count, failures.successes = target, 0, 0
+        failures.count = failures.count + 1 if reason else 0
+        failures.successes = 0 if reason else failures.successes + 1
+        if failures.successes >= options.successes or failures.count >= probe.failures:
             if model.apply_probe_result(instance, reason):
                 names = instance.namespace, instance.service, instance.instance
                 replica.propose_internal(

@@ -36,7 +36,7 @@ from coordinator_sdk.protocol.cluster import (
 )
 from coordinator_sdk.protocol.latches import EXPIRING_LATCHES
 from coordinator_sdk.protocol.locks import SHARED_LOCKS
-from coordinator_sdk.protocol.services import ONE_INSTANCE, PROBING, PROGRESS
+from coordinator_sdk.protocol.services import ONE_INSTANCE, PROBE_OPTIONS, PROBING, PROGRESS
 from coordinator_sdk.protocol.topics import RESUMING, SELECTING
 
 if TYPE_CHECKING:
@@ -54,6 +54,7 @@ FEATURES = [
     *("batch", "credit", "guard", "ticket"),
     *(ONE_INSTANCE, PROBING, PROGRESS, RESUMING, SELECTING, SHARED_LOCKS),
     EXPIRING_LATCHES,
+    PROBE_OPTIONS,
     *CLIENT_FEATURES,
 ]
 """The features that this member announces to clients."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import logging
 import platform
 import random
@@ -11,10 +12,19 @@ from datetime import timedelta
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
 
+from msgspec.structs import replace
+
 from .._base.arguments import Duration, check_ttl, to_str_dict, to_str_list
-from .._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
+from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from ..errors import CoordinatorError, InvalidRequest
-from ..protocol.services import DRAINING, Instance, ServiceRegister, ServiceResult
+from ..protocol.services import (
+    CRITICAL,
+    DRAINING,
+    PASSING,
+    Instance,
+    ServiceRegister,
+    ServiceResult,
+)
 from ..sessions import DEFAULT_TTL
 from .registration import LOST, REPLACED, Registration
 
@@ -27,6 +37,10 @@ if TYPE_CHECKING:
 
 POLL_SECONDS = 0.05
 POLL_SECONDS_MAX = 0.25
+_WATCH_SECONDS = 1.0
+"""The interval at which a registered port is checked."""
+_LOCAL_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+_PORT = "port"
 CLOSED_SECONDS = 30.0
 """How long a port may stay closed before a warning is logged."""
 CONNECT_SECONDS = 1.0
@@ -48,6 +62,7 @@ class SharedRegistration(Registration):
 
     state: str
 
+    _serves_port = True
     _is_leaving = False
     _duplicate_session = 0
     """The session of an instance with the same id at another port, once that was reported."""
@@ -69,6 +84,16 @@ class SharedRegistration(Registration):
         if self.state == STANDBY:
             self._sessions_tried = {}
         await super().deregister()
+
+    async def _describe(self, fields: dict[str, Any]) -> None:
+        """Change fields of the registration, unless the cluster finds them invalid."""
+        before = {name: getattr(self._body, name) for name in fields}
+        self._body = replace(self._body, **fields)
+        try:
+            await self.update()
+        except InvalidRequest:
+            self._body = replace(self._body, **before)
+            raise
 
     def _set_gone(self, state: str, reason: str) -> None:
         if state != REPLACED:
@@ -115,7 +140,8 @@ class ServedPort:
             await served.drain(3)
 
     The port is registered in the background as soon as it accepts connections, however long the
-    server or the cluster take. Several processes that serve one port share one registration.
+    server or the cluster take. While the port refuses connections, the instance is ``critical``.
+    Several processes that serve one port share one registration.
 
     Attributes:
         registration: The registration, to set its status; None until registered.
@@ -138,6 +164,7 @@ class ServedPort:
         check: Check | None = None,
         every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
+        successes: int = CHECK_SUCCESSES,
     ) -> None:
         """Prepare a registration.
 
@@ -157,6 +184,7 @@ class ServedPort:
             check: A health check; see `Services.register`.
             every: Seconds between checks.
             failures: Consecutive failed checks after which the instance is ``critical``.
+            successes: Consecutive passed checks after which it gets traffic again.
 
         Raises:
             InvalidRequest: An argument is invalid.
@@ -166,8 +194,14 @@ class ServedPort:
         self.registration: SharedRegistration | None = None
         self._client = client
         self._ttl = ttl
-        self._health = health_check(check, every, failures)
+        self._health = health_check(check, every, failures, successes)
         self._task: asyncio.Task[None] | None = None
+        self._watch_task: asyncio.Task[None] | None = None
+        self._failures: dict[str, str] = {}
+        """Why the port, or the application behind it, fails; empty while it passes."""
+        self._description: dict[str, Any] | None = None
+        """Changed fields that the cluster does not have yet."""
+        self._changed = asyncio.Event()
         self._is_registering = False
         self._body = ServiceRegister(
             namespace=client.namespace,
@@ -210,6 +244,59 @@ class ServedPort:
             return
         await asyncio.sleep(seconds)
 
+    def _set_failure(self, name: str, reason: str) -> None:
+        """Record why a further check of the instance fails; an empty reason means it passes."""
+        self._failures[name] = reason
+        self._changed.set()
+
+    def _describe(self, **fields: Any) -> None:
+        """Change the tags, metadata, zone, version or weight, before or after registering."""
+        for name, value in fields.items() if self.registration is None else ():
+            setattr(self._body, name, value)
+        self._description = fields  # A registration in flight may have missed them.
+        self._changed.set()
+
+    async def _watch(self, registration: SharedRegistration) -> None:
+        """Keep the registration up to date with the port, until the process leaves."""
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_WATCH_SECONDS):
+                    await self._changed.wait()
+            self._changed.clear()
+            if registration.state != STANDBY or self._failures.get(_PORT):
+                await self._check_port()
+            if registration._is_leaving or self._client.closed:
+                return
+            await self._report_failures(registration)
+            await self._send_description(registration)
+
+    async def _check_port(self) -> None:
+        port = self._body.port
+        accepts = await is_open(self._body.address, port)
+        if accepts is None:  # A busy process is not a closed port; that is for a health check.
+            return
+        if not accepts and not self._failures.get(_PORT):
+            _log.warning("%s is out of traffic: its port has closed", self)
+        self._failures[_PORT] = "" if accepts else f"port {port} accepts no connections"
+
+    async def _report_failures(self, registration: SharedRegistration) -> None:
+        # Failures come first, so that the instance never passes between two reports.
+        for name, reason in sorted(self._failures.items(), key=lambda item: not item[1]):
+            await registration._report_check(name, CRITICAL if reason else PASSING, reason)
+
+    async def _send_description(self, registration: SharedRegistration) -> None:
+        fields = self._description
+        if fields is None:
+            return
+        try:
+            await registration._describe(fields)
+        except InvalidRequest as error:
+            _log.error("%s keeps its former description: %s", self, error)
+        except CoordinatorError:
+            return  # The next round tries again.
+        if self._description is fields:
+            self._description = None
+
     async def _register(self) -> None:
         """Register the port once it is open, retrying until the cluster answers."""
         attempt = 0
@@ -219,9 +306,9 @@ class ServedPort:
                 await self._wait_until_open()
                 link, sessions = self._client._link, self._client.sessions
                 self._is_registering = True
-                self.registration = await SharedRegistration(
-                    link, sessions, self._body, self._ttl, self._health
-                )
+                new = SharedRegistration(link, sessions, self._body, self._ttl, self._health)
+                await self._report_failures(new)
+                self.registration = await new
             except InvalidRequest as error:
                 _log.error("%s is not registered: %s", self, error)
                 return
@@ -231,6 +318,7 @@ class ServedPort:
                     _log.warning("%s is not registered yet: %s", self, error)
                 self._is_registering = False
                 await asyncio.sleep(self._client._link.policy.pause(attempt, random.random))
+        self._watch_task = asyncio.create_task(self._watch(self.registration), name="watch-port")
         _log.info("%s is registered", self)
 
     async def _find_address(self) -> None:
@@ -263,9 +351,10 @@ class ServedPort:
         return self
 
     async def __aexit__(self, *exc: object) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait([self._task])
+        if tasks := [task for task in (self._task, self._watch_task) if task is not None]:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
         if self.registration is not None:
             with contextlib.suppress(TimeoutError, CoordinatorError):
                 async with asyncio.timeout(LEAVE_SECONDS):
@@ -316,13 +405,13 @@ def normalize_address(address: str) -> str:
     return str(getattr(parsed, "ipv4_mapped", None) or parsed)
 
 
-async def is_open(address: str, port: int) -> bool:
-    """Whether a port accepts connections."""
+async def is_open(address: str, port: int) -> bool | None:
+    """Whether a port accepts connections; None after a timeout, or without a free socket."""
     try:
         async with asyncio.timeout(CONNECT_SECONDS):
             _, writer = await asyncio.open_connection(address, port)
-    except OSError:
-        return False
+    except OSError as error:
+        return None if isinstance(error, TimeoutError) or error.errno in _LOCAL_ERRORS else False
     own, other = (writer.get_extra_info(end) for end in ("sockname", "peername"))
     writer.close()
     with contextlib.suppress(OSError):

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Self
 from .._workers.sigterm import is_loop_handler, reinstall
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from types import FrameType
 
 
@@ -80,6 +80,31 @@ class HeldSignal:
 
     def __exit__(self, *exc: object) -> None:
         self._restore()
+
+
+@contextlib.contextmanager
+def noticing_stop(on_signal: Callable[[], object]) -> Iterator[None]:
+    """Call a function in the event loop on SIGTERM or SIGINT; their handlers still run at once.
+
+    Servers only note a signal that arrives during startup, and act on it once startup has ended.
+    """
+    loop, previous = asyncio.get_running_loop(), dict[int, Any]()
+
+    def handle(number: int, frame: FrameType | None) -> None:
+        loop.call_soon_threadsafe(on_signal)
+        previous[number](number, frame)
+
+    if threading.current_thread() is threading.main_thread():
+        for number in (signal.SIGTERM, signal.SIGINT):
+            if callable(handler := signal.getsignal(number)):
+                previous[number] = handler
+                signal.signal(number, handle)
+    try:
+        yield
+    finally:
+        for caught, handler in previous.items():
+            if signal.getsignal(caught) is handle:
+                signal.signal(caught, handler)
 
 
 class _WakeupFilter:

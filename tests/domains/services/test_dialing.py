@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from coordinator.domains.services.dialing import Dialer
 from coordinator.domains.services.networks import Networks
-from coordinator_sdk.protocol.services import Instance, Probe
+from coordinator_sdk.protocol.services import Instance, Probe, ProbeOptions
+from tests.support.certificates import Authority
 from tests.support.member import running
 
 ALLOWED = "127.0.0.0/25"
@@ -38,10 +41,12 @@ class Site:
 
 
 @asynccontextmanager
-async def site(answer: bytes = b"", address: str = "127.0.0.1") -> AsyncIterator[Site]:
+async def site(
+    answer: bytes = b"", address: str = "127.0.0.1", tls: ssl.SSLContext | None = None
+) -> AsyncIterator[Site]:
     """Run one."""
     made = Site(answer)
-    server = await asyncio.start_server(made.serve, address, 0)
+    server = await asyncio.start_server(made.serve, address, 0, ssl=tls)
     made.port = server.sockets[0].getsockname()[1]
     async with server:
         yield made
@@ -140,3 +145,43 @@ async def test_the_system_resolver_is_the_default() -> None:
     async with site() as legacy:
         instance = Instance("d", "s", "i", 1, "localhost", legacy.port, probe=Probe("tcp"))
         assert await Dialer(Networks([ALLOWED])).ask(instance) == ""
+
+
+async def ask_with(port: int, address: str = "127.0.0.1", **options: Any) -> str:
+    """Probe an instance over HTTP, with options."""
+    instance = Instance("default", "legacy", "i", 1, address, port, probe=Probe("http", "/"))
+    return await Dialer(Networks([ALLOWED])).ask(instance, ProbeOptions(**options))
+
+
+async def test_an_https_probe_verifies_the_certificate_by_default(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An untrusted certificate, or one for another name, fails before any header is sent."""
+    authority, context = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue("legacy"))
+    async with site(b"HTTP/1.1 200 OK\r\n\r\n", tls=context) as legacy:
+        assert "certificate verification failed" in await ask_with(legacy.port, tls=True)
+        monkeypatch.setenv("SSL_CERT_FILE", authority.file)
+        assert "mismatch" in await ask_with(legacy.port, tls=True, server_name="other")
+        assert not any(legacy.heard)
+        assert await ask_with(legacy.port, tls=True) == ""
+        assert await ask_with(legacy.port, tls=True, server_name="other", verify=False) == ""
+        assert b"host: other:" in legacy.heard[-1]
+
+
+async def test_an_https_probe_fails_without_tls_or_outside_of_the_networks() -> None:
+    """A server that hangs up during the handshake does not pass."""
+    async with site() as legacy:
+        assert await ask_with(legacy.port, tls=True, verify=False) != ""
+    async with site(address=OUTSIDE) as outside:
+        assert "--probe-networks" in await ask_with(outside.port, OUTSIDE, tls=True, verify=False)
+        assert outside.heard == []
+
+
+async def test_headers_are_sent_and_never_repeated_in_the_reason() -> None:
+    """A response that echoes a secret header does not publish it."""
+    async with site(b"HTTP/1.1 401 X\r\n\r\nbad key s3cret") as legacy:
+        headers = {"X-Key": "s3cret", "Host": "shop"}
+        assert await ask_with(legacy.port, headers=headers) == "401 Unauthorized"
+    assert b"\r\nx-key: s3cret\r\n" in legacy.heard[0]
+    assert legacy.heard[0].count(b"host: ") == legacy.heard[0].count(b"host: shop\r\n") == 1

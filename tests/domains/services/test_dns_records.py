@@ -34,6 +34,9 @@ def shown(**facts: Any) -> dict[str, Any]:
     }
     assert all(value.pop("ttl") == 5 for value in values.values())
     assert values.pop("a", None) == values.get("a/text")
+    assert values.pop(f"{PLACE}_tcp/_orders/a/host", None) == values.get("a/host")
+    for tag in facts.get("tags", ()):
+        assert values.pop(f"{PLACE}_tag/orders/{tag}/a/host") == values["a/host"]
     return values
 
 
@@ -90,7 +93,7 @@ def test_only_instances_that_take_traffic_are_published() -> None:
         assert not shown(address="10.0.0.5", status=status)
     assert shown(address="10.0.0.5", status="warning")
     assert not shown(address="10.0.0.5", weight=0)
-    for service in ("Orders", "a.b", "a/b", "-a", "x" * 64):
+    for service in ("Orders", "a.b", "a/b", "-a", "x" * 64, "_tcp", "_tag"):
         assert not ZONE.records(stored(service, address="10.0.0.5"))
 
 
@@ -126,6 +129,7 @@ def test_a_change_of_status_deletes_the_records() -> None:
     known."""
     well, ill = stored(address="a", version="1"), stored(address="a", status="critical")
     keys = [f"{PLACE}orders/a{end}".encode() for end in ("", "/host", "/text")]
+    keys.append(f"{PLACE}_tcp/_orders/a/host".encode())
 
     def changes(event: Event) -> list[tuple[int, bytes, bool]]:
         found = ZONE.changes(event)
@@ -135,17 +139,22 @@ def test_a_change_of_status_deletes_the_records() -> None:
     put, delete = EventType.PUT, EventType.DELETE
     assert changes(Event(put, well, ill)) == [(0, key, False) for key in keys]
     assert changes(Event(put, well, well)) == [(0, key, True) for key in keys]
-    assert changes(Event(put, ill, well)) == [(1, key, True) for key in keys]
+    assert changes(Event(put, ill, well)) == [(1, key, True) for key in sorted(keys)]
     gone = KeyValue(well.key, 0, 7)
-    assert changes(Event(delete, gone, well)) == [(1, key, True) for key in keys]
+    assert changes(Event(delete, gone, well)) == [(1, key, True) for key in sorted(keys)]
     assert changes(Event(delete, gone, ill)) == []
-    assert changes(Event(delete, gone)) == [(1, key, False) for key in keys]
+    assert changes(Event(delete, gone)) == [(1, key, False) for key in sorted(keys)]
 
 
 IDS = ["a", "a-2", "a/b", "A", "b", "0123456789", "a0"]
+ALIASES = [
+    f"{branch}{end}"
+    for branch in ("_tcp", "_tcp/_orders", "_tcp/_orders/a", "_tag", "_tag/orders/blue")
+    for end in ("", "/", "0", "/host")
+]
 KEYS = sorted(
     f"{PLACE}{name}".encode()
-    for name in ("", "o", "orders", "orders/", "orders0", "orders-x/", "x")
+    for name in ("", "o", "orders", "orders/", "orders0", "orders-x/", "x", *ALIASES)
 ) + [
     f"{PLACE}orders/{label_of(instance)}{end}".encode()
     for instance in IDS
@@ -160,7 +169,7 @@ def test_a_range_lookup_misses_no_instance(start: bytes, end: bytes | None) -> N
     first, last = ZONE.instances_for(start, end)
     for service in ("orders", "orders-x"):
         for instance in IDS:
-            one = stored(service, instance, address="10.0.0.5")
+            one = stored(service, instance, address="10.0.0.5", tags=["blue"])
             if any(start <= kv.key and (end is None or kv.key < end) for kv in ZONE.records(one)):
                 assert first <= one.key < last
 
@@ -170,3 +179,10 @@ def test_a_lookup_of_one_instance_reads_no_other() -> None:
     place = f"{PLACE}orders/a/".encode()
     first, last = ZONE.instances_for(place, prefix_end(place))
     assert (first, last) == model.instances("default", "orders", "a")
+
+
+@pytest.mark.parametrize("name", ["_tcp/_orders/", "_tag/orders/blue/"])
+def test_a_lookup_by_protocol_or_tag_reads_one_service(name: str) -> None:
+    """A query by one of the further names reads no instance of another service."""
+    place = f"{PLACE}{name}".encode()
+    assert ZONE.instances_for(place, prefix_end(place)) == model.instances("default", "orders")

@@ -13,8 +13,8 @@ from coordinator.domains.services import api, probing
 from coordinator.domains.services.networks import Networks
 from coordinator.domains.services.probing import Prober
 from coordinator_sdk import Client, InvalidRequest, UpgradeNeeded
-from coordinator_sdk.probes import Grpc, Http, Tcp
-from coordinator_sdk.protocol.services import PROBING, Instance
+from coordinator_sdk.probes import Grpc, Http, Https, Tcp
+from coordinator_sdk.protocol.services import PROBE_OPTIONS, PROBING, Instance
 from tests.support.member import Running, running
 from tests.support.waiting import until
 
@@ -36,6 +36,42 @@ async def client(member: Running) -> AsyncIterator[Client]:
     """A client."""
     async with Client(f"http://127.0.0.1:{member.port}") as connected:
         yield connected
+
+
+async def test_a_flapping_probe_stays_critical_until_it_has_enough_successes(
+    member: Running, client: Client
+) -> None:
+    """The secret header is required, can be replaced, and is not shown to readers."""
+    script = [b"500", b"200", b"500", b"200", b"200", b"500", b"200", b"200", b"200"]
+    left, seen = script.copy(), list[str]()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        status = b"401"
+        if b"x-key: s3cret-new" in await reader.readuntil(b"\r\n\r\n"):
+            seen.append((await client.services.discover("flap", statuses=["*"]))[0].status)
+            status = left.pop(0) if left else b"200"
+        writer.write(b"HTTP/1.1 %s X\r\ncontent-length: 0\r\n\r\n" % status)
+        writer.close()
+
+    session = (await member.ask("POST", "/v1/sessions", {"ttl_ms": 60_000})).json["session"]
+    path = "/v1/services/flap/instances"
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        body = {
+            "session": session,
+            "instance": "a",
+            "address": "127.0.0.1",
+            "port": server.sockets[0].getsockname()[1],
+            "status": "critical",
+            "probe": {"kind": "http", "target": "/", "every_ms": 60_000, "failures": 1},
+        }
+        for key in ("s3cret-old", "s3cret-new"):
+            options = {"successes": 3, "headers": {"X-Key": key}}
+            assert (await member.ask("POST", path, body | {"probe_options": options})).status < 300
+        await until(lambda: "passing" in seen)
+        assert seen[: len(script)] == ["critical"] * len(script)
+        for target in (path, f"/v1/sessions/{session}", "/v1/discovery/prometheus"):
+            assert b"s3cret" not in (await member.ask("GET", target)).body
+        await member.ask("DELETE", f"/v1/sessions/{session}")
 
 
 async def test_only_changes_of_a_probe_result_are_reported(member: Running, client: Client) -> None:
@@ -84,6 +120,13 @@ async def test_only_changes_of_a_probe_result_are_reported(member: Running, clie
         ({"probe": Tcp(every=1e6)}, "probe.every: "),
         ({"probe": Tcp(every=0)}, "probe.every: "),
         ({"probe": Tcp(failures=0)}, "probe.failures: "),
+        ({"probe": Tcp(successes=0)}, "successes: "),
+        ({"probe": Http(headers={"a": "b\r\nc: d"})}, "headers"),
+        ({"probe": Http(headers={"a b": "c"})}, "headers: a name must be an HTTP token"),
+        ({"probe": Http(headers={"Content-Length": "5"})}, "Content-Length cannot be set"),
+        ({"probe": Http(headers=dict.fromkeys("ab", "c" * 3000))}, "headers: at most 4096 bytes"),
+        ({"probe": Https(server_name="a/b")}, "server_name: must be a host name"),
+        ({"probe": Https(), "address": "127.0.0.200"}, "is in none of the --probe-networks"),
         ({"probe": "tcp"}, "probe: expected Http"),
     ],
 )
@@ -112,16 +155,17 @@ async def test_nothing_is_probed_unless_an_operator_allows_it(
             await until(lambda: "leads without --probe-networks" in caplog.text)
 
 
+@pytest.mark.parametrize(("feature", "probe"), [(PROBING, Tcp()), (PROBE_OPTIONS, Https())])
 async def test_an_older_member_is_not_asked_to_probe(
-    client: Client, monkeypatch: pytest.MonkeyPatch
+    client: Client, monkeypatch: pytest.MonkeyPatch, feature: str, probe: Tcp | Https
 ) -> None:
     """It would ignore the probe, and list an instance that is never checked."""
     await client.services.list()
     hello = client._link.hello
     assert hello is not None
-    monkeypatch.setattr(hello, "features", [f for f in hello.features if f != PROBING])
+    monkeypatch.setattr(hello, "features", [f for f in hello.features if f != feature])
     with pytest.raises(UpgradeNeeded, match="has to be upgraded to probe older"):
-        await client.services.register("older", address="127.0.0.1", port=80, probe=Tcp())
+        await client.services.register("older", address="127.0.0.1", port=80, probe=probe)
     assert await client.services.discover("older", statuses=["*"]) == []
 
 
@@ -133,7 +177,7 @@ async def test_hanging_instances_do_not_block_other_probes(
     asked: dict[int, int] = dict.fromkeys(range(1, 9), 0)
     now, most = [0], [0]
 
-    async def ask(instance: Instance) -> str:
+    async def ask(instance: Instance, options: object) -> str:
         asked[instance.port] += 1
         now[0] += 1
         most[0] = max(most[0], now[0])

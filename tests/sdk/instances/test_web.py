@@ -121,6 +121,23 @@ async def test_a_port_is_registered_once_it_accepts_connections(
     assert await instances(client, "closed", "*") == []
 
 
+@pytest.mark.slow
+async def test_a_closed_port_is_out_of_traffic_until_it_opens_again(client: Client) -> None:
+    """The process lives on, and the status follows its port."""
+    port = free_port()
+
+    async def until_status(*wanted: str) -> None:
+        async for shown in client.services.watch("reopened", statuses=["*"]):
+            if [(one.status, one.status_reason) for one in shown] == [wanted]:
+                return
+
+    async with ServedPort(client, "reopened", port):
+        for _ in range(2):
+            async with await asyncio.start_server(lambda _, out: out.close(), "127.0.0.1", port):
+                await until_status("passing", "")
+            await until_status("critical", f"port {port} accepts no connections")
+
+
 async def test_an_open_port_is_detected() -> None:
     """An open port is distinguished from a closed one."""
     async with listening() as port:
@@ -454,28 +471,54 @@ async def test_a_failed_leader_task_is_restarted(
 async def test_an_application_starts_without_the_cluster(
     server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It serves at once, and registers and runs its tasks once there is a cluster; with `required`
-    it does not start."""
+    """It serves at once, and registers once there is a cluster; with `required` it does not
+    start."""
     monkeypatch.setattr(web, "CONNECT_SECONDS", 0.01)
-    done = asyncio.Event()
-
-    async def migrate() -> None:
-        done.set()
-
     async with listening() as port:
         server.pause()
         try:
             with pytest.raises(ConnectFailed, match="late does not start without the cluster"):
                 async with coordinated(service="late", port=port, required=True)():
                     pass
-            app = coordinated(service="late", port=port, once=[migrate])
+            app = coordinated(service="late", port=port)
             async with app():
-                assert not done.is_set()
                 server.resume()
-                await done.wait()
                 await wait_for(lambda: app.registration)
         finally:
             server.resume()
+
+
+async def test_startup_waits_for_once_functions_during_an_outage(
+    server: CoordinatorProcess, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Startup ends only after them, or with an error when the server gets SIGTERM."""
+    monkeypatch.setattr(web, "CONNECT_SECONDS", 0.01)
+    steps: list[str] = []
+
+    async def migrate() -> None:
+        steps.append("migrated")
+
+    async def start() -> None:
+        async with coordinated(service="waiting", port=free_port(), once=[migrate], drain=0)():
+            steps.append("serving")
+
+    former = signal.signal(signal.SIGTERM, lambda *_: steps.append("signalled"))
+    server.pause()
+    try:
+        stopped = asyncio.create_task(start())
+        await wait_for(lambda: "waits for the cluster" in caplog.text or steps)
+        assert steps == []
+        signal.raise_signal(signal.SIGTERM)
+        with pytest.raises(ConnectFailed, match="was stopped while it waited"):
+            await stopped
+        caplog.clear()
+        patient = asyncio.create_task(start())
+        await wait_for(lambda: "waits for the cluster" in caplog.text)
+    finally:
+        server.resume()
+        signal.signal(signal.SIGTERM, former)
+    await patient
+    assert steps == ["signalled", "migrated", "serving"]
 
 
 async def test_startup_tasks_outlast_call_timeouts(
@@ -509,24 +552,42 @@ async def test_startup_tasks_outlast_call_timeouts(
         client=lambda: Client(retry=RetryPolicy(base=0.001, cap=0.01)),
     )
     async with app():
-        assert not done.is_set()
-        await done.wait()
+        assert done.is_set()
         await led.wait()
     assert "has failed" not in caplog.text
 
 
 async def test_an_application_under_coordctl_run_does_not_register(
-    client: Client, monkeypatch: pytest.MonkeyPatch
+    client: Client, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Under `coordctl run` of the same service an application does not register again."""
+    """Under a parent of the same service it does not register again; if that parent takes no
+    reports, a warning names the arguments that have no effect."""
     async with listening() as port:
         monkeypatch.setenv(web.SERVICE_VARIABLE, "other")
-        app = coordinated(service="child", port=port)
+        app = coordinated(service="child", port=port, zone="a", check=lambda: True)
         async with app():
             await wait_for(lambda: app.registration)
         monkeypatch.setenv(web.SERVICE_VARIABLE, "child")
         async with app():
             assert app._served is None
+    assert "ignored: zone=, check=" in caplog.text
+
+
+async def test_declarations_are_checked_and_need_a_running_application() -> None:
+    """Mistakes are reported at import time, and nothing is declared too late in silence."""
+    app = coordinated(service="declared", port=free_port(), drain=0)
+    settings = app.config("declared", dict)
+    with pytest.raises(TypeError, match="wokers"):
+        app.handler("orders", group="g", wokers=2)
+    with pytest.raises(InvalidRequest, match="not asynchronous"):
+        app.schedule("1h", "report")(print)
+    for _ in range(2):
+        async with app():
+            assert settings.value == {}
+            with pytest.raises(InvalidRequest, match="already running"):
+                app.transport()
+        with pytest.raises(ClientClosed, match="not running"):
+            _ = settings.value
 
 
 @pytest.mark.parametrize("argv", [["uvicorn", "app:app", "--reload"], ["fastapi", "dev"]])

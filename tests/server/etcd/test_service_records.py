@@ -66,6 +66,9 @@ def records(*instances: str) -> list[bytes]:
     return [f"{name}{end}".encode() for name in instances for end in ("", "/host", "/text")]
 
 
+EVERY_RECORD = [*records("orders/a"), b"_tcp/_orders/a/host"]
+
+
 async def test_ranges_return_dns_records(member: Running, grpc: Grpc, session: str) -> None:
     """Records are read by key, by prefix and among other keys, with all range options."""
     await register(member, session, "orders", "b", address="10.0.0.6")
@@ -88,18 +91,19 @@ async def test_ranges_return_dns_records(member: Running, grpc: Grpc, session: s
         assert not (await grpc.call(RANGE, key=PLACE + nothing)).kvs
 
     wide = {"key": b"/skydns", "range_end": b"/skydnt"}
-    shown = [PLACE + name for name in (*records("orderbook/d"), *both)]
+    aliases = [b"_tcp/_%s/host" % name for name in (b"orderbook/d", b"orders/a", b"orders/b")]
+    shown = [PLACE + name for name in (*aliases, *records("orderbook/d"), *both)]
     whole = [b"/skydns/example/other", *shown, b"/skydns/z"]
     found = await grpc.call(RANGE, **wide)
-    assert ([kv.key for kv in found.kvs], found.count) == (whole, 11)
+    assert ([kv.key for kv in found.kvs], found.count) == (whole, 14)
     found = await grpc.call(RANGE, **wide, limit=3, keys_only=True)
-    assert ([kv.key for kv in found.kvs], found.count, found.more) == (whole[:3], 11, True)
+    assert ([kv.key for kv in found.kvs], found.count, found.more) == (whole[:3], 14, True)
     assert {kv.value for kv in found.kvs} == {b""}
     found = await grpc.call(RANGE, **wide, limit=2, sort_order="DESCEND")
     assert [kv.key for kv in found.kvs] == whole[:-3:-1]
-    found = await grpc.call(RANGE, **wide, sort_order="ASCEND", sort_target="MOD", limit=4)
-    assert names(found) == [*both[3:], both[0]]
-    assert (await grpc.call(RANGE, **wide, count_only=True)).count == 11
+    found = await grpc.call(RANGE, **wide, sort_order="ASCEND", sort_target="MOD", limit=5)
+    assert names(found) == [aliases[2], *both[3:], aliases[1]]
+    assert (await grpc.call(RANGE, **wide, count_only=True)).count == 14
     talk = grpc.talk(STREAM)
     talk.say(**orders, last=True)
     assert names((await talk.hear()).range_response) == both
@@ -114,7 +118,7 @@ async def test_each_zone_maps_to_a_namespace(member: Running, grpc: Grpc, sessio
     await register(member, session, "orders", "a", namespace="staging")
     assert not (await grpc.call(RANGE, **ALL)).kvs
     found = await grpc.call(RANGE, key=b"/skydns/example/dev/", range_end=b"/skydns/example/dev0")
-    assert found.kvs[0].key == b"/skydns/example/dev/orders/a"
+    assert found.kvs[1].key == b"/skydns/example/dev/orders/a"
 
 
 async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, session: str) -> None:
@@ -143,7 +147,7 @@ async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, sessio
     assert gone.deleted >= 2
     own = f"/v1/kv/{(PLACE + b'own').decode().replace('/', '%2F')}"
     assert (await member.ask("PUT", own, b"{}")).status == 200
-    assert names(await grpc.call(RANGE, **ALL)) == sorted((b"own", *records("orders/a")))
+    assert names(await grpc.call(RANGE, **ALL)) == sorted((b"own", *EVERY_RECORD))
     assert (await member.ask("DELETE", own)).status == 200
     assert names(await grpc.call(RANGE, key=host)) == [b"orders/a/host"]
 
@@ -203,11 +207,14 @@ async def test_dns_record_history_is_replayed_after_a_restart(tmp_path: Path) ->
         watch.say(create_request=ALL | {"start_revision": start, "prev_kv": True})
         assert (await watch.hear()).created
         events: list[Any] = []
-        while len(events) < 9:
+        while len(events) < 12:
             events += (await watch.hear()).events
-    assert [event.kv.key.removeprefix(PLACE) for event in events] == records("orders/a") * 3
-    assert [event.type for event in events] == [0] * 3 + [1] * 3 + [0] * 3
-    assert [event.prev_kv.value for event in events[3:6]] == [one.kv.value for one in events[:3]]
+    keys = [event.kv.key.removeprefix(PLACE) for event in events]
+    assert keys == EVERY_RECORD + sorted(EVERY_RECORD) + EVERY_RECORD
+    assert [event.type for event in events] == [0] * 4 + [1] * 4 + [0] * 4
+    assert {event.kv.key: event.prev_kv.value for event in events[4:8]} == {
+        one.kv.key: one.kv.value for one in events[:4]
+    }
 
 
 async def test_dns_records_need_only_key_read_permission(tmp_path: Path) -> None:
@@ -231,7 +238,7 @@ async def test_dns_records_need_only_key_read_permission(tmp_path: Path) -> None
                 answer = await grpc.call(f"{auth}Authenticate", name=name, password="secret")
                 return ("token", answer.token)
 
-            assert len((await grpc.call(RANGE, await token("dns"), **ALL)).kvs) == 3
+            assert len((await grpc.call(RANGE, await token("dns"), **ALL)).kvs) == len(EVERY_RECORD)
             with pytest.raises(Refused, match="permission denied"):
                 await grpc.call(RANGE, await token("other"), **ALL)
             watch = grpc.talk(WATCH, await token("other"))
@@ -251,4 +258,4 @@ async def test_dns_records_are_served_without_a_leader(tmp_path: Path) -> None:
         cluster.cut_off(name)
         await until(lambda: member.node.cluster.leader_watch.is_leaderless)
         async with connected(member.port) as grpc:
-            assert names(await grpc.call(RANGE, **ALL)) == records("orders/a")
+            assert names(await grpc.call(RANGE, **ALL)) == sorted(EVERY_RECORD)

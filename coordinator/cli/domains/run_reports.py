@@ -1,0 +1,102 @@
+"""Receives what the processes of a `coordinated` application report to ``coordctl run``."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import tempfile
+from typing import TYPE_CHECKING, Any, Final, Self
+
+import msgspec
+
+from coordinator.cli import output
+from coordinator_sdk._instances.run_channel import SOCKET_VARIABLE, Report
+
+if TYPE_CHECKING:
+    from coordinator_sdk.web import ServedPort
+
+LINE_BYTES_MAX: Final = 1 << 20
+STARTING: Final = "the application is starting"
+FLAGS: Final = {"address": "--address", "instance": "--instance", "ttl": "--ttl"}
+"""The arguments that identify a registration or its session, which only flags can set."""
+
+_decode = msgspec.json.Decoder(Report).decode
+
+
+class Reports:
+    """Applies an application's reports to its port, within an ``async with``.
+
+    Attributes:
+        folder: The private folder of the socket; empty if it could not be created.
+        environment: The variables that let the application find the socket.
+    """
+
+    def __init__(self, served: ServedPort, service: str, flags: dict[str, Any]) -> None:
+        """Prepare to listen; ``flags`` are the arguments with which ``served`` was created."""
+        self.folder = ""
+        self.environment = {SOCKET_VARIABLE: ""}  # An outer command's socket must not be inherited.
+        self._served = served
+        self._service = service
+        self._flags = flags
+        self._options: dict[str, Any] = {}
+        self._reports: dict[asyncio.StreamWriter, Report | None] = {}
+        self._server: asyncio.Server | None = None
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reports[writer] = None
+        try:
+            while (line := await reader.readline()).endswith(b"\n"):
+                report = _decode(line)
+                if report.service == self._service:
+                    self._reports[writer] = report
+                    self._describe(report.options)
+                    self._update_health()
+        except ConnectionError:
+            pass  # The process has died.
+        except (ValueError, msgspec.DecodeError) as error:
+            output.notify(f"a report of the application is ignored: {error}")
+        finally:
+            del self._reports[writer]
+            writer.close()
+            self._update_health()
+
+    def _update_health(self) -> None:
+        """Fail if any ready process does, or none is ready; without processes, change nothing."""
+        reports = [report for report in self._reports.values() if report is not None]
+        if reports:
+            failures = [report.failure for report in reports if report.is_ready] or [STARTING]
+            self._served._set_failure("application", next(filter(None, failures), ""))
+
+    def _describe(self, options: dict[str, Any]) -> None:
+        """Add the application's arguments to the flags, which take precedence."""
+        if options == self._options:
+            return
+        self._options, flags = options, self._flags
+        for name, flag in FLAGS.items():
+            if options.get(name, flags[name]) != flags[name]:
+                output.notify(f"the application's {name}= is ignored: pass {flag} to coordctl run")
+        self._served._describe(
+            tags=list(dict.fromkeys([*flags["tags"], *options.get("tags", ())])),
+            metadata=options.get("metadata", {}) | flags["metadata"],
+            zone=flags["zone"] or options.get("zone", ""),
+            version=flags["version"] or options.get("version", ""),
+            weight=options.get("weight", 1) if flags["weight"] == 1 else flags["weight"],
+        )
+
+    async def __aenter__(self) -> Self:
+        # A read-only file system must not keep a server from starting; an application then warns.
+        with contextlib.suppress(OSError):
+            self.folder = tempfile.mkdtemp(prefix="coordctl-")
+            path = f"{self.folder}/run"
+            self._server = await asyncio.start_unix_server(self._serve, path, limit=LINE_BYTES_MAX)
+            self.environment[SOCKET_VARIABLE] = path
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        if self._server is not None:
+            self._server.close()
+        for writer in self._reports:
+            writer.close()
+        if self.folder:
+            shutil.rmtree(self.folder, ignore_errors=True)

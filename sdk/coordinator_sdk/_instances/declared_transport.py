@@ -1,0 +1,41 @@
+"""An `httpx` transport that an application declares at import time, before it has a client."""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import httpx
+
+from ..errors import ClientClosed
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from ..client import Client
+
+
+class DeclaredTransport(httpx.AsyncBaseTransport):
+    """Delegates to the transport of the running application; see `coordinated.transport`."""
+
+    def __init__(self, options: dict[str, Any]) -> None:
+        self._options = options
+        self._current: httpx.AsyncBaseTransport | None = None
+
+    async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
+        """Send a request.
+
+        Raises:
+            ClientClosed: The application is not running.
+        """
+        if self._current is None:
+            raise ClientClosed("a transport is used while its application is not running")
+        return await self._current.handle_async_request(request)
+
+    @asynccontextmanager
+    async def _opened(self, client: Client) -> AsyncIterator[None]:
+        async with client.services.transport(**self._options) as self._current:
+            try:
+                yield
+            finally:
+                self._current = None

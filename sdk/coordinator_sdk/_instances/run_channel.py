@@ -1,0 +1,89 @@
+"""An application's side of its connection to ``coordctl run``, which registers its port.
+
+Each process of the application sends lines of JSON over a Unix socket: a `Report` when it starts,
+when it is ready, and whenever the result of its health check changes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+from typing import TYPE_CHECKING, Any, Final, Self
+
+import msgspec
+
+if TYPE_CHECKING:
+    from .._base.health import HealthCheck
+
+SOCKET_VARIABLE: Final = "COORD_RUN_SOCKET"
+"""Names the socket on which ``coordctl run`` listens."""
+REASON_CHARACTERS: Final = 1000
+
+_log = logging.getLogger("coordinator_sdk")
+
+
+class Report(msgspec.Struct):
+    """The state of one process of an application.
+
+    Attributes:
+        service: The service that it belongs to.
+        options: The arguments of `coordinated` that describe the instance, unless they are default.
+        is_ready: Whether its startup is complete.
+        failure: Why its health check fails; empty while it passes.
+    """
+
+    service: str
+    options: dict[str, Any] = {}
+    is_ready: bool = False
+    failure: str = ""
+
+
+class RunChannel:
+    """Reports to ``coordctl run`` within an ``async with``, or warns that this is impossible."""
+
+    def __init__(self, service: str, options: dict[str, Any], health: HealthCheck | None) -> None:
+        self._report = Report(service, options)
+        self._health = health
+        self._writer: asyncio.StreamWriter | None = None
+
+    async def ready(self) -> None:
+        """Report that startup is complete, and from now on the results of the health check."""
+        if self._writer is None:
+            return
+        if self._health is not None:
+            self._report.failure = (await self._health.run())[:REASON_CHARACTERS]
+            self._health.start(self._on_check_result)
+        self._report.is_ready = True
+        self._send()
+
+    async def _on_check_result(self, reason: str) -> None:
+        reason = reason[:REASON_CHARACTERS]
+        if reason != self._report.failure:
+            self._report.failure = reason
+            self._send()
+
+    def _send(self) -> None:
+        if self._writer is not None and not self._writer.is_closing():
+            self._writer.write(msgspec.json.encode(self._report) + b"\n")
+
+    async def __aenter__(self) -> Self:
+        if path := os.environ.get(SOCKET_VARIABLE):
+            with contextlib.suppress(OSError):
+                _, self._writer = await asyncio.open_unix_connection(path)
+        ignored = [*self._report.options, *(["check"] if self._health else [])]
+        if self._writer is None and ignored:
+            _log.warning(
+                "%s is registered by its parent process, which cannot be reached; ignored: %s",
+                self._report.service,
+                ", ".join(f"{name}=" for name in ignored),
+            )
+        self._send()
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        if self._health is not None:
+            self._health.stop()
+        if self._writer is not None:
+            self._writer.close()
