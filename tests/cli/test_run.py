@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import signal
+import socket
 import sys
 import urllib.request
 from collections.abc import Iterator
@@ -15,7 +16,7 @@ import pytest
 from coordinator.cli import coordctl
 from coordinator.cli.domains.service import probe_of
 from coordinator.cli.errors import CommandError
-from coordinator_sdk.probes import Grpc, Http, Tcp
+from coordinator_sdk.probes import Grpc, Http, Https, Tcp
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from coordinator_sdk.web import coordinated
@@ -102,6 +103,7 @@ def test_a_failing_check_command_makes_the_instance_critical(
     [
         ("http:/healthz", Http("/healthz", every=7)),
         ("http", Http("/", every=7)),
+        ("https:/up", Https("/up", every=7)),
         ("tcp", Tcp(every=7)),
         ("grpc:shop.Orders", Grpc("shop.Orders", every=7)),
         ("ping", None),
@@ -116,6 +118,97 @@ def test_the_probe_flag_is_parsed(text: str, probe: object) -> None:
             probe_of(flags)
     else:
         assert probe_of(flags) == probe
+
+
+def test_the_options_of_a_probe_are_parsed() -> None:
+    """Each flag reaches the probe, and is refused with a probe that it does not apply to."""
+    words = ["service", "register", "web", "[::1]:80", "--probe-header", "X-Key=a=b"]
+    words += ["--probe-insecure", "--probe-server-name", "web", "--successes", "4", "--probe"]
+    parse = coordctl.build_parser().parse_args
+    probe = Https(every=5, successes=4, headers={"X-Key": "a=b"}, verify=False, server_name="web")
+    assert probe_of(parse([*words, "https"])) == probe
+    for kind in ("http", "tcp"):
+        with pytest.raises(CommandError, match="https --probe"):
+            probe_of(parse([*words, kind]))
+
+
+APPLICATION = """
+import asyncio, os, sys
+from coordinator_sdk.web import coordinated
+
+port, folder = int(sys.argv[1]), sys.argv[2]
+os.environ["COORDINATOR_ENDPOINTS"] = sys.argv[3]
+
+async def until(name):
+    while not os.path.exists(f"{folder}/{name}"):
+        await asyncio.sleep(0.01)
+
+async def migrate():
+    await until("migrated")
+
+async def main():
+    await asyncio.start_server(lambda _, out: out.close(), "127.0.0.1", port)
+    await until("loaded")
+    check = lambda: not os.path.exists(f"{folder}/sick")
+    described = dict(zone="eu-1", version="1", tags=["app"], weight=3, instance="mine")
+    async with coordinated(
+        service="app", port=port, once=[migrate], check=check, every=0.2, failures=1, **described
+    )():
+        await asyncio.Event().wait()
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.slow
+def test_the_arguments_of_a_coordinated_application_apply(
+    ctl: Ctl, server: CoordinatorProcess, tmp_path: Path
+) -> None:
+    """Its startup, check and description count, although its port opened first, as under gunicorn;
+    flags take precedence, and what cannot apply is named."""
+    port = str(free_port())
+    flags = ("--port", port, "--tag", "flag", "--service-version", "2")
+    command = (sys.executable, "-c", APPLICATION, port, str(tmp_path), server.url)
+    running = ctl.start("run", "app", *flags, "--", *command)
+    with Client(server.url) as client:
+
+        def until_shown(*wanted: str) -> None:
+            for shown in client.services.watch("app", statuses=["*"]):
+                if [(one.zone, one.status, one.status_reason) for one in shown] == [wanted]:
+                    return
+
+        until_shown("", "passing", "")
+        (tmp_path / "loaded").touch()
+        until_shown("eu-1", "critical", "the application is starting")
+        (tmp_path / "migrated").touch()
+        until_shown("eu-1", "passing", "")
+        (tmp_path / "sick").touch()
+        until_shown("eu-1", "critical", "it returned False")
+        (tmp_path / "sick").unlink()
+        until_shown("eu-1", "passing", "")
+        (one,) = client.services.discover("app", statuses=["*"])
+    assert (one.tags, one.version, one.weight) == (["flag", "app"], "2", 3)
+    running.interrupt()
+    assert "instance= is ignored: pass --instance" in running.stderr
+
+
+@pytest.mark.slow
+def test_the_command_is_stopped_when_coordctl_is_killed(
+    ctl: Ctl, server: CoordinatorProcess
+) -> None:
+    """After `kill -9`, no server keeps the port without being listed."""
+    port = free_port()
+    command = (sys.executable, "-c", SERVE, str(port))
+    running = ctl.start("run", "orphan", "--port", str(port), "--", *command)
+    with Client(server.url) as client:
+        block_until("its registration", lambda: client.services.discover("orphan"))
+    running.send(signal.SIGKILL)
+
+    def is_closed() -> bool:
+        with socket.socket() as connection:
+            return connection.connect_ex(("127.0.0.1", port)) != 0
+
+    block_until("the end of the command", is_closed)
 
 
 def test_a_registered_command_is_drained_while_it_stops(

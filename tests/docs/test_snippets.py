@@ -371,7 +371,11 @@ def test_the_service_drains_on_sigterm(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The draining service drains and deregisters on SIGTERM, and exits cleanly."""
-    assert files_of(repository / "docs/howto/drain.md", tmp_path) == ["app.py", "drain.py"]
+    assert files_of(repository / "docs/howto/drain.md", tmp_path) == [
+        "app.py",
+        "orders_app.py",
+        "drain.py",
+    ]
     with Background(tmp_path, environment, "drain.py") as service:
         service.until("registered")
         assert service.stop() == "draining\nderegistered\n"

@@ -10,8 +10,8 @@ from google.protobuf.json_format import MessageToDict
 from tests.releases.answers import ask
 from tests.server.etcd.client import Refused, connected
 
-RECORDS: Final = {"key": b"/skydns/example/svc/", "range_end": b"/skydns/example/svc0"}
-"""Services as records of DNS."""
+RECORDS: Final = {"key": b"/skydns/example/svc/a", "range_end": b"/skydns/example/svc0"}
+"""The DNS records of services, after the names below `_tag` and `_tcp` that format 5 lacks."""
 SPAN: Final = {"key": b"grpc/", "range_end": b"grpc0"}
 CALLS: Final[tuple[tuple[str, dict[str, Any]], ...]] = (
     ("KV/Put", {"key": b"grpc/a", "value": b"1"}),
