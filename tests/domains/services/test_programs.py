@@ -13,7 +13,9 @@ import pytest_asyncio
 from coordinator.domains.services.api import API
 from coordinator_sdk import Client, InvalidRequest, NotFound, Registration, SessionNotFound
 from coordinator_sdk.protocol.services import ServiceDeregister
+from coordinator_sdk.web import ServedPort
 from tests.support.member import Running, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -100,6 +102,20 @@ async def test_a_permanent_instance_stays_until_it_is_removed(
     body = {"session": "0000000000000000", "instance": "main", "permanent": True}
     assert (await member.ask("POST", "/v1/services/db/instances", body)).status < 300
     assert (await member.ask("DELETE", "/v1/services/db/instances/main")).json["changed"]
+
+
+async def test_a_new_worker_of_a_drained_server_stays_drained(
+    client: Client, other: Client
+) -> None:
+    """Workers that serve the same listening socket share its drain."""
+    server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
+    port = server.sockets[0].getsockname()[1]
+    async with server, ServedPort(client, "shop", port, instance="one") as first:
+        await until(lambda: first.registration is not None)
+        await client.services.set_status("shop", "one", "draining")
+        async with ServedPort(other, "shop", port, instance="one") as second:
+            await until(lambda: second.registration is not None)
+            assert await client.services.discover("shop") == []
 
 
 async def test_a_refused_update_is_not_kept(client: Client) -> None:
