@@ -117,6 +117,9 @@ def missing(uses: Uses) -> Iterator[str]:
         for path, function in calls.items():
             parameters = [key for key in inspect.signature(function).parameters if key != "self"]
             given = uses.arguments[path]
+            if any(isinstance(word, str) and word not in parameters for word in given):
+                # A further keyword is a use of the `**` parameter, if there is one.
+                given = given | {str(inspect.getfullargspec(function).varkw)}
             for place, parameter in enumerate(parameters):
                 if path in uses.arguments and not {place, parameter} & given:
                     yield f"{path}({parameter}=)"

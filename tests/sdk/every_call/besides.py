@@ -251,6 +251,10 @@ def healthy() -> bool:
     return True
 
 
+def read_declared(declared: web.DeclaredConfig[int]) -> None:
+    show(declared.value + 1, declared.live.revision)
+
+
 async def serve(client: sdk.Client, app: object) -> None:
     orders = web.coordinated(
         service="a",
@@ -272,7 +276,13 @@ async def serve(client: sdk.Client, app: object) -> None:
         check=healthy,
         every=1.5,
         failures=1,
+        successes=1,
     )
+    read_declared(orders.config("a", int, defaults=True))
+    show(httpx.AsyncClient(transport=orders.transport(zone="a")))
+    show(orders.schedule("1h", "a", tries=2)(send_outbox))
+    show(orders.handler("a", group="a", workers=2)(send_outbox))
+    show(probes.Https("/a", headers={"a": "b"}, successes=2, verify=False, server_name="a"))
     async with orders(app):
         show(orders.client, orders.registration, web.SERVICE_VARIABLE)
     async with web.ServedPort(
@@ -290,6 +300,7 @@ async def serve(client: sdk.Client, app: object) -> None:
         check=healthy,
         every=1.5,
         failures=1,
+        successes=1,
     ) as served:
         show(served.registration)
         await served.drain(1)
