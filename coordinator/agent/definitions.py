@@ -100,11 +100,14 @@ def parse_service(value: object) -> ServiceDefinition:
         warning_weight=weights.count("Warning", 1),
         checks=checks,
     )
+    if service.address in ("0.0.0.0", "::", "[::]"):
+        raise Refusal("Address: callers can't reach a wildcard; omit it to use the advertised one")
     if not service.weight:
         raise Refusal("Weights: Passing must be 1 or more")
-    for feature in ("Connect", "Proxy"):
-        if fields.take(feature, dict[str, Any], {}).keys() & {"SidecarService", "sidecar_service"}:
-            raise unsupported("Connect")
+    # Even an empty object in Connect, such as a sidecar with its defaults, asks for something.
+    connect = fields.take("Connect", dict[str, Any], {})
+    if any(value not in (None, False) for value in connect.values()):
+        raise unsupported("Connect")
     weights.refuse_rest()
     fields.refuse_rest()
     return service

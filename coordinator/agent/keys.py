@@ -10,7 +10,7 @@ import asyncio
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from coordinator.agent.errors import Refusal, is_outage
+from coordinator.agent.errors import Refusal, is_outage, refusal_of
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -46,6 +46,7 @@ class KeyCopy:
         size: An estimate of its memory, in bytes.
         users: The number of queries that are using it.
         is_followed: Whether a watch keeps it up to date.
+        failure: Why its last watch was refused, for the queries that were waiting.
     """
 
     def __init__(self, scope: Scope) -> None:
@@ -53,6 +54,7 @@ class KeyCopy:
         self.records: list[KeyValue] = []
         self.index = self.revision = self.size = self.users = 0
         self.is_followed = False
+        self.failure: Refusal | None = None
         self.client: Client | None = None
         self.follower: asyncio.Task[None] | None = None
         self._answer: tuple[Hashable, bytes] | None = None
@@ -91,7 +93,8 @@ class Keys:
     @contextmanager
     def using(self, scope: Scope) -> Iterator[KeyCopy]:
         """Keep the copy of a scope for the duration of a query."""
-        copy = self._copies[scope] = self._copies.pop(scope, None) or KeyCopy(scope)
+        copy = self._copies.pop(scope) if scope in self._copies else KeyCopy(scope)
+        self._copies[scope] = copy  # The last one is the most recently used.
         copy.users += 1
         try:
             yield copy
@@ -131,6 +134,7 @@ class Keys:
                     f"{BYTES_MAX >> 20} MiB",
                     429,
                 )
+            copy.failure = None
             copy.follower = asyncio.create_task(self._follow(copy), name="agent-keys")
 
     def close(self) -> None:
@@ -177,12 +181,16 @@ class Keys:
                 async with kv.watch(one, prefix=prefix, start_revision=start) as watch:
                     copy.is_followed = True
                     async for event in watch:
+                        if not copy.users:
+                            copy.is_followed, copy.follower = False, None
+                            return  # Nobody waits any more; the next query reads for itself.
                         # One read covers a whole burst of events, and never half a transaction.
                         if event.revision > copy.revision:
                             await self._read(copy)
             except (CoordinatorError, Refusal) as error:
                 if isinstance(error, Refusal) or not is_outage(error):
-                    self._waiters.wake(copy.scope)  # Each query reads, and gets the error.
+                    copy.failure = error if isinstance(error, Refusal) else refusal_of(error)
+                    self._waiters.wake(copy.scope)
                     return
             finally:
                 copy.is_followed = False

@@ -51,7 +51,7 @@ async def probe(check: CheckDefinition) -> tuple[str, str]:
             status, text = await run(check)
     except TimeoutError:
         status, text = CRITICAL, f"no answer within {check.timeout:g} s"
-    except (OSError, ValueError, httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+    except Exception as error:  # Whatever a target provokes, the check has to go on.
         status, text = CRITICAL, str(error) or type(error).__name__
     return status, f"{title}: {text}"
 

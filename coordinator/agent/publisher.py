@@ -71,6 +71,7 @@ class Publisher:
         self._pending: dict[str, int] = {}
         """For each service that has to be written, the number of its last change."""
         self._changes = 0
+        self._has_swept = False
         self._refusals: dict[str, CoordinatorError] = {}
         self._session: Session | None = None
         self._client: Client | None = None
@@ -94,8 +95,9 @@ class Publisher:
                     await self._progress.wait()
                 if self._cluster.is_live:
                     await self._catalog.reached(self._revision)
-        if id in self._refusals:
-            raise refusal_of(self._refusals[id])
+        error = self._refusals.get(id) or self._cluster.problem
+        if error is not None and not is_outage(error):
+            raise refusal_of(error)
 
     def session_lost(self, reason: str) -> asyncio.Future[None]:
         """Register everything again; the SDK closes the old session once the result is done."""
@@ -152,8 +154,20 @@ class Publisher:
             if is_missing and written.definition and written.revision <= self._catalog.revision:
                 written.definition = None
                 self._mark(id)
+        if self._cluster.is_live and not self._has_swept:
+            self._withdraw_leftovers()
         if self._pending:
             self._wakeup.set()
+
+    def _withdraw_leftovers(self) -> None:
+        """Remove the instances that an earlier run deregistered without reaching the cluster."""
+        self._has_swept = True
+        for instance in self._catalog.listed.values():
+            node, _, id = instance.instance.partition(":")
+            is_own = node == instance.metadata.get(NODE) == self._settings.node
+            if is_own and id not in self._registry.services and id not in self._written:
+                self._written[id] = _Written(instance.service, {instance.session})
+                self._mark(id)
 
     def _instance(self, id: str) -> str:
         return f"{self._settings.node}:{id}"
@@ -209,12 +223,14 @@ class Publisher:
         if key in self._catalog.listed:  # It may be attached to the session of the last run.
             written.sessions.add(self._catalog.listed[key].session)
         session = await self._open_session()
-        status, reason = service.status()
+        (status, reason), report = service.status(), service.report()
         if written.definition != definition:
             former = set(written.sessions)
             written.sessions.add(session.id)
+            request = self._request(definition, session.id, status)
+            request.report = report  # Formats before 6 use the status instead.
             try:
-                result = await self._cluster.call(self._request(definition, session.id, status))
+                result = await self._cluster.call(request)
             except CoordinatorError as error:
                 if not is_outage(error):  # A refused registration needs no deregistration.
                     written.sessions = former
@@ -223,7 +239,7 @@ class Publisher:
             written.definition = definition if session is self._session else None
             self._revision = max(self._revision, result.revision)
         change = await self._cluster.call(
-            ServiceSetStatus(namespace, *key, status, reason, session.id)
+            ServiceSetStatus(namespace, *key, status, reason, session.id, report)
         )
         if change.changed:
             self._revision = max(self._revision, change.revision)

@@ -11,7 +11,7 @@ from coordinator.agent.checks import Check
 from coordinator.agent.definitions import CHECKS_MAX, SEVERITY
 from coordinator.agent.errors import Refusal
 from coordinator.agent.store import StoredService
-from coordinator_sdk.protocol.services import MAINTENANCE, PASSING
+from coordinator_sdk.protocol.services import MAINTENANCE, PASSING, StatusReport
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -24,6 +24,10 @@ OWN_REASON: Final = "agent: "
 """The prefix of the reasons that an agent writes, which tells them from an operator's."""
 REASON_CHARACTERS_MAX: Final = 200
 logger = logging.getLogger("coordinator.agent")
+
+
+def _own_reason(text: str) -> str:
+    return OWN_REASON + "".join(c if c.isprintable() else " " for c in text[:REASON_CHARACTERS_MAX])
 
 
 class LocalService:
@@ -40,18 +44,23 @@ class LocalService:
         self.checks: dict[str, Check] = {}
 
     def status(self) -> tuple[str, str]:
-        """Return its status, which is that of its worst check, and the reason."""
+        """Return its status, from its maintenance or its worst check, and the reason."""
+        report = self.report()
+        if report.status == PASSING:
+            return report.check, report.check_reason
+        return report.status, report.reason
+
+    def report(self) -> StatusReport:
+        """Return its maintenance and its worst check apart, since no operator overrules a check."""
+        report = StatusReport(PASSING)
         if self.maintenance is not None:
-            status, reason = MAINTENANCE, self.maintenance
-        else:
-            failing = {id: c.status for id, c in self.checks.items() if c.status != PASSING}
-            if not failing:
-                return PASSING, ""
-            status = max(failing.values(), key=SEVERITY.__getitem__)
+            report.status, report.reason = MAINTENANCE, _own_reason(self.maintenance)
+        failing = {id: check.status for id, check in self.checks.items() if check.status != PASSING}
+        if failing:
+            report.check = max(failing.values(), key=SEVERITY.__getitem__)
             # Outputs are left out: they may differ at every probe, and only changes are written.
-            reason = ", ".join(f"{id} is {status}" for id, status in failing.items())
-        printable = "".join(c if c.isprintable() else " " for c in reason[:REASON_CHARACTERS_MAX])
-        return status, OWN_REASON + printable
+            report.check_reason = _own_reason(", ".join(map(" is ".join, failing.items())))
+        return report
 
     def stored(self) -> StoredService:
         """Return what is kept of it on disk."""
@@ -81,6 +90,8 @@ class Registry:
         for stored in self._store.read_services():
             statuses = stored.statuses if trusts_statuses else {}
             self._install(stored.definition, stored.maintenance, statuses)
+        if not trusts_statuses:
+            self._unsaved.update(self.services)  # Or the next start would trust the old ones.
 
     def service(self, id: str) -> LocalService:
         """Return a service, or raise a `Refusal`."""

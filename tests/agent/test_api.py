@@ -61,6 +61,7 @@ async def test_the_worst_check_is_the_status(agent, client):
 
     agent.register("worst", Checks=[TTL, TTL])
     agent.put("agent/check/pass/service:worst:1")
+    await client.services.set_status("worst", "host1:worst", "passing")
     assert await status() == "critical"
     agent.put("agent/check/update/service:worst:2", {"Status": "warning", "Output": "slow"})
     assert (await status(), agent.passing("worst")) == ("warning", [])
@@ -126,7 +127,7 @@ def test_keys(agent):
     assert b"app/a" not in answer(waiting)
     assert agent.index("kv/app/?recurse") > index
     http.delete("kv/app?recurse")
-    assert http.get("kv/?keys").status_code == 404
+    assert (http.get("kv/app?keys").status_code, agent.get("kv/?keys")) == (404, [])
 
 
 @pytest.mark.parametrize(
@@ -160,6 +161,8 @@ def test_unsupported_requests_are_refused(agent, request_line, status, text):
         ({"Check": {"UDP": "127.0.0.1:1", "Interval": "1s"}}, "UDP"),
         ({"Check": {"TCP": "127.0.0.1:1"}}, "Interval"),
         ({"Connect": {"SidecarService": {}}}, "Connect"),
+        ({"Connect": {"Native": True}}, "Connect"),
+        ({"Proxy": {"DestinationServiceName": "db"}}, "Proxy"),
         ({"EnableTagOverride": True}, "EnableTagOverride"),
         ({"Port": "80"}, "Port"),
         ({"Tags": ["!only the cluster refuses this"]}, "the cluster refuses"),
@@ -223,7 +226,7 @@ def test_grpc_checks(agent):
     def check(request: bytes, context) -> bytes:
         return b"\x08\x01" if request.endswith(b"up") else b"\x08\x02"
 
-    methods = {"Check": grpc.unary_unary_rpc_method_handler(check)}
+    methods: dict = {"Check": grpc.unary_unary_rpc_method_handler(check)}
     handler = grpc.method_handlers_generic_handler("grpc.health.v1.Health", methods)
     with ThreadPoolExecutor(2) as threads:
         service, address = grpc.server(threads, [handler]), f"127.0.0.1:{free_port()}"

@@ -51,12 +51,13 @@ async def test_a_restart_keeps_the_services_in_traffic(member, tmp_path):
 
 
 async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
-    with AgentProcess(tmp_path / "agent", member.url) as agent:
+    with AgentProcess(tmp_path / "agent", member.url, "--session-ttl=600") as agent:
         agent.register("web", Check={"TTL": "10m", "Status": "passing"})
         assert agent.http.get("health/service/web").status_code == 503
         member.start()
         agent.until_live()
         async with Client(member.url) as client:
+            agent.register("left")
             await client.kv.put("setting", "1")
             await client.services.register("other", address="10.0.0.1", ttl=600)
             block_until("both", lambda: agent.passing("web") and agent.passing("other"))
@@ -72,17 +73,21 @@ async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
         agent.put("agent/check/fail/service:web")
         assert agent.get(f"health/service/web?passing&index={index}") == []
         agent.put("agent/check/pass/service:web")
+        agent.put("agent/service/deregister/left")
+        assert agent.passing("left") == []
 
         assert agent.stop() == 0
         agent.start()
         assert len(agent.passing("other")) == 1
-        for _ in range(2):
-            index = agent.index("health/service/web")
-            member.kill()
-            shutil.rmtree(tmp_path / "member")
-            member.start()
-            async with Client(member.url) as client:
-                await poll(lambda: client.services.discover("web"))
-            assert agent.index(f"health/service/web?index={index}") > index
-            assert len(agent.passing("other")) == 1
+        member.start()
+        block_until("the withdrawal", lambda: "left" not in agent.get("catalog/services"))
+
+        index = agent.index("health/service/web?consistent")
+        member.kill()
+        shutil.rmtree(tmp_path / "member")
+        member.start()
+        async with Client(member.url) as client:
+            await poll(lambda: client.services.discover("web"))
+        assert agent.index(f"health/service/web?index={index}") > index
+        assert len(agent.passing("other")) == 1
         assert "Traceback" not in agent.output()

@@ -73,14 +73,15 @@ def test_compose_builds_the_image_once_and_never_pulls_it(repository: Path, file
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="SYSTEMD-ANALYZE IS NOT INSTALLED")
 def test_the_systemd_unit_is_valid_and_hardened(repository: Path, tmp_path: Path) -> None:
     """systemd understands every line of the unit, and finds it well protected."""
-    text = (repository / "deploy/systemd/coordinator.service").read_text()
-    unit = tmp_path / "coordinator.service"
-    # Where the program is, only the machine that installs it knows.
-    unit.write_text(text.replace("/opt/coordinator/bin/coordinator", sys.executable))
-    assert run("systemd-analyze", "verify", unit) == ""
-    threshold = f"--threshold={EXPOSURE_MAX * 10:.0f}"
-    printed = run("systemd-analyze", "security", "--offline=true", threshold, unit)
-    assert "Overall exposure level" in printed
+    for name in ("coordinator.service", "coordinator-agent.service"):
+        text = (repository / "deploy/systemd" / name).read_text()
+        unit = tmp_path / name
+        # Where the program is, only the machine that installs it knows.
+        unit.write_text(text.replace("/opt/coordinator/bin/coordinator", sys.executable))
+        assert run("systemd-analyze", "verify", unit) == ""
+        threshold = f"--threshold={EXPOSURE_MAX * 10:.0f}"
+        printed = run("systemd-analyze", "security", "--offline=true", threshold, unit)
+        assert "Overall exposure level" in printed
 
 
 def test_the_systemd_unit_notifies_and_restarts_on_failure(repository: Path) -> None:

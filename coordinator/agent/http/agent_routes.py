@@ -57,7 +57,7 @@ class AgentRoutes:
             Endpoint(
                 "PUT", service + "/maintenance/{id:path}", self._maintain, ("enable", "reason")
             ),
-            Endpoint("GET", service + "/{id}", self._service, ("stale", "consistent")),
+            Endpoint("GET", service + "/{id:path}", self._service, ("stale", "consistent")),
             Endpoint("GET", "agent/services", self._services, read),
             Endpoint("GET", "agent/checks", self._checks, read),
             Endpoint("GET", "agent/self", self._self, read),

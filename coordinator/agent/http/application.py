@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
+from urllib.parse import unquote_to_bytes
 
 import msgspec
 from starlette.requests import ClientDisconnect
@@ -68,6 +69,9 @@ class Application:
 
     def _find(self, query: Query) -> Endpoint:
         path, methods = query.scope["path"], []
+        # Decoding replaces invalid bytes, so different keys would otherwise become the same one.
+        if "\ufffd" in path and path.encode() != unquote_to_bytes(query.scope["raw_path"]):
+            raise Refusal("the path is not valid UTF-8")
         for pattern, endpoint in self._routes:
             if match := pattern.fullmatch(path):
                 if endpoint.method == query.method:

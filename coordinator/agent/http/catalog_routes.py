@@ -79,7 +79,7 @@ class CatalogRoutes:
         return IndexedAnswer(body, catalog.index_of(topic), self._cluster.age)
 
     def _instances(self, name: str | None, tags: frozenset[str] = frozenset()) -> list[Instance]:
-        instances = self._catalog.instances(name)
+        instances = (i for i in self._catalog.instances(name) if not self._render.is_withdrawn(i))
         tagged = (i for i in instances if tags <= {tag.lower() for tag in i.tags})
         return sorted(tagged, key=lambda instance: (node_of(instance), id_of(instance)))
 

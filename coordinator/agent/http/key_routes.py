@@ -52,9 +52,12 @@ class KeyRoutes:
             if index >= copy.index:
                 self._keys.follow(copy)
                 await self._waiters.wait(scope, seconds, query.caller_left)
+                if copy.failure is not None:
+                    raise Refusal(str(copy.failure), copy.failure.status)
                 is_current = await self._update(copy, accepts_copy, consistent)
             age = self._cluster.age if is_current else max(self._cluster.age, 0.001)
-            if not copy.records:
+            lists_root = scope.keys_only and not scope.key  # The root exists even when it is empty.
+            if not copy.records and not lists_root:
                 return IndexedAnswer(b"", copy.index, age, 404)
             if query.has("raw") and not is_prefix:
                 value = copy.records[0].value

@@ -66,6 +66,13 @@ class Renderer:
         self._settings = settings
         self._registry = registry
 
+    def is_withdrawn(self, instance: Instance) -> bool:
+        """Return whether this host has deregistered an instance that the cluster still lists."""
+        if instance.metadata.get(NODE) != self._settings.node:
+            return False
+        local = self._registry.services.get(id_of(instance))
+        return local is None or local.definition.name != instance.service
+
     def own_node(self) -> Json:
         """Describe this host."""
         return self._node(self._settings.node, self._settings.advertise)
@@ -155,7 +162,7 @@ class Renderer:
             listed = _check(f"service:{id}", f"Service '{instance.service}' check", status, reason)
         else:
             listed = _maintenance_check(id, reason.removeprefix(OWN_REASON) or status)
-        if local is None or local.definition.name != instance.service:
+        if local is None:
             checks = [listed]
         else:
             checks = self.local_checks(local)

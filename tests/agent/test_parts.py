@@ -1,0 +1,104 @@
+"""Bounds and rare events that need no cluster."""
+
+import asyncio
+import contextlib
+
+import pytest
+
+from coordinator.agent.catalog import DELETED_MAX, Catalog, topic_of
+from coordinator.agent.definitions import parse_service
+from coordinator.agent.errors import CannotStart, Refusal
+from coordinator.agent.registry import Registry
+from coordinator.agent.store import Store
+from coordinator.agent.waiting import WAITERS_MAX, Waiters
+from coordinator.cli import serve
+from coordinator.cli.server.agent import settings_of
+from coordinator.config import ConfigError
+from coordinator_sdk.protocol.services import Instance
+from tests.support.waiting import until
+
+
+def instance(service: str) -> Instance:
+    return Instance("default", service, "1", 1)
+
+
+async def test_waiting_queries_are_bounded_and_end_with_their_callers():
+    waiters, left = Waiters(), asyncio.Event()
+
+    async def caller_left() -> None:
+        await left.wait()
+
+    waits = asyncio.gather(*(waiters.wait("t", 600, caller_left) for _ in range(WAITERS_MAX)))
+    await until(lambda: len(waiters) == WAITERS_MAX)
+    with pytest.raises(Refusal, match="at most"):
+        await waiters.wait("other", 600, caller_left)
+    left.set()
+    await waits
+    assert len(waiters) == 0
+
+
+async def test_instances_of_an_emptied_cluster_stay_for_a_while():
+    catalog = Catalog(Waiters())
+    catalog.update(7, 100, [instance("back"), instance("gone")])
+    catalog.update(7, 1, [])
+    catalog.update(7, 2, [instance("back")])
+    assert len(catalog.instances()) == 2
+    index = catalog.index_of(topic_of("gone"))
+    catalog.drop_carried()
+    assert catalog.instances() == [instance("back")]
+    assert catalog.index_of(topic_of("gone")) > index > 100
+
+
+async def test_the_index_of_a_forgotten_service_does_not_fall():
+    catalog = Catalog(Waiters())
+    catalog.update(7, 1, [instance(f"s{number}") for number in range(DELETED_MAX + 1)])
+    catalog.update(7, 5, [])
+    assert catalog.index_of(topic_of("s0")) == 5
+
+
+async def test_an_answer_is_encoded_once_for_each_change():
+    catalog, bodies = Catalog(Waiters()), iter((b"first", b"second"))
+    for revision, expected in ((1, b"first"), (2, b"second")):
+        catalog.update(7, revision, [instance("s")] * (revision - 1))
+        for _ in range(3):
+            assert catalog.answer(topic_of("s"), "query", lambda: next(bodies)) == expected
+
+
+async def test_statuses_are_not_trusted_again_after_a_long_stop(tmp_path):
+    with contextlib.closing(Store(str(tmp_path))) as store:
+        first = Registry(store)
+        await first.put(parse_service({"Name": "s", "Check": {"TTL": "1h"}}), None)
+        first.services["s"].checks["service:s"].beat("passing", "")
+        await first.maintain()
+        first.stop()
+        for trusts, expected in ((True, "passing"), (False, "critical"), (True, "critical")):
+            registry = Registry(store)
+            registry.load(trusts_statuses=trusts)
+            await registry.maintain()
+            registry.stop()
+            assert registry.services["s"].status()[0] == expected
+
+
+async def test_a_registration_that_cannot_be_stored_is_refused(tmp_path):
+    with contextlib.closing(Store(str(tmp_path))) as store:
+        (tmp_path / "services").rmdir()
+        registry = Registry(store)
+        with pytest.raises(Refusal, match="can't write"):
+            await registry.put(parse_service({"Name": "s"}), None)
+        assert registry.services == {}
+
+
+def test_a_damaged_registration_stops_the_start(tmp_path):
+    with contextlib.closing(Store(str(tmp_path))) as store:
+        (tmp_path / "services" / "a.json").write_text("{")
+        with pytest.raises(CannotStart, match=r"a\.json"):
+            store.read_services()
+
+
+@pytest.mark.parametrize(
+    "flag", ["--listen=0.0.0.0:1", "--listen=127.0.0.1", "--node=a:b", "--session-ttl=0"]
+)
+def test_invalid_flags_are_refused(flag):
+    arguments = serve.build_parser().parse_args(["agent", "--advertise=127.0.0.1", flag])
+    with pytest.raises(ConfigError, match=flag.partition("=")[0]):
+        settings_of(arguments)
