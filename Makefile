@@ -102,7 +102,7 @@ pythons: ## Install each supported Python version, for the slow tests and `make 
 	@sh tools/pythons.sh .data/pythons
 
 .PHONY: compat-applications
-compat-applications: ## Install programs made for etcd, for `make compat`, 1.9 GB: NAMES="node tooz"
+compat-applications: ## Install programs made for etcd (1.9 GB) or Consul, for `make compat`: NAMES="node consul"
 	@sh tools/compat_applications.sh .data/compat-clients $(NAMES)
 
 .PHONY: compat-upstream
@@ -155,7 +155,7 @@ ci: ## What the build server runs
 	@exec .ci/run
 
 .PHONY: test-nightly
-test-nightly: ## What takes too long for `make ci`: PARTS="simulator mutations fuzzing drills programs coverage"
+test-nightly: ## What takes too long for `make ci`: PARTS="simulator mutations fuzzing drills programs agent coverage"
 	@exec .ci/nightly $(PARTS)
 
 # ---------------------------------------------------------------- measuring and hunting

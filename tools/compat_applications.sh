@@ -1,6 +1,7 @@
 #!/bin/sh
-# Gets programs that others made for etcd, for `make compat`: none is installed, so none starts by itself.
-#   compat_applications.sh FOLDER [NAME...]     all of them, 1.9 GB, or those that are named
+# Fetches programs made for etcd or Consul, for `make compat`. They go into FOLDER, so none starts by itself.
+#   compat_applications.sh FOLDER [NAME...]     those made for etcd, 1.9 GB, or those that are named
+# The agent's tests need: consul consul-node consul-python prometheus-consul traefik
 # A program that can't be fetched is reported, and the exit status is 1.
 set -eu
 
@@ -54,11 +55,16 @@ from_npm() {
 mkdir -p "$folder"
 for name in $names; do
     case $name in
+    consul) make_one consul from_conda_forge consul=1.7.3 ;;
+    consul-node) make_one consul-node from_npm consul@2.0.1 ;;
+    consul-python) make_one consul-python from_pypi py-consul==1.8.0 ;;
     dynamo) make_one dynamo from_pypi ai-dynamo-runtime==1.6.1 ;;
     kubernetes) make_one kubernetes from_conda_forge kubernetes-server ;;
     mooncake) make_one mooncake with_verbs mooncake-transfer-engine-non-cuda==0.3.13.post1 ;;
     node) make_one node from_npm etcd3@1.1.2 ;;
     patroni) make_one patroni from_pypi "patroni[etcd3]==4.1.5" psycopg2-binary ;;
+    # Debian's build, which compat_clients.sh puts into FOLDER/prometheus, has no consul_sd_configs.
+    prometheus-consul) make_one prometheus-consul from_conda_forge prometheus ;;
     rabbitmq) make_one rabbitmq from_conda_forge rabbitmq-server ;;
     seaweedfs) make_one seaweedfs from_conda_forge seaweedfs ;;
     tooz) make_one tooz from_pypi 'tooz[etcd3gw,ipc,memcached,redis]==9.1.0' pytest ddt fixtures testtools ;;

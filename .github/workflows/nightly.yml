@@ -20,6 +20,7 @@ jobs:
           - test-nightly PARTS=fuzzing
           - test-nightly PARTS=drills
           - test-nightly PARTS=programs
+          - test-nightly PARTS=agent
           - test-nightly PARTS=coverage
     runs-on: ubuntu-latest
     timeout-minutes: 120

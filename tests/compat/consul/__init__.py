@@ -1,0 +1,1 @@
+"""The agent with programs made for Consul, and compared with a real Consul."""
