@@ -529,6 +529,27 @@ def test_a_full_namespace_does_not_shrink_the_dead_letters_of_a_group(billing: B
     assert reject(billing, "early", [900]) == (20, 1, 0)
 
 
+def test_a_group_keeps_its_room_while_its_dead_letters_are_replaced(billing: Billing) -> None:
+    """The space that a smaller letter leaves is kept for a larger one."""
+    billing.quota_bytes = 1 << 22
+    reject(billing, "early", [1000] * 20)
+    for name in "abcdef":
+        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE])
+    assert reject(billing, "early", [900, 1090] * 20) == (20, 40, 0)
+
+
+def test_a_stopped_group_can_use_the_room_of_a_letter_that_it_drops(billing: Billing) -> None:
+    """This holds even while other groups fill the namespace."""
+    billing.quota_bytes = 1 << 22
+    reject(billing, GROUP, [1000] * 20, hold=True)
+    for name in "abcdef":
+        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE])
+    assert reject(billing, GROUP, [900]) == (20, 0, 1)
+    oldest, *_ = next(records.dead_list(billing, NS, GROUP, ""))
+    billing.apply(DeadLetterDrop(NS, GROUP, [oldest.id]))
+    assert (billing.group.dead, billing.group.overflow) == (20, 0)
+
+
 def test_a_holding_group_stops_when_its_dead_letters_are_full(billing: Billing) -> None:
     """The failed message stays held, and the group continues once there is room for it."""
     billing.quota_bytes = 25_000 * DEAD_QUOTA_SHARE

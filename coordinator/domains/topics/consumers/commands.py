@@ -395,8 +395,10 @@ def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResu
         group.txn.delete(stored.key)
         group.record.dead_bytes -= records.decode_dead(stored.value).size
     group.record.dead -= len(letters)
-    if letters and group.record.overflow:
-        group.bury_overflow()
+    if letters:
+        if group.record.overflow:
+            group.bury_overflow()
+        group.record.dead_room = group.record.dead_bytes
     group.save()
     revision = group.txn.revision if letters else group.txn.revision - 1
     return DeadLetterResult(revision, len(letters), group.record.dead)

@@ -71,7 +71,7 @@ class OpenGroup:
         self.txn, self.namespace, self.name = txn, namespace, name
         self.record: ConsumerGroupRecord = record
         self._stored = b"" if stored is None else stored.value
-        self._saved_dead_bytes = record.dead_bytes
+        self._saved_dead_bytes = record.dead_room
         self.is_current = txn.format >= records.ORDERED_FORMAT
         """Whether the behaviour of format 6 applies."""
         self.has_more = False
@@ -89,7 +89,7 @@ class OpenGroup:
             delay_ms, items = self._backing_off.popitem()
             self.redeliver(items, delay_ms)
         del self.record.gaps[:-GAPS_MAX]
-        self.save_dead_bytes(self.record.dead_bytes)
+        self.save_dead_bytes(self.record.dead_room)
         value = records.encode_group(self.record)
         if value == self._stored:
             return False
@@ -425,6 +425,7 @@ class OpenGroup:
             txn.put(self.new_key("dead"), records.encode(dead))
             record.dead += 1
             record.dead_bytes += size
+            record.dead_room = max(record.dead_room, record.dead_bytes)
         else:
             self._report_dropped(item)
         self.settle([item])
@@ -437,7 +438,7 @@ class OpenGroup:
         share = RESERVE_DEAD_QUOTA_SHARE if is_small else NAMESPACE_DEAD_QUOTA_SHARE
         left_by_others = quota // share - self._dead_bytes_of_others()
         # Other groups can keep this one from growing, but never take the room that it has.
-        bytes_max = min(quota // DEAD_QUOTA_SHARE, max(left_by_others, self.record.dead_bytes))
+        bytes_max = min(quota // DEAD_QUOTA_SHARE, max(left_by_others, self.record.dead_room))
         return not letters or (letters < DEAD_MAX and total_bytes <= bytes_max)
 
     def _make_room(self, size: int) -> bool:

@@ -22,7 +22,7 @@
 ``(ns, topics, held, name, topic, sequence)``    marks an unsettled message, if the group
                                                  holds retention
 ``(ns, topics, holders, "")``                    the groups that hold retention, and their patterns
-``(ns, topics, dead_bytes, "")``                 the size of the dead letters of all groups
+``(ns, topics, dead_bytes, "")``                 the sum of ``dead_room`` of all groups
 ``(ns, topics, within, name, token)``            key of the timer of a batch; no record
 ===============================================  ===================================================
 
@@ -134,6 +134,8 @@ class ConsumerGroupRecord(Struct, array_like=True):
         missed: Number of messages that were removed before they were handled.
         gaps: The latest of those dropped and missed messages that no consumer has been told of.
         alone: Session and token of each batch that is tried alone.
+        dead_room: What its dead letters count in the namespace's share: the highest
+            ``dead_bytes`` since letters were last replayed or dropped on request.
     """
 
     pattern: str
@@ -162,6 +164,7 @@ class ConsumerGroupRecord(Struct, array_like=True):
     missed: int = 0
     gaps: list[TopicGap] = []
     alone: list[tuple[int, int]] = []
+    dead_room: int = 0
 
 
 class Item(Struct, array_like=True, gc=False, omit_defaults=True):
