@@ -14,6 +14,7 @@ from coordinator.config import Config
 from coordinator.domains import DOMAINS
 from coordinator.domains.latches.commands import OPENING_KEPT_MS
 from coordinator.domains.topics.message_ids import IDS_MAX
+from coordinator.engines.shared.links import SILENT_MS
 from coordinator.node.faults.comparison import BUSY_MS
 from coordinator.node.housekeeping import STEADY_MS
 from coordinator.state.machine import clock, requests
@@ -89,6 +90,7 @@ def figures() -> dict[int, list[str]]:
         47: [f"{OPENING_KEPT_MS // 1000} s"],
         50: [f"{SPENDING_SECONDS:g} s"],
         53: [f"{IDS_MAX:,}"],
+        54: [f"{SILENT_MS // 1000} s"],
     }
 
 
