@@ -6,6 +6,7 @@ The batches are large enough to reach `deferred.WRITES_PER_ENTRY`, which the sim
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -127,6 +128,7 @@ class Trial:
                     on_return(machine, stored)
 
     def disturb(self) -> None:
+        steps: list[Callable[[], object]]
         steps = [self.publish, self.take, self.delete_topic, self.shorten_retention] * 3
         self.chance.choice([*steps, self.add_pattern, self.start_again, self.restore])()
 

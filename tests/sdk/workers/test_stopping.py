@@ -389,7 +389,7 @@ async def test_a_closing_client_starts_only_the_jobs_of_its_handlers(
     new_client: NewClient, caller: Client, moment: str
 ) -> None:
     """Another call leaves the job to other processes, even if it was made just before the stop."""
-    begun, may_end, runs = asyncio.Event(), asyncio.Event(), []
+    begun, may_end, runs = asyncio.Event(), asyncio.Event(), list[object]()
 
     async def work() -> str:
         runs.append(None)
