@@ -27,7 +27,7 @@ from ._connection.client_stream import CREDIT_ITEMS, ClientStream
 from ._connection.clock import now
 from ._parts.part import ClientPart
 from ._streaming.reader import Reader
-from ._workers.busy_session import BusySession
+from ._topics.busy_session import BusySession
 from ._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from ._workers.worker import Worker, grace_after
 from .errors import (
