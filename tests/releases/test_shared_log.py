@@ -34,8 +34,9 @@ async def test_replicas_of_two_releases_share_a_log(
             before = contents(one.url, release)
             check(release, before, contents(other.url, release))
             fill(release, other, 60, 120)
-            before = contents(other.url, release)
-            check(release, before, contents(one.url, release))
+            # The release's answers come first, because today's may have additional fields.
+            before = contents(one.url, release)
+            check(release, before, contents(other.url, release))
             for replica, take in ((other, release.take), (one, today), (other, today)):
                 assert replica.status()["format"] == release.format
                 replica.kill()
