@@ -130,7 +130,11 @@ async def put_back(server: LocalPostgres) -> AsyncIterator[None]:
     yield
     await administer(
         server,
+        "BEGIN",
+        # Without the lock, a concurrent append would survive behind a hole that no restore leaves.
+        "LOCK TABLE coordinator.log",
         "DELETE FROM coordinator.log WHERE position > (SELECT max(position) FROM former)",
+        "COMMIT",
         "DROP TABLE former",
     )
 

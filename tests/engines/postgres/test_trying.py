@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import signal
 import subprocess
 import sys
@@ -41,8 +40,7 @@ def test_a_server_lives_as_long_as_a_command(folder: Path) -> None:
     """The command finds the server, its exit status is passed on, and the data stays."""
     programs()
     for number in (1, 2):
-        status, line = run(folder / "data", KEEP)
-        assert (status, json.loads(line)) == (0, number)
+        assert run(folder / "data", KEEP) == (0, str(number))
     assert run(folder / "data", "import sys; sys.exit('no')") == (1, "no")
     assert not (folder / "data/data/postmaster.pid").exists()
 
