@@ -780,6 +780,7 @@ class Registration:
         """Change the instance while it runs; whatever is omitted stays as it is.
 
         The changes outlast a lost session. While the instance is registering again, this waits.
+        It has no effect while another process has taken over the id.
 
         Args:
             tags: Its new tags.

@@ -158,8 +158,8 @@ class Registration(WarnsIfUnused):
         self._sent_revision = 0
         self._resend_task: asyncio.Task[None] | None = None
         self._imposed: tuple[str, str] | None = None
-        """An operator's drain and its reason in a cluster before format 6, which does not protect
-        it from this process's reports."""
+        """A drain that an operator set before format 6, and its reason. The cluster stores it as
+        the process's status, even after an upgrade, so this process has to repeat it."""
 
     @property
     def service(self) -> str:
@@ -235,6 +235,7 @@ class Registration(WarnsIfUnused):
         """Change the instance while it runs; whatever is omitted stays as it is.
 
         The changes outlast a lost session. While the instance is registering again, this waits.
+        It has no effect while another process has taken over the id.
 
         Args:
             tags: Its new tags.
@@ -275,6 +276,7 @@ class Registration(WarnsIfUnused):
             except (NotApplied, TypeError):
                 self._body = replace(before, status=self._body.status)
                 raise
+        await self._send_report_if_changed()
 
     def _check_registered(self) -> None:
         if self.state in (NEW, DEREGISTERED, REMOVED) or self._session is None:
@@ -297,15 +299,22 @@ class Registration(WarnsIfUnused):
         """Return the status and reason for a cluster before format 6, which ignores reports."""
         return self._imposed or _combined(report)
 
+    def _with_imposed_drain(self, report: StatusReport) -> StatusReport:
+        """Return the report to send, which must not end a drain from before format 6."""
+        if self._imposed is None:
+            return report
+        return replace(report, status=self._imposed[0], reason=self._imposed[1])
+
     async def _send_report(self) -> ServiceResult:
         """Send the current report if the instance is registered; the caller holds `_sending`."""
         session, report = self._session, self._own_report()
         if self.state == REGISTERED and session is not None:
             status, reason = self._single_status(report)
+            outgoing = self._with_imposed_drain(report)
             self._sent = None
             try:
                 result = await self._link.call(
-                    ServiceSetStatus(*self._instance_key, status, reason, session.id, report)
+                    ServiceSetStatus(*self._instance_key, status, reason, session.id, outgoing)
                 )
             except NotHeld as error:
                 if self.state == REGISTERED and self._session is session:
@@ -527,7 +536,7 @@ class Registration(WarnsIfUnused):
                 body,
                 status=CRITICAL if self._awaits_probe else status,
                 renews=renews,
-                report=replace(report, awaits_probe=self._awaits_probe),
+                report=replace(self._with_imposed_drain(report), awaits_probe=self._awaits_probe),
                 incarnation=self._incarnation,
             )
             try:
@@ -603,16 +612,27 @@ class Registration(WarnsIfUnused):
     def _follow_status(self, instance: Instance) -> None:
         """Take note of what an operator has done to the status."""
         sources, report = instance.sources, self._own_report()
-        listed, own = (instance.status, instance.status_reason), _combined(report)
+        status, reason = instance.status, instance.status_reason
+        if sources is not None:
+            status, reason = sources.process, sources.process_reason
+        if self._imposed is not None and status == DRAINING and reason in ("", self._imposed[1]):
+            return  # Before format 6, a registration erases the reason until the next report.
         self._imposed = None
-        if sources is None and instance.status == DRAINING and listed != own:
-            self._imposed = listed if self._sent == report else None
-        elif self._sent != report:  # The next report replaces what is listed.
+        if self._sent != report:  # The next report replaces what is listed.
             return
-        elif sources is not None:  # An operator may have overruled the process.
-            self._body.status, self._status_reason = sources.process, sources.process_reason
+        own_reasons = "", report.reason
+        if sources is not None and sources.check:  # An operator may have overruled the process.
+            self._body.status, self._status_reason = status, reason
             self._sent = self._own_report()
-        elif instance.status == PASSING and report.check != PASSING:
+        elif status == DRAINING and (report.status != DRAINING or reason not in own_reasons):
+            self._imposed = status, reason
+        elif sources is not None:
+            # These sources stem from a status before format 6, which mixed process and checks.
+            if instance.status == PASSING:
+                self._body.status, self._status_reason = status, reason
+            self._sent = None
+            self._resend_soon()
+        elif status == PASSING and report.check != PASSING:
             self._sent = None  # Before format 6, the end of maintenance erases the check's result.
             self._resend_soon()
 
