@@ -158,7 +158,7 @@ class Picker:
             pool = pool or [
                 instance for instance in self._serving if instance.instance not in tried
             ]
-            chosen = self._choose(self._preferred(pool))
+            chosen = self._choose(self._preferred(self._without_silent(pool)))
             if chosen is None:
                 raise NoInstance(self._why_none(tried), service=self._service)
             load = self._loads.setdefault(chosen.instance, _Load(chosen.session))
@@ -187,6 +187,27 @@ class Picker:
             if not local or not all(map(self._is_failing, remote)):
                 return remote
         return local
+
+    def _without_silent(self, pool: list[Instance]) -> list[Instance]:
+        """Pass over silent instances while others remain to be tried.
+
+        Cancellations eject an instance only once another one responds. That needs a call to
+        another one, which the zone or the weights might otherwise never allow.
+        """
+        others = [instance for instance in pool if not self._is_silent(instance)]
+        if len(others) == len(pool):
+            return pool
+        return [instance for instance in others if not self._is_failing(instance)] or pool
+
+    def _is_silent(self, instance: Instance) -> bool:
+        """Whether its calls keep being abandoned, and no instance has responded since."""
+        load = self._loads.get(instance.instance)
+        return (
+            load is not None
+            and load.errors >= ERRORS_MAX
+            and load.failing_since > self._succeeded_at
+            and load.abandoned_at + EJECT_SECONDS > self._now()
+        )
 
     def _is_failing(self, instance: Instance) -> bool:
         load = self._loads.get(instance.instance)
@@ -278,8 +299,8 @@ class Picker:
         """
         with self._lock:
             load.calls -= 1
-            at, average = self._now(), self._response_seconds
-            if average is None or waiting_since < max(load.succeeded_at, load.abandoned_at):
+            at, average = self._now(), self._response_seconds or 0.0
+            if waiting_since < max(load.succeeded_at, load.abandoned_at):
                 return
             if at - waiting_since >= max(_OVERDUE_FACTOR * average, _OVERDUE_SECONDS_MIN):
                 load.abandoned_at = at

@@ -218,3 +218,31 @@ def test_calls_can_be_limited_to_tags_and_a_version() -> None:
         world.picker.pick(["a"])
     with pytest.raises(InvalidRequest, match="tags: expected a list"):
         World(tags="gpu")
+
+
+@pytest.mark.parametrize("has_responded", [False, True])
+@pytest.mark.parametrize("weights", [[1], [99, 1], [1, 1, 1]])
+def test_a_hung_zone_is_left(weights: list[int], has_responded: bool) -> None:
+    """Cancellations move calls out of a zone, although no call has shown that another responds."""
+    local = (instance(f"eu{n}", zone="eu", weight=weight) for n, weight in enumerate(weights))
+    world = World(*local, instance("far", zone="us"), zone="eu")
+    if has_responded:
+        world.succeed("eu0", 0.01)
+    timeouts = 0
+    for _ in range(100):
+        with suppress(asyncio.CancelledError), world.picker.pick() as chosen:
+            world.at += 0.01 if chosen.zone == "us" else 0.2
+            if chosen.zone == "eu":
+                timeouts += 1
+                raise asyncio.CancelledError
+    assert timeouts == 6 * len(weights)
+
+
+def test_other_zones_are_tried_again_while_all_hang() -> None:
+    """If no zone responds, calls stay in the local one, but still find a zone that recovers."""
+    world = World(instance("a", zone="eu"), instance("b", zone="us"), zone="eu")
+    for name in "aaaaabbbbb":
+        world.cancel(name, 1)
+    assert world.picker.pick().instance.instance == "a"
+    world.cancel("a", 30)
+    assert world.picker.pick().instance.instance == "b"

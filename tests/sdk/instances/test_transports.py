@@ -352,6 +352,26 @@ async def test_requests_follow_the_weights(concurrency: int) -> None:
     assert 50 <= hosts.count("canary") <= 200
 
 
+def test_synchronous_requests_follow_the_weights() -> None:
+    """The synchronous transport keeps the weights while 16 responses are open at a time."""
+    world = World(instance("a", weight=9), instance("b", address="canary", weight=1))
+    hosts: list[str] = []
+
+    def answer(request: httpx.Request) -> httpx.Response:
+        hosts.append(request.url.host)
+        return httpx.Response(200, content=iter([b"body"]))
+
+    with sync.Client("http://127.0.0.1:1", connect_timeout=0) as client:
+        transport: Any = client.services.transport(inner=httpx.MockTransport(answer))
+        transport._pickers["web"] = world.picker
+        request, in_flight = httpx.Request("GET", "http://web/"), []
+        for _ in range(1000):
+            in_flight.append(transport.handle_request(request))
+            if len(in_flight) == 16:
+                in_flight.pop(0).close()
+    assert 70 <= hosts.count("canary") <= 130
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("environment", "trust_env", "expected"),
