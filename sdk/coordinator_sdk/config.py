@@ -37,10 +37,11 @@ from .sessions import Opening
 
 if TYPE_CHECKING:
     import os
-    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 
     from ._config.document import DocumentKeys
     from .protocol.audit import BlameLine
+    from .protocol.kv import Compare, TxnResult
 
 T = TypeVar("T")
 
@@ -364,17 +365,33 @@ class Configuration(ClientPart):
                 writes.append(ops.delete(keys.change))
             compare = [ops.mod_revision(key) == written.get(key, 0) for key in both_keys]
             archive = Archive(keys, result.kvs)
-            copies = archive.add([*await self._unarchived(latest, archive), version])
-            try:
-                outcome = await self._client().kv.txn(compare, [*writes, *copies])
-            except (PermissionDenied, NoSpace, RequestTooLarge) as error:
-                # The archive must not prevent a change that is possible without it.
-                outcome = await self._client().kv.txn(compare, writes)
-                if outcome.succeeded:
-                    _log.warning("config %r was written, but not archived: %s", name, error)
+            copies = archive.alternatives(await self._unarchived(latest, archive), version)
+            outcome = await self._commit(name, compare, writes, copies)
             if outcome.succeeded:
                 version.revision = outcome.revision
                 return version
+
+    async def _commit(
+        self,
+        name: str,
+        compare: Sequence[Compare],
+        writes: Sequence[ops.Op],
+        alternatives: Iterable[Sequence[ops.Op]],
+    ) -> TxnResult:
+        """Write a change with the first alternative for its archive that is accepted, or none."""
+        refusal = None
+        for copies in alternatives:
+            try:
+                outcome = await self._client().kv.txn(compare, [*writes, *copies])
+                break
+            except (PermissionDenied, NoSpace, RequestTooLarge) as error:
+                refusal = error
+        else:
+            # The archive must not prevent a change that is possible without it.
+            outcome = await self._client().kv.txn(compare, writes)
+        if refusal is not None and outcome.succeeded:
+            _log.warning("config %r was written, but its archive is incomplete: %s", name, refusal)
+        return outcome
 
     async def _versions(
         self, name: str, revision: int = 0, *, limit: int = VERSIONS_MAX

@@ -464,6 +464,23 @@ async def test_the_archive_is_bounded_and_deleted_with_its_document(member: Runn
         assert not (await client.kv.range(prefix=key)).kvs
 
 
+@anew
+@pytest.mark.parametrize(("puts", "size"), [(16, 100_000), (1, 600_000)])
+async def test_the_archive_takes_what_fits_into_a_request(
+    member: Running, puts: int, size: int
+) -> None:
+    """If plain puts wrote more than one request can archive, the last valid version is kept."""
+    name, padding = f"backlog-{puts}", "x" * size
+    async with Client(url(member)) as client:
+        for number in range(1, puts + 1):
+            document = json.dumps({"max_items": number, "padding": padding})
+            await client.kv.put(f"config/default/{name}", document)
+        await client.config.put(name, {"max_items": "many", "padding": padding})
+        await client.kv.compact(client.revision)
+        async with client.config.follow(name, Plain) as config:
+            assert config.value == Plain(puts)
+
+
 async def test_a_program_starts_without_the_cluster(
     tmp_path: Path, unused_tcp_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

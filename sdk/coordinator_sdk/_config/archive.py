@@ -18,7 +18,7 @@ from ..protocol.codec import DECODE_ERRORS
 from .document import ConfigVersion
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from ..protocol.kv import KeyValue
     from .document import DocumentKeys
@@ -60,6 +60,19 @@ class Archive:
                 version.name, version.revision = self._name, version.revision or record.mod_revision
                 versions.append(version)
         return sorted(versions, key=lambda version: version.revision, reverse=True)
+
+    def alternatives(
+        self, earlier: Sequence[ConfigVersion], new: ConfigVersion
+    ) -> Iterator[list[ops.Op]]:
+        """Yield ways to archive a new version and ``earlier`` ones, the most complete first."""
+        count = len(earlier)
+        while count:
+            yield self.add([*earlier[-count:], new])
+            count //= 2
+        if earlier:
+            # The replaced version comes first, since the document's own key holds the new one.
+            yield self.add(earlier[-1:])
+        yield self.add([new])
 
     def add(self, versions: Sequence[ConfigVersion]) -> list[ops.Op]:
         """Return the writes that append versions, oldest first, and drop what exceeds a bound."""
