@@ -60,6 +60,12 @@ class Check:
         self._activity = self._start_ttl()
         self._set(status, output)
 
+    def restart_timers(self) -> None:
+        """Begin its TTL and the time until deregistration again, and keep its status."""
+        self.critical_since = self._loop.time()
+        if self.definition.kind == TTL:
+            self.beat(self.status, self.output)
+
     def stop(self) -> None:
         """Stop probing or waiting."""
         self._activity.cancel()

@@ -185,6 +185,10 @@ def _validate(check: CheckDefinition) -> None:
         raise Refusal("Method or Header: a name has characters that HTTP does not allow")
     if not all(value.isprintable() for value in values):
         raise Refusal("Header: a value has control characters")
+    try:
+        check.tls_server_name.encode("idna")
+    except UnicodeError:
+        raise Refusal("TLSServerName: expected a host name") from None
 
 
 def split_target(kind: str, target: str) -> tuple[str, int]:

@@ -100,7 +100,7 @@ class Keys:
             yield copy
         finally:
             copy.users -= 1
-            if not copy.users and not copy.index:
+            if not copy.users and (not copy.index or copy.size > BYTES_MAX):
                 self._drop(copy)
             self._evict()
 
@@ -128,7 +128,7 @@ class Keys:
             Refusal: The blocking queries hold too many keys.
         """
         if copy.follower is None or copy.follower.done():
-            if not self._evict():
+            if copy.size > BYTES_MAX or not self._evict():
                 raise Refusal(
                     f"blocking queries hold at most {COPIES_MAX} keys or prefixes, and "
                     f"{BYTES_MAX >> 20} MiB",
@@ -168,7 +168,10 @@ class Keys:
         if copy.update(client, result.revision, result.kvs):
             self._bytes += copy.size - size
             self._waiters.wake(copy.scope)
-            self._evict()
+            if copy.size <= BYTES_MAX:  # One that can never fit must not displace the others.
+                self._evict()
+            elif not copy.users:
+                self._drop(copy)
 
     async def _follow(self, copy: KeyCopy) -> None:
         key, is_prefix, _ = copy.scope

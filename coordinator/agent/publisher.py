@@ -71,7 +71,7 @@ class Publisher:
         self._pending: dict[str, int] = {}
         """For each service that has to be written, the number of its last change."""
         self._changes = 0
-        self._has_swept = False
+        self._has_swept = self._has_reported_namesake = False
         self._refusals: dict[str, CoordinatorError] = {}
         self._session: Session | None = None
         self._client: Client | None = None
@@ -150,10 +150,19 @@ class Publisher:
             self._client = self._cluster.client
             self._start_over()
         for id, written in self._written.items():
-            is_missing = (written.name, self._instance(id)) not in self._catalog.listed
-            if is_missing and written.definition and written.revision <= self._catalog.revision:
+            if written.definition is None or written.revision > self._catalog.revision:
+                continue
+            listed = self._catalog.listed.get((written.name, self._instance(id)))
+            if listed is None:
                 written.definition = None
                 self._mark(id)
+            elif listed.session not in written.sessions and not self._has_reported_namesake:
+                # Taking it back would make the two agents overwrite each other without end.
+                self._has_reported_namesake = True
+                logger.error(
+                    "another agent has replaced the instance %r: give each agent its own --node",
+                    listed.instance,
+                )
         if self._cluster.is_live and not self._has_swept:
             self._withdraw_leftovers()
         if self._pending:

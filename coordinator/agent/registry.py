@@ -138,7 +138,9 @@ class Registry:
                 if any(check.is_overdue for check in service.checks.values()):
                     await self.remove(id)
                     logger.warning("deregistered %r: a check was critical for too long", id)
-                elif id in self._unsaved:
+            # Saving comes last, because it fails on a full disk, where removals still work.
+            for id, service in self.services.items():
+                if id in self._unsaved:
                     self._unsaved.discard(id)
                     await self._write(id, service.stored())
 
@@ -151,7 +153,8 @@ class Registry:
         try:
             await self._store.write_service(id, service)
         except OSError as error:
-            self._unsaved.add(id)
+            if id in self.services:
+                self._unsaved.add(id)
             raise Refusal(f"the agent can't write to its data directory: {error}", 500) from None
 
     def _stop(self, checks: dict[str, Check]) -> None:

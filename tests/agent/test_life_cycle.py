@@ -1,7 +1,9 @@
 """Restarts of the agent, and outages and replacements of its cluster."""
 
+import re
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -91,3 +93,41 @@ async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
         assert agent.index(f"health/service/web?index={index}") > index
         assert len(agent.passing("other")) == 1
         assert "Traceback" not in agent.output()
+
+
+def test_an_agent_reports_another_with_its_node_name(member, tmp_path):
+    member.start()
+    with (
+        AgentProcess(tmp_path / "first", member.url) as first,
+        AgentProcess(tmp_path / "second", member.url) as second,
+    ):
+        first.until_live()
+        second.until_live()
+        first.register("web", Port=1)
+        block_until("the instance", lambda: first.passing("web"))
+        assert "--node" not in first.output()
+        second.register("web", Port=2)
+        block_until("the report", lambda: "its own --node" in first.output())
+
+
+async def test_the_role_in_the_manual_is_enough(member, tmp_path, monkeypatch):
+    page = (Path(__file__).parents[2] / "docs/howto/agent.md").read_text()
+    paragraph = page.partition("The agent's role needs")[2].partition("\n\n")[0]
+    member.start()
+    async with Client(member.url) as client:
+        await client.auth.add_role("agent")
+        for action in re.findall(r"`(\w+:\w+)`", paragraph):
+            scope = ("default", "web") if action == "service:register" else ()
+            await client.auth.allow("agent", action, *scope)
+        await client.auth.add_user("agent", no_password=True)
+        await client.auth.grant_role("agent", "agent")
+        key = await client.auth.create_key("agent")
+        await client.auth.init("a password for root")
+    monkeypatch.setenv("COORDINATOR_API_KEY", key.secret)
+    with AgentProcess(tmp_path / "agent", member.url) as agent:
+        agent.until_live()
+        agent.register("web")
+        block_until("the instance", lambda: agent.passing("web"))
+        renamed = agent.http.put("agent/service/register", json={"ID": "web", "Name": "other"})
+        assert renamed.status_code == 403
+        assert agent.passing("web") == ["web"]

@@ -2,12 +2,15 @@
 
 import asyncio
 import contextlib
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from coordinator.agent.catalog import DELETED_MAX, Catalog, topic_of
 from coordinator.agent.definitions import parse_service
 from coordinator.agent.errors import CannotStart, Refusal
+from coordinator.agent.http.agent_routes import AgentRoutes
+from coordinator.agent.keys import BYTES_MAX, Keys, Scope
 from coordinator.agent.registry import Registry
 from coordinator.agent.store import Store
 from coordinator.agent.waiting import WAITERS_MAX, Waiters
@@ -86,6 +89,56 @@ async def test_a_registration_that_cannot_be_stored_is_refused(tmp_path):
         with pytest.raises(Refusal, match="can't write"):
             await registry.put(parse_service({"Name": "s"}), None)
         assert registry.services == {}
+
+
+async def test_a_failing_write_does_not_delay_deregistrations(tmp_path, monkeypatch):
+    with contextlib.closing(Store(str(tmp_path))) as store:
+        registry = Registry(store)
+        for name, limit in (("first", "1h"), ("overdue", "1ms")):
+            check = {"TTL": "1h", "DeregisterCriticalServiceAfter": limit}
+            await registry.put(parse_service({"Name": name, "Check": check}), None)
+        registry.services["first"].checks["service:first"].beat("passing", "")
+        await until(lambda: registry.services["overdue"].checks["service:overdue"].is_overdue)
+        monkeypatch.setattr("coordinator.agent.store.write_file", Mock(side_effect=OSError("full")))
+        with pytest.raises(Refusal, match="full"):
+            await registry.maintain()
+        registry.stop()
+        assert list(registry.services) == ["first"]
+
+
+async def test_registering_again_postpones_the_deregistration(tmp_path):
+    body = {"Name": "s", "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "1h"}}
+    query = Mock(document=AsyncMock(return_value=body), flag=Mock(return_value=False))
+    with contextlib.closing(Store(str(tmp_path))) as store:
+        registry = Registry(store)
+        routes = AgentRoutes(Mock(), registry, AsyncMock(), Mock())
+        await routes._register(query)
+        registry.services["s"].checks["service:s"].critical_since -= 7200
+        await routes._register(query)
+        await registry.maintain()
+        registry.stop()
+        assert registry.services["s"].status()[0] == "critical"
+
+
+async def test_a_prefix_that_is_too_large_does_not_displace_other_copies():
+    cluster = Mock(is_live=True)
+    keys, small, large = Keys(cluster, Waiters()), Scope("a", True, False), Scope("b", True, False)
+    for scope, size in ((small, 1), (large, BYTES_MAX)):
+        result = Mock(more=False, revision=1, kvs=[Mock(key=b"k", value=bytes(size))])
+        cluster.client.kv.range = AsyncMock(return_value=result)
+        with keys.using(scope) as copy:
+            await keys.read(copy, consistent=False)
+            if scope is large:
+                with pytest.raises(Refusal, match="at most"):
+                    keys.follow(copy)
+    with keys.using(small) as kept, keys.using(large) as dropped:
+        assert (len(kept.records), len(dropped.records)) == (1, 0)
+
+
+def test_an_invalid_server_name_is_refused():
+    check = {"HTTP": "https://127.0.0.1:1", "Interval": "1s", "TLSServerName": "a..b"}
+    with pytest.raises(Refusal, match="TLSServerName"):
+        parse_service({"Name": "s", "Check": check})
 
 
 def test_a_damaged_registration_stops_the_start(tmp_path):

@@ -90,12 +90,15 @@ class AgentRoutes:
 
     async def _register(self, query: Query) -> Response:
         definition, registry = parse_service(await query.document()), self._registry
-        replaces_checks = query.flag("replace-existing-checks")
+        replaces_checks, given = query.flag("replace-existing-checks"), definition.checks
         async with registry.changing:
             former = registry.services.get(definition.id)
             if former is not None and not replaces_checks:
-                definition = _with_checks(definition, former.definition.checks, definition.checks)
+                definition = _with_checks(definition, former.definition.checks, given)
             await registry.put(definition, former.maintenance if former else None)
+            # A program that has just restarted must not be removed for its predecessor's silence.
+            for check in given:
+                registry.service(definition.id).checks[check.id].restart_timers()
         try:
             await self._publisher.settle(definition.id)
         except Refusal:
@@ -106,6 +109,8 @@ class AgentRoutes:
                         await registry.remove(definition.id)
                     else:
                         await registry.put(former.definition, current.maintenance)
+            if former is not None:  # A change of name has already withdrawn the former instance.
+                await self._settled(definition.id)
             raise
         return Response()
 
