@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from decimal import Decimal
 from typing import Any, Final
 
 import yaml
@@ -60,6 +61,17 @@ class _DocumentLoader(ValueLoader):
                 advice = "write it without underscores for a number"
                 self.warnings.append((line, f"{text} is read as text; {advice}"))
         return text
+
+    def construct_object(self, node: Any, deep: bool = False) -> Any:
+        is_new = node not in self.constructed_objects  # An alias is not reported again.
+        value = super().construct_object(node, deep)
+        if is_new and node.tag in (f"{_TAG}int", f"{_TAG}float"):
+            text, number = node.value, format(Decimal(repr(value)), "f")
+            if text != number:
+                advice = f'write {number}, or "{text}" for text'
+                line = node.start_mark.line + 1
+                self.warnings.append((line, f"{text} is read as the number {number}; {advice}"))
+        return value
 
 
 def load_document(text: str) -> tuple[Any, list[str]]:

@@ -80,9 +80,28 @@ def test_yaml_values_stay_as_typed(tmp_path: Path, capsys: pytest.CaptureFixture
         "on": [True, "yes"],
         "size": "1_000",
     }
-    boolean, grouped = capsys.readouterr().err.splitlines()
+    hexadecimal, exponent, boolean, grouped = capsys.readouterr().err.splitlines()
+    assert "line 2: 0x1F is read as the number 31" in hexadecimal
+    assert "line 2: 1.0e+3 is read as the number 1000.0" in exponent
     assert "line 3: NO is read as the Boolean false" in boolean
     assert "line 5: 1_000 is read as text" in grouped
+
+
+@pytest.mark.parametrize(
+    ("typed", "number"),
+    [("1.10", "1.1"), ("2.", "2.0"), ("+4930123", "4930123"), ("0.10000000000000000001", "0.1")],
+)
+def test_yaml_numbers_that_change_come_with_a_warning(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], typed: str, number: str
+) -> None:
+    """A number that is not stored as typed gets one warning, and following its advice ends it."""
+    file = tmp_path / "a.yaml"
+    file.write_text(
+        f"fine: [{number}, '{typed}', 0.0000001]\nversion: &v {typed}\nagain: *v\n{typed}: key\n"
+    )
+    assert str(read_document(str(file))["version"]) == number
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert f"line 2: {typed} is read as the number {number};" in warning
 
 
 def test_yaml_keys_stay_strings(tmp_path: Path) -> None:
