@@ -176,6 +176,17 @@ class Picker:
             available.sort(key=lambda instance: instance.instance not in preferred)
             return [host_of(instance) for instance in available]
 
+    def _snapshot(self) -> Picker:
+        """Return a new picker over the current instances, without locking, for a forked child."""
+        instances = self._find()
+        return Picker(
+            self._service,
+            lambda: instances,
+            zone=self._zone,
+            tags=list(self._tags),
+            version=self._version,
+        )
+
     def _preferred(self, pool: list[Instance]) -> list[Instance]:
         """Return the instances in the caller's zone, or the others if only those work."""
         if not self._zone:

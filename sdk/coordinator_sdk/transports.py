@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import threading
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
@@ -41,6 +42,13 @@ SERVICES_MAX: Final = 256
 CONNECTION_DROPPED: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
 SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
 """Methods that change nothing, so that a request may be repeated."""
+
+_FIRST_LOOKUP_SECONDS: Final = 1.0
+"""How long a forked child waits for the cluster before it uses its parent's instances."""
+_RETRY_SECONDS: Final = 1.0
+"""The pause between a forked child's attempts to follow a service."""
+
+_log: Final = logging.getLogger("coordinator_sdk")
 
 
 class NowhereToConnect(NoInstance, httpx.ConnectError, code=""):
@@ -261,8 +269,9 @@ class _FollowedServices(Generic[Copy]):
         failed_at, reason = self._failures.get(service, (float("-inf"), ""))
         if failed_at >= asked_at:
             raise _lookup_error(service, reason)
-        cache = cast("Copy", self._client.cache(services=[service], disk=self._disk))
         try:
+            # In a forked child, this connects the child's own client.
+            cache = cast("Copy", self._client.cache(services=[service], disk=self._disk))
             yield cache
         except ClientClosed:
             raise
@@ -338,6 +347,16 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
             await self._caches.popitem()[1].close()
 
 
+class _InheritedService:
+    """The instances that the parent process knew, for a child that can't reach the cluster yet."""
+
+    def __init__(self, picker: Picker) -> None:
+        self.picker = picker
+        self.wait_until: float | None = None
+        """Until when requests wait for the child's own lookup; None until that has begun."""
+        self.ended = threading.Event()
+
+
 class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport):
     """The synchronous counterpart of `ServiceTransport`."""
 
@@ -354,26 +373,36 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
     ) -> None:
         super().__init__(client, zone, disk, tags, version)
         self._given_inner, self._trust_env = inner, trust_env
+        self._inherited: dict[str, _InheritedService] = {}
         self._reset()
 
     def _reset(self) -> None:
         """Start afresh in this process: a forked child must not use its parent's connections."""
-        self._generation = PROCESS.generation
+        known = {service: each.picker for service, each in self._inherited.items()} | self._pickers
+        self._inherited = {
+            service: _InheritedService(picker._snapshot()) for service, picker in known.items()
+        }
+        self._inherited_lock = threading.Lock()
         self._inner = self._given_inner or httpx.HTTPTransport(trust_env=self._trust_env)
         self._uses_proxies = self._trust_env and self._given_inner is None
         self._proxies: httpx.Client | None = None
         self._proxies_lock = threading.Lock()
         self._locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
         self._caches, self._pickers, self._failures = {}, {}, {}
+        self._generation = PROCESS.generation
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request, and retry it at other instances where that is safe."""
         if self._generation != PROCESS.generation:
-            self._reset()
+            with PROCESS.lock_of(self):
+                if self._generation != PROCESS.generation:
+                    self._reset()
         service = request.url.host
         if not is_service(request.url):
             return self._transport_to(request.url).handle_request(request)
-        picker = self._pickers.get(service) or self._follow(service)
+        picker = (
+            self._pickers.get(service) or self._inherited_picker(service) or self._follow(service)
+        )
         with _Attempts(picker, request) as attempts:
             while True:
                 target = attempts.next()
@@ -390,6 +419,48 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
                 self._uses_proxies = self._proxies is not None
             return self._inner if self._proxies is None else self._proxies._transport_for_url(url)
 
+    def _inherited_picker(self, service: str) -> Picker | None:
+        """Return the parent's instances, unless a forked child's own lookup ends in time."""
+        with self._inherited_lock:
+            inherited = self._inherited.get(service)
+            if inherited is None:
+                return None
+            if inherited.wait_until is None:
+                threading.Thread(
+                    target=self._resume,
+                    args=(service, inherited),
+                    name="coordinator-transport",
+                    daemon=True,
+                ).start()
+                inherited.wait_until = now() + _FIRST_LOOKUP_SECONDS
+        has_ended = inherited.ended.wait(max(0.0, inherited.wait_until - now()))
+        return None if has_ended else inherited.picker
+
+    def _resume(self, service: str, inherited: _InheritedService) -> None:
+        """Follow a service in a forked child, retrying while the cluster is unreachable."""
+        has_warned = False
+        try:
+            while not inherited.ended.is_set():
+                try:
+                    self._follow(service)
+                except CoordinatorError as error:
+                    cause = error.__cause__
+                    if not (isinstance(cause, CoordinatorError) and cause.retryable):
+                        return  # The next request looks the service up itself, and reports why.
+                    if not has_warned:
+                        _log.warning("using the instances of the parent process: %s", error)
+                    has_warned = True
+                    inherited.ended.wait(_RETRY_SECONDS)
+                else:
+                    if inherited.ended.is_set():  # The transport was closed meanwhile.
+                        self._pickers.pop(service, None)
+                        if (cache := self._caches.pop(service, None)) is not None:
+                            cache.close()
+                    return
+        finally:
+            self._inherited.pop(service, None)
+            inherited.ended.set()
+
     def _follow(self, service: str) -> Picker:
         asked_at = now()
         with self._locks[service]:
@@ -402,6 +473,10 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
 
     def close(self) -> None:
         """Close the connections, and stop following services."""
+        if self._generation == PROCESS.generation:
+            for inherited in list(self._inherited.values()):
+                inherited.ended.set()
+        self._inherited = {}
         self._inner.close()
         proxies, self._proxies = self._proxies, None
         if proxies is not None:
