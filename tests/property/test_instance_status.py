@@ -237,3 +237,25 @@ async def test_a_check_is_not_mistaken_for_the_process_after_an_upgrade() -> Non
     await process._on_check_result("")
     await settled(world)
     assert process.status == "passing"
+
+
+def test_a_permanent_instance_keeps_its_probe_result_when_it_is_registered_again() -> None:
+    """Repeating a deployment script causes no outage; a new address waits for its first probe."""
+    world = World()
+
+    def register(port: int) -> Instance:
+        request = ServiceRegister(*NAMES[:2], 0, NAMES[2], port=port, status="critical")
+        request.probe, request.permanent = Probe("tcp"), True
+        world.machine.apply(request)
+        listed = world.listed()
+        assert listed is not None
+        return listed
+
+    waiting = register(80)
+    assert waiting.status == "critical"
+    assert register(80) == waiting
+    world.machine.apply(ServiceProbed(*NAMES, waiting.revision, ""))
+    healthy = world.listed()
+    assert register(80) == healthy
+    assert register(80).status == "passing"
+    assert register(81).status == "critical"

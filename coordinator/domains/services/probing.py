@@ -180,7 +180,11 @@ class Prober:
             reason = f"{type(error).__name__}: {error}"[:REASON_CHARACTERS]
         if self._failures.get(key) is not failures:  # Leadership has changed meanwhile.
             return
-        target = instance.address, instance.port, probe, options
+        target = _target(instance, options)
+        # A result applies to one revision, so an update of tags or weight would discard it.
+        latest = self._read(key)
+        if latest and latest[0].lease == record.lease and _target(*latest[1:]) == target:
+            record, instance, _ = latest
         if failures.target != target:
             failures.target, failures.count, failures.successes = target, 0, 0
         failures.count = failures.count + 1 if reason else 0
@@ -194,6 +198,11 @@ class Prober:
         elif hangs:  # Retry at once, to detect a hang as quickly as a refused connection.
             next_ms = replica.now_ms
         heappush(self._lanes[hangs].due, (next_ms, key))
+
+
+def _target(instance: Instance, options: ProbeOptions) -> object:
+    """Return everything that determines how an instance is probed."""
+    return instance.address, instance.port, instance.probe, options
 
 
 def _next_ms(key: bytes, instance: Instance, now_ms: int) -> int:

@@ -91,7 +91,10 @@ def registered_sources(
         if is_same_probe:
             sources.probe, sources.probe_reason = before.probe, before.probe_reason
         if command.report is None and sources.process == CRITICAL:
-            sources.process, sources.probe = PASSING, CRITICAL  # It waits for its first probe.
+            sources.process = PASSING
+            # It waits for its first probe, unless a permanent instance is only declared again.
+            if not (is_same_probe and command.permanent and earlier and not earlier.session):
+                sources.probe = CRITICAL
         elif (
             command.report
             and command.report.awaits_probe
