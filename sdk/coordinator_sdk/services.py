@@ -12,6 +12,7 @@ from ._instances.registration import Registration, warn_of_wildcard
 from ._parts.pages import fetch_all_pages
 from ._streaming.reader import Reader
 from ._streaming.streams import InstancesStream
+from .errors import InvalidRequest, UpgradeNeeded
 from .protocol.services import (
     PASSING,
     STATUSES,
@@ -178,8 +179,8 @@ class Services(Listing[ServiceSummary]):
             probe: A health check that the cluster runs; see `register`.
 
         Raises:
-            InvalidRequest: An argument is invalid, or the member is of an older release.
-            UpgradeNeeded: Other members are of an older release.
+            InvalidRequest: An argument is invalid.
+            UpgradeNeeded: A member runs an older release.
         """
         body = ServiceRegister(
             namespace=self._namespace,
@@ -201,7 +202,16 @@ class Services(Listing[ServiceSummary]):
 
             body.probe, body.probe_options = request_of(probe), _options_of(probe)
         warn_of_wildcard(service, address)
-        return await self._link.call(body)
+        try:
+            return await self._link.call(body)
+        except InvalidRequest as error:
+            if error.details.get("field") != "session":
+                raise
+            # An older member ignores `permanent`, and so it misses the session.
+            members = [] if self._link.hello is None else [self._link.hello.member_name]
+            raise UpgradeNeeded(
+                "permanent instances need cluster format 6; upgrade all members", members=members
+            ) from error
 
     async def deregister(self, service: str, instance: str) -> ServiceResult:
         """Remove any instance, as an operator; ``changed`` is false if there was none.

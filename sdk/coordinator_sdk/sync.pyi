@@ -2166,8 +2166,8 @@ class Services:
             probe: A health check that the cluster runs; see `register`.
 
         Raises:
-            InvalidRequest: An argument is invalid, or the member is of an older release.
-            UpgradeNeeded: Other members are of an older release.
+            InvalidRequest: An argument is invalid.
+            UpgradeNeeded: A member runs an older release.
         """
     def set_status(
         self, service: str, instance: str, status: str, reason: str = ""

@@ -13,10 +13,17 @@ from coordinator.cli import output
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import seconds
 from coordinator.state.permissions.rights import Rights
-from coordinator_sdk.errors import NotFound, NotHeld, PermissionDenied
+from coordinator_sdk.errors import NotFound, NotHeld, PermissionDenied, UpgradeNeeded
 from coordinator_sdk.protocol.auth import ROOT
 from coordinator_sdk.protocol.schedules import RUNNING
-from coordinator_sdk.protocol.services import CRITICAL, DRAINING, PASSING, WARNING, ServiceSetStatus
+from coordinator_sdk.protocol.services import (
+    CRITICAL,
+    DRAINING,
+    PASSING,
+    PROBE_OPTIONS,
+    WARNING,
+    ServiceSetStatus,
+)
 from coordinator_sdk.protocol.sessions import HANDLES_REQUESTS
 
 if TYPE_CHECKING:
@@ -164,12 +171,9 @@ def _holds_by_namespace(sessions: Iterable[SessionInfo]) -> dict[str, _Holds]:
 
 def _has_plain_drain(instance: Instance) -> bool:
     """Return whether an instance's drain is an ordinary status, as it is in earlier releases."""
-    sources = instance.sources
-    return sources is None or (
-        not sources.host
-        and instance.status == DRAINING
-        and instance.status_reason.startswith(REASON)
-    )
+    if instance.sources is not None and instance.sources.host:
+        return False
+    return instance.status == DRAINING and instance.status_reason.startswith(REASON)
 
 
 class _Drain:
@@ -234,20 +238,32 @@ class _Drain:
         client = self._client
         for summary in await client.services.list():
             for instance in await client.services.discover(summary.service, statuses=["*"]):
-                if instance.session in self._sessions and self._needs_change(instance):
-                    names = instance.namespace, instance.service, instance.instance
-                    request = ServiceSetStatus(*names, status, reason)
-                    request.host_drain = not _has_plain_drain(instance)
-                    with suppress(NotFound):
-                        await client._link.call(request)
+                with suppress(NotFound):
+                    is_here = instance.session in self._sessions
+                    if is_here and await self._change_instance(instance, status, reason):
                         self._say(f"instance {instance.instance} of {instance.service}: {status}")
 
-    def _needs_change(self, instance: Instance) -> bool:
-        if instance.sources is not None and not _has_plain_drain(instance):
-            return bool(instance.sources.host) == bool(self._is_undoing)
-        if self._is_undoing:
-            return instance.status == DRAINING and instance.status_reason.startswith(REASON)
-        return instance.status in (PASSING, WARNING, CRITICAL)
+    async def _change_instance(self, instance: Instance, status: str, reason: str) -> bool:
+        """Begin or end the drain of one instance; return whether it needed a change."""
+        link, sources = self._client._link, instance.sources
+        names = instance.namespace, instance.service, instance.instance
+        if _has_plain_drain(instance):
+            if self._is_undoing:
+                await link.call(ServiceSetStatus(*names, status, reason))
+            return bool(self._is_undoing)
+        if bool(sources is not None and sources.host) != bool(self._is_undoing):
+            return False
+        # An instance without sources may date from before an upgrade, so the cluster has to
+        # decide. Members of earlier releases, which lack this feature, would ignore `host_drain`.
+        if sources is not None or (link.hello is not None and PROBE_OPTIONS in link.hello.features):
+            with suppress(UpgradeNeeded):
+                await link.call(ServiceSetStatus(*names, status, reason, host_drain=True))
+                return True
+        # Before format 6 there is a single status, and a drain must not replace maintenance.
+        if instance.status not in (PASSING, WARNING, CRITICAL):
+            return False
+        await link.call(ServiceSetStatus(*names, status, reason))
+        return True
 
     async def _hand_over_locks(self, seconds_left: float) -> list[str]:
         """Ask the holders on the host to leave, each once; return what they still hold."""
