@@ -87,12 +87,12 @@ def imported(source: Source) -> Iterator[tuple[int, str]]:
 
 
 def test_the_server_sees_only_the_contract_of_the_sdk() -> None:
-    """The server imports only the SDK's protocol, errors, files and connecting; its CLI,
-    anything."""
+    """The server imports only the SDK's protocol, errors, files and connecting. The command line
+    and the agent are clients, and may import anything."""
     breaches = [
         f"{source.path}:{line}: {name}"
         for source in sources("coordinator/")
-        if not source.path.startswith("coordinator/cli/")
+        if not source.path.startswith(("coordinator/cli/", "coordinator/agent/"))
         for line, name in imported(source)
         if f"{name}.".startswith("coordinator_sdk.")
         and not f"{name}.".startswith(tuple(f"{allowed}." for allowed in CONTRACT))
