@@ -27,6 +27,8 @@ BEGUN, ACKNOWLEDGED = "begun", "acknowledged"
 TTL = 5.0
 ACK_WITHIN = 5.0
 TRIES = 1000
+BACKOFF = 0.01
+"""Handlers fail so often here that with the default, a customer's backlog would never shrink."""
 READERS = 5
 """How many messages of each group a process handles at the same time."""
 WORK_SECONDS = 0.1
@@ -61,7 +63,13 @@ async def handle(client: Client, group: str, note: Callable[[str], None]) -> Non
     """Handle messages of a group for ever, several at the same time."""
     ordered_by = GROUPS[group]
     consumer = client.topics.consume(
-        WORK, group=group, ack_within=ACK_WITHIN, tries=TRIES, ordered_by=ordered_by, ttl=TTL
+        WORK,
+        group=group,
+        ack_within=ACK_WITHIN,
+        tries=TRIES,
+        backoff=BACKOFF,
+        ordered_by=ordered_by,
+        ttl=TTL,
     )
 
     async def read() -> None:
