@@ -27,6 +27,7 @@ from coordinator_sdk._blocking.portal import EXIT_SECONDS
 from coordinator_sdk._connection.calls import LEAVE_SECONDS
 from coordinator_sdk._connection.renewal import MARGIN_SECONDS_MIN, margin
 from coordinator_sdk._grants.limit_batches import SPENDING_SECONDS
+from coordinator_sdk.cache import _RETAIN_SECONDS
 from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX
 from coordinator_sdk.protocol.topics import Retention
 from tests.promises.figures import CLOCKS_DIFFER, EXPIRY_LATE_SECONDS, SHORTEST_TTL
@@ -88,6 +89,7 @@ def figures() -> dict[int, list[str]]:
         38: [f"{EXPIRY_GRACE_SECONDS:g} s"],
         42: [f"{OUTCOME_BYTES_MAX >> 10} KiB"],
         47: [f"{OPENING_KEPT_MS // 1000} s"],
+        48: [f"{_RETAIN_SECONDS:g} s"],
         50: [f"{SPENDING_SECONDS:g} s"],
         53: [f"{IDS_MAX:,}"],
         54: [f"{SILENT_MS // 1000} s"],
