@@ -89,7 +89,7 @@ class _Ledger:
         """For each topic, the revisions of the messages from the cursor on, by sequence."""
         self.retained: set[Message] = set()
         self.early: set[Message] = set()
-        """Published before format 6, which counts no gaps."""
+        """Published before format 6, which counts no gaps, or removed before a pattern matched."""
         self.places: Counter[Message] = Counter()
         self.ready: Counter[str] = Counter()
         self._contents: dict[bytes, list[Message]] = {}
@@ -127,6 +127,9 @@ class _Ledger:
     def _on_message(self, message: Message, stored: KeyValue) -> None:
         if not stored.version:
             self.retained.discard(message)
+            patterns = () if self.group is None else self.group.patterns
+            if not any(model.matches(each.pattern, message[0]) for each in patterns):
+                self.early.add(message)
             return
         self.retained.add(message)
         self.unread[message[0]][message[1]] = stored.mod_revision
