@@ -183,7 +183,7 @@ class Prober:
         target = _target(instance, options)
         # A result applies to one revision, so an update of tags or weight would discard it.
         latest = self._read(key)
-        if latest and latest[0].lease == record.lease and _target(*latest[1:]) == target:
+        if latest and _is_same_registration(latest[0], record) and _target(*latest[1:]) == target:
             record, instance, _ = latest
         if failures.target != target:
             failures.target, failures.count, failures.successes = target, 0, 0
@@ -198,6 +198,10 @@ class Prober:
         elif hangs:  # Retry at once, to detect a hang as quickly as a refused connection.
             next_ms = replica.now_ms
         heappush(self._lanes[hangs].due, (next_ms, key))
+
+
+def _is_same_registration(one: KeyValue, other: KeyValue) -> bool:
+    return (one.create_revision, one.lease) == (other.create_revision, other.lease)
 
 
 def _target(instance: Instance, options: ProbeOptions) -> object:

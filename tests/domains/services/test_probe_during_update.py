@@ -33,3 +33,28 @@ async def test_an_instance_that_is_updated_during_every_probe_becomes_critical()
                     if not await client.services.discover("orders"):
                         return
     pytest.fail("the instance still gets traffic after several failed probes")
+
+
+async def test_a_new_registration_does_not_inherit_the_result_of_its_predecessor() -> None:
+    """A probe that was sent before a deregistration says nothing about the next process."""
+    with (
+        socket.create_server(("127.0.0.1", 0)) as target,
+        running(options=["--probe-networks", "127.0.0.1/32"]) as server,
+    ):
+        target.setblocking(False)
+        address, port = target.getsockname()
+        accept = asyncio.get_running_loop().sock_accept
+        async with Client(server.url) as client:
+
+            async def register():
+                probe = Http(every=3, failures=1)
+                return await client.services.register(
+                    "orders", instance="a", address=address, port=port, probe=probe
+                )
+
+            predecessor = await register()
+            with (await accept(target))[0]:
+                await predecessor.deregister()
+                await register()
+            with (await accept(target))[0]:  # The first probe has failed by now.
+                assert [each.instance for each in await client.services.discover("orders")] == ["a"]
