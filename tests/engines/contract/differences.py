@@ -57,7 +57,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/server/etcd/test_no_leader.py": NO_PEERS,
     "tests/server/etcd/test_kv.py::test_large_requests_have_a_limit": SIZE,
     "tests/sdk/test_config.py::test_the_archive_is_bounded_and_deleted_with_its_document": SIZE,
-    "tests/sdk/test_config.py::test_the_archive_takes_what_fits_into_a_request[1-600000]": SIZE,
+    "tests/sdk/test_config.py::test_the_archive_takes_what_fits_into_a_request": SIZE,
 }
 """By the beginning of a test's id."""
 
