@@ -55,7 +55,6 @@ def pytest_configure(config: pytest.Config) -> None:
 
         shared.use(config.getoption("engine"))
     if config.getoption("markexpr") == "not slow" or config.getoption("forked"):
-        forked.set_aside_little()
         setattr(CoordinatorProcess, "_launch", forked.launch)  # noqa: B010 - a method, for mypy
 
 

@@ -212,18 +212,6 @@ def launch(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) ->
         return Forked("coordinator", args, environment, files, packages=packages)
 
 
-def set_aside_little() -> None:
-    """Have members of this process, and of its forks, set aside 4 MiB for their logs.
-
-    Those of users set aside 64, which costs each of hundreds of members half a second of the disk.
-    """
-    from coordinator.storage.wal import open_log
-
-    defaults = open_log.__kwdefaults__
-    assert defaults is not None
-    defaults["segment_bytes"] = 4 << 20
-
-
 # ---------------------------------------------------------------- in the process that forks
 
 
@@ -307,7 +295,6 @@ def _load_server() -> Callable[[], int]:
     from coordinator.cli import serve
     from coordinator_sdk import testing
 
-    set_aside_little()
     if hasattr(testing, "embedded"):  # Earlier releases have none.
         with testing.embedded():
             pass
