@@ -27,6 +27,8 @@ tested() {
     local options="-p tools.ci_plugin -o junit_family=xunit1 -o cache_dir=$reports/$part-cache"
     options+=" --junitxml=$reports/$part"
     heading "$part"
+    # The plugin replaces this at the end of the session; a process that dies first may exit with 0.
+    echo "the whole session, which left no record" >"$reports/$part.not-run"
     if ! make "$target" ARGS="$arguments $options.xml" "${@:4}" </dev/null; then
         heading "$part: the failed tests once more, alone"
         make "$target" "${@:4}" </dev/null \

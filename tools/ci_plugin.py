@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 LAST_FAILED: Final = "cache/lastfailed"
 """The key under which pytest keeps the tests that ``--last-failed`` selects."""
+ABORTED: Final = "the rest of the session, which was aborted"
+"""Listed like a test without a result: an aborted session may not have collected every test."""
 
 
 class Recorder:
@@ -25,7 +27,8 @@ class Recorder:
 
     def __init__(self) -> None:
         self._collected: set[str] = set()
-        self._finished: set[str] = set()
+        self._has_result: set[str] = set()
+        self._ended: set[str] = set()
         self._failed: set[str] = set()
 
     def pytest_collection_finish(self, session: pytest.Session) -> None:
@@ -38,17 +41,30 @@ class Recorder:
         self._collected.update(ids)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Note a result; a setup or teardown that has passed is none."""
+        """Note a result, and the end of a test: its teardown, or the crash of its worker.
+
+        A test needs both, because a subtest reports a result while its test is still running.
+        """
         if report.when == "call" or not report.passed:
-            self._finished.add(report.nodeid)
+            self._has_result.add(report.nodeid)
+        if report.when not in ("setup", "call"):
+            self._ended.add(report.nodeid)
         if report.failed:
             self._failed.add(report.nodeid)
+
+    def pytest_keyboard_interrupt(self) -> None:
+        """Note an interrupt, or a call of `pytest.exit` with whatever status."""
+        self._collected.add(ABORTED)
+
+    def pytest_internalerror(self) -> None:
+        """Note that pytest or a plugin has failed."""
+        self._collected.add(ABORTED)
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         """Write the tests without a result, and select every failed test for the rerun."""
         config = session.config
-        not_run = "\n".join(sorted(self._collected - self._finished))
+        not_run = "\n".join(sorted(self._collected - (self._has_result & self._ended)))
         Path(config.option.xmlpath).with_suffix(NOT_RUN_SUFFIX).write_text(not_run, "utf-8")
         # xdist may repeat a test that crashed its worker, and pytest then forgets the failure.
         failed = config.cache.get(LAST_FAILED, {}) | dict.fromkeys(self._failed, True)

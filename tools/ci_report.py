@@ -38,10 +38,13 @@ class Summary:
     not_run: list[str] = field(default_factory=list)
     skipped: dict[str, str] = field(default_factory=dict)
 
+    def add_not_run(self, listing: Path) -> None:
+        """Add the tests that a part, or its rerun, has left without a result."""
+        tests = listing.read_text(encoding="utf-8").splitlines()
+        self.not_run += [f"{listing.stem}: {test}" for test in tests]
+
     def add_part(self, report: Path) -> None:
         """Add the report of one part, and that of its rerun if there is one."""
-        not_run = report.with_suffix(NOT_RUN_SUFFIX).read_text(encoding="utf-8")
-        self.not_run += [f"{report.stem}: {test}" for test in not_run.splitlines()]
         rerun_report = report.with_stem(report.stem + RERUN_SUFFIX)
         reruns = _outcomes(rerun_report) if rerun_report.exists() else {}
         for test, (outcome, reason) in _outcomes(report).items():
@@ -79,8 +82,12 @@ def _outcomes(report: Path) -> dict[str, tuple[str, str]]:
 def main(folder: Path) -> int:
     """Print the summary of the reports in a folder, and return the exit status."""
     summary = Summary()
-    for report in sorted(folder.glob("*.xml")):
-        if not report.stem.endswith(RERUN_SUFFIX):
+    # A session that died has a listing but no report.
+    sessions = {path.stem for path in folder.glob("*") if path.suffix in (".xml", NOT_RUN_SUFFIX)}
+    for session in sorted(sessions):
+        summary.add_not_run(folder / (session + NOT_RUN_SUFFIX))
+        report = folder / f"{session}.xml"
+        if report.exists() and not session.endswith(RERUN_SUFFIX):
             summary.add_part(report)
     allowed = tomllib.loads(ALLOWED_SKIPS.read_text(encoding="utf-8"))["skip"]
     problems = [f"failed: {name}" for name in summary.failed]

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tools.ci_plugin import ABORTED
 from tools.ci_report import RERUNS_MAX, main
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -87,15 +88,61 @@ NEVER_RAN = "never ran: quick: test_suite.py::test_after"
 def test_a_disturbed_run_is_summarized(tmp_path, disturbance, status, line):
     """The steps of CI pass only if every test has a result, and always print the summary."""
     (tmp_path / "test_suite.py").write_text(DISTURBED_SUITE.format(disturbance=disturbance))
-    (tmp_path / ".venv").symlink_to(sys.prefix)
-    (tmp_path / "Makefile").write_text(
-        "test:\n\t.venv/bin/python -m pytest -p xdist.plugin -n 1 --max-worker-restart=1"
-        " --dist loadfile $(ARGS)\n"
+    steps = 'tested quick test "-n 1 --max-worker-restart=1 --dist loadfile"'
+    check_steps(tmp_path, steps, status, line)
+
+
+UNFINISHED_SUITE = """
+import os, pathlib, pytest
+
+is_first = not os.path.exists("mark")
+pathlib.Path("mark").touch()
+
+def test_flaky(): assert not is_first
+
+def test_last(request, subtests):
+    with subtests.test(): pass
+    {ending}
+
+def interrupt(): raise KeyboardInterrupt
+"""
+UNFINISHED = "part/test_suite.py::test_last"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("ending", "conftest", "line"),
+    [
+        ("os._exit(0)", "", "quick: the whole session"),
+        ("pass", "def pytest_sessionstart(): pytest.exit('', 0)", "quick: the whole session"),
+        ("pass", "def pytest_collection(): pytest.exit('', 0)", f"quick: {ABORTED}"),
+        ("pass", "def pytest_collection(): raise RuntimeError", f"quick: {ABORTED}"),
+        ("interrupt()", "", f"quick: {UNFINISHED}"),
+        ("request.addfinalizer(interrupt)", "", f"quick: {UNFINISHED}"),
+        ("assert not is_first; pytest.exit('', 0)", "", f"quick-rerun: {UNFINISHED}"),
+    ],
+    ids=["dies", "never starts", "never collects", "plugin fails", "subtest", "teardown", "rerun"],
+)
+def test_an_unfinished_part_fails_the_run(tmp_path, ending, conftest, line):
+    """Neither exit status 0, nor a rerun, nor another part that passes hides it."""
+    (tmp_path / "test_other.py").write_text("def test_passes(): pass")
+    (tmp_path / "part").mkdir()
+    (tmp_path / "part" / "test_suite.py").write_text(UNFINISHED_SUITE.format(ending=ending))
+    (tmp_path / "part" / "conftest.py").write_text(f"import pytest\n{conftest}")
+    steps = "tested other test test_other.py; tested quick test part"
+    check_steps(tmp_path, steps, 1, f"never ran: {line}")
+
+
+def check_steps(folder: Path, steps: str, status: int, line: str) -> None:
+    """Run steps of CI in a folder, and check their exit status and a line of their summary."""
+    (folder / ".venv").symlink_to(sys.prefix)
+    (folder / "Makefile").write_text(
+        "test:\n\t.venv/bin/python -m pytest -p xdist.plugin $(ARGS)\n"
     )
-    script = 'set -euo pipefail; . "$0"; tested quick test ""; summarize'
+    script = f'set -euo pipefail; . "$0"; {steps}; summarize'
     run = subprocess.run(
         ["bash", "-c", script, ROOT / ".ci" / "steps.sh"],
-        cwd=tmp_path,
+        cwd=folder,
         env=ENVIRONMENT,
         capture_output=True,
         text=True,
