@@ -91,7 +91,7 @@ class Housekeeping:
 
     PAUSE_MS = 10_000
     PAUSE_WHEN_FULL_MS = 2000
-    """Shorter pause while the quota refuses writes: one halving of the history may free nothing."""
+    """Shorter pause at the quota: one halving of the history may free nothing."""
 
     def __init__(self, machine: Machine, retention: HistoryRetention, quota_bytes: int) -> None:
         self._machine = machine
@@ -117,7 +117,7 @@ class Housekeeping:
                 call this to keep sampling the cluster's clock.
         """
         self._steady.sample(now_ms, self._machine.clock_ms)
-        pause_ms = self.PAUSE_WHEN_FULL_MS if self._machine.is_full else self.PAUSE_MS
+        pause_ms = self.PAUSE_WHEN_FULL_MS if self._machine.is_at_quota else self.PAUSE_MS
         if not is_leader or (self._last_ms is not None and now_ms < self._last_ms + pause_ms):
             return []
         self._last_ms = now_ms
@@ -139,9 +139,6 @@ class Housekeeping:
             targets.append(keyspace.times.revision_at(min(machine.clock_ms, now_ms) - keep.age_ms))
         if keep.revisions:
             targets.append(keyspace.log.count_back(keep.revisions))
-        if keep.history_bytes and keyspace.history_bytes > keep.history_bytes or machine.is_full:
-            # Drop about half of the history. Rounding up lets repeated halving drop all of it,
-            # which is needed: the last deleted value is kept up to the revision that deleted it.
-            kept = keyspace.log.count_after(keyspace.compact_revision) // 2
-            targets.append(keyspace.log.count_back(kept))
+        if 0 < keep.history_bytes < keyspace.history_bytes or machine.is_at_quota:
+            targets.append(keyspace.middle_revision)
         return min(max(targets), keyspace.revision)

@@ -62,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the quota is used"
-          description: "Once all is used, puts are refused."
+          description: "At the quota, history is compacted early. Once live records alone use it up, puts are refused."
           action: "Find out what grows, keep less history, or raise --quota-backend-bytes."
           page: howto/alerts.md#coordinatorquotanearlyused
       - alert: CoordinatorSlowDisk

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
@@ -13,15 +12,12 @@ from coordinator_sdk.testing import CoordinatorProcess
 
 QUOTA_BYTES = 2 << 20
 VALUE = b"v" * 16_384
-PAUSE_SECONDS = 0.1
-"""Between attempts while the member looks after its space, which it does every ten seconds."""
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(180)
 async def test_a_full_quota_needs_no_operator(tmp_path: Path):
     """At the quota, writes are refused while reads, locks and deletions work; after keys are
-    deleted, writes succeed again automatically and the alarm is gone."""
+    deleted, writes succeed again at once and the alarm is gone."""
     server = CoordinatorProcess(
         tmp_path / "data", options=["--quota-backend-bytes", str(QUOTA_BYTES)]
     )
@@ -36,10 +32,8 @@ async def test_a_full_quota_needs_no_operator(tmp_path: Path):
             async with client.locks.lock("still granted"):
                 pass
             await client.kv.delete(prefix="full/")
-            async with asyncio.timeout(120):
-                await until_written(client, "again")
-                while await client.cluster.alarms():
-                    await client.cluster.status()
+            assert not await client.cluster.alarms()
+            await client.kv.put("again", VALUE)
             kept = await client.kv.get("again")
             assert kept is not None
             assert kept.value == VALUE
@@ -54,14 +48,3 @@ async def fill(client: Client) -> int:
         except NoSpace:
             return count
         count += 1
-
-
-async def until_written(client: Client, key: str) -> None:
-    """Write a key as soon as that is possible."""
-    while True:
-        try:
-            await client.kv.put(key, VALUE)
-        except NoSpace:
-            await asyncio.sleep(PAUSE_SECONDS)
-        else:
-            return

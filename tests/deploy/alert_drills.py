@@ -170,7 +170,6 @@ def too_much_data(scene: Scene) -> Iterator[GoOn]:
     numbers = count()
 
     def try_on() -> None:
-        # The leader compacts history as long as it is full, which makes room for a few.
         with suppress(NoSpace):
             while True:
                 scene.client.kv.put(f"ballast/{next(numbers)}", BALLAST)

@@ -76,7 +76,7 @@ def test_compaction_at_the_quota_reaches_the_last_revision() -> None:
     machine.quota_bytes = 20_000
     keeping = Housekeeping(machine, HistoryRetention(age_ms=0, history_bytes=0), 20_000)
     now_ms = 0
-    while machine.is_full:
+    while machine.is_at_quota:
         now_ms += Housekeeping.PAUSE_WHEN_FULL_MS
         assert now_ms <= 10 * Housekeeping.PAUSE_WHEN_FULL_MS
         for body, _ in keeping.due(now_ms):

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from coordinator.wire.command import QuotaSet
 from coordinator_sdk import Client
 from coordinator_sdk.ops import put
+from coordinator_sdk.testing import free_port
 from tests.support.member import Running, running
 
 KEYS, ROUNDS = 100, 40
@@ -48,3 +51,17 @@ async def test_a_compaction_waits_until_the_space_is_free(tmp_path: Path, face: 
             await compact(member, client, face, revision)
             assert not member.node.keyspace.is_sweepable
             assert versions(tmp_path) == KEYS
+
+
+async def test_history_never_uses_up_the_quota(tmp_path: Path):
+    """Overwriting one key with several times the quota is never refused, and raises no alarm."""
+    quota, value = 1 << 20, b"v" * 100_000
+    peers = (f"http://127.0.0.1:{free_port()}",)
+    async with running(tmp_path, quota_backend_bytes=quota, listen_peer_urls=peers) as member:
+        await member.node.execute(QuotaSet(quota))
+        async with Client(f"http://127.0.0.1:{member.port}") as client:
+            for _ in range(10):
+                await asyncio.gather(*(client.kv.put("key", value) for _ in range(5)))
+                status = await client.cluster.status()
+                assert not status.alarms
+                assert status.bytes_used < quota + 2 * len(value)

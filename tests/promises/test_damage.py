@@ -19,7 +19,7 @@ from coordinator.wire.command import QuotaSet
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace, Unavailable
 from coordinator_sdk.protocol import auth
-from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, Put
+from coordinator_sdk.protocol.kv import Delete, LeaseGrant, Put
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.node.faults.divergence import compared, healed, spoil, write
@@ -114,13 +114,14 @@ def test_33_a_diverged_member_rejects_all_requests(leads: bool):
 
 def test_34_a_full_quota_rejects_only_what_needs_space(size: int):
     """With the quota used up, puts and publishes are rejected; reads, deletions, locks, sessions
-    and renewals continue, and deleting makes room without an operator."""
+    and renewals continue, deleting makes room at once, and history alone refuses nobody."""
     with simulated(size, quota_backend_bytes=QUOTA_BYTES) as member:
+        member.upgrade()
         member.open_session(5)
         token = member.execute(LockAcquire("default", "l", 5, "me", "t5")).token
         member.execute(QuotaSet(QUOTA_BYTES))
         while not member.machine.is_full:
-            member.execute(Put(b"ballast", b"x" * 200))
+            member.execute(Put(b"ballast", b"x" * QUOTA_BYTES))
         assert isinstance(member.refusal(Put(b"k", b"v")), NoSpace)
         assert isinstance(member.refusal(TopicPublish("default", "t", b"x")), NoSpace)
         member.open_session(6)
@@ -131,9 +132,9 @@ def test_34_a_full_quota_rejects_only_what_needs_space(size: int):
         assert member.value(b"ballast") is not None
         member.execute(Delete(b"ballast"))
         assert member.value(b"ballast") is None
-        member.execute(Compact(member.machine.keyspace.revision))
-        member.advance(2000)
         member.execute(Put(b"k", b"v"))
+        for _ in range(30):
+            member.execute(Put(b"k", b"v" * (QUOTA_BYTES // 5)))
 
 
 async def test_35_disk_space_is_reclaimed(

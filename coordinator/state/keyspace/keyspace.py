@@ -56,9 +56,9 @@ class Keyspace:
     Attributes:
         revision: The published revision.
         compact_revision: Reads below it are refused; 0 before the first compaction.
-        bytes_used: The quota's counter: every retained version, tombstones included, costs its key,
-            its value and a fixed overhead. Replicated: equal on all members at the same applied
-            index.
+        bytes_used: The size that the quota bounds: every retained version, tombstones included,
+            costs its key, its value and a fixed overhead. Replicated: equal on all members at the
+            same applied index.
         written_bytes: Total size, counted the same way, of all that this process has written; not
             replicated.
         history_bytes: The part of `bytes_used` that belongs to superseded versions and tombstones.
@@ -92,6 +92,20 @@ class Keyspace:
     def meta(self) -> KeyspaceMeta:
         """The metadata to store with the rows published so far."""
         return KeyspaceMeta(self.revision, self.compact_revision, self.bytes_used, self.digest)
+
+    @property
+    def live_bytes(self) -> int:
+        """The part of `bytes_used` that no compaction can free."""
+        return self.bytes_used - self.history_bytes
+
+    @property
+    def middle_revision(self) -> int:
+        """The revision to compact to in order to drop about half of the history.
+
+        Rounding up lets repeated halving drop all of it, which is needed: the last deleted value is
+        kept up to the revision that deleted it.
+        """
+        return self.log.count_back(self.log.count_after(self.compact_revision) // 2)
 
     @property
     def is_sweepable(self) -> bool:
@@ -213,6 +227,26 @@ class Keyspace:
         if dropped and not self.is_sweepable:
             for store in self.stores:
                 store.shrink_tables()
+        return dropped
+
+    def shrink_to(self, bytes_max: int, step: int) -> list[RowPosition]:
+        """Compact and sweep until `bytes_used` is at most ``bytes_max``, or no history is left.
+
+        Args:
+            bytes_max: The size to reach.
+            step: How many versions to drop at a time.
+
+        Returns:
+            The (mod_revision, sub) of the rows to delete from the state database.
+        """
+        dropped: list[RowPosition] = []
+        while self.bytes_used > bytes_max:
+            if self.is_sweepable:
+                dropped += self.sweep(step)
+            elif self.history_bytes and (middle := self.middle_revision) > self.compact_revision:
+                self.compact(middle)
+            else:
+                break
         return dropped
 
     def _next_droppable(self) -> Version | None:

@@ -97,7 +97,7 @@ def check_scan_limit(keyspace: Keyspace, txn: Txn, *, with_history: bool = True)
     scanned = sum(_keys_scanned(keyspace, part, own, deletes, count) for part in scans)
     if scanned > (limit := max(SCANNED_KEYS_MAX, PASSES_MAX * stored)):
         raise _refusal(f"its ranges cover {scanned:,} keys in total", limit)
-    live_bytes = keyspace.bytes_used - keyspace.history_bytes
+    live_bytes = keyspace.live_bytes
     limit = max(RETURNED_BYTES_MAX, BRANCHES * (live_bytes + RETURNED_KEY_BYTES * stored))
     returned = 0
     for read in reads if len(reads) > BRANCHES else ():

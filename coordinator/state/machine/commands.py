@@ -84,7 +84,7 @@ def _check_txn(txn: EntryTxn, command: Txn) -> None:
     for op in execute.walk(command):
         if not isinstance(op, Range) and op.guard is not None:
             check_fencing_token(txn, op.guard)
-    if txn.machine.refuses_growth and Put in map(type, execute.walk(command)):
+    if txn.machine.refuses_growth and needs_space(txn.machine, command):
         raise NoSpace(NO_SPACE, limit="quota")
 
 
@@ -287,6 +287,13 @@ MAY_BE_LARGE: frozenset[type[Any]] = frozenset(
 
 CONSUMING: tuple[type[Any], ...] = (Put,)
 """Commands refused while the quota is used up. A `Txn` is refused only if it contains a put."""
+
+
+def needs_space(machine: Machine, body: Any) -> bool:
+    """Return whether a command is refused while the quota is used up."""
+    if type(body) is Txn:
+        return Put in map(type, execute.walk(body))
+    return type(body) in machine.consuming
 
 
 def is_large(machine: Machine, body: Any) -> bool:

@@ -64,6 +64,7 @@ _FULL_CHAIN_FORMAT: Final = 2  # The hash chain covers the state outside the key
 _ANONYMOUS_RETRY_FORMAT: Final = 2  # A retry without a user gets "outcome unknown", not a refusal.
 _NOSPACE_FORMAT: Final = 5  # The alarm NOSPACE blocks the commands that use space.
 _SORTED_AUTH_FORMAT: Final = 6  # Changes of users, roles and API keys are hashed in sorted order.
+_LIVE_QUOTA_FORMAT: Final = 6  # History at the quota is compacted, instead of refusing writes.
 
 _encode = msgspec.msgpack.Encoder().encode
 _digest_bytes = struct.Struct(">Q").pack
@@ -182,7 +183,14 @@ class Machine:
 
     @property
     def is_full(self) -> bool:
-        """Whether the quota is used up."""
+        """Whether the quota is used up: by live records, or before format 6 by history too."""
+        if self.format >= _LIVE_QUOTA_FORMAT:
+            return self.keyspace.live_bytes >= self.quota_bytes
+        return self.is_at_quota
+
+    @property
+    def is_at_quota(self) -> bool:
+        """Whether records and history together have reached the quota, so that history must go."""
         return self.keyspace.bytes_used >= self.quota_bytes
 
     @property
@@ -191,7 +199,7 @@ class Machine:
         alarms = self.alarms
         if alarms and self.format >= _NOSPACE_FORMAT and any(name == NOSPACE for _, name in alarms):
             return True
-        return self.keyspace.bytes_used >= self.quota_bytes
+        return self.is_full
 
     def begin(self, index: int, term: int, conf_state: ConfState) -> None:
         """Initialize the machine of a new cluster at its first snapshot."""
@@ -294,8 +302,25 @@ class Machine:
             result = self.applies[kind](txn, body)
         except Exception as error:
             return self._fail(entry, envelope, txn, error)
-        commit = txn.commit()
+        commit = self._commit(txn, body)
         return self._finish(entry, envelope, self._outcome(txn, result), commit)
+
+    def _commit(self, txn: EntryTxn, body: Any) -> Commit:
+        """Commit a command. At the quota, one that needs space drops as much history as it adds.
+
+        That bounds the size however fast clients write, at a cost proportional to the write. It
+        comes after the command, because the state may be saved between the slices of a large one.
+        `apply_batch` accepts no command at the quota, so it needs no such step.
+        """
+        bytes_before = self.keyspace.bytes_used
+        commit = txn.commit()
+        if (
+            bytes_before >= self.quota_bytes
+            and self.format >= _LIVE_QUOTA_FORMAT
+            and commands.needs_space(self, body)
+        ):
+            self.changes.dropped += self.keyspace.shrink_to(bytes_before, SWEEP_PER_ENTRY)
+        return commit
 
     def timestamp_for(self, wall_ms: int) -> int:
         """Return the timestamp for a new command. In format 1 it never goes backwards."""
@@ -321,7 +346,7 @@ class Machine:
         except Exception as error:
             return self._fail(entry, envelope, txn, error)
         rows, digests = txn.keys.prepared_rows()
-        commit = txn.commit()
+        commit = self._commit(txn, envelope.body)
         return self._finish(entry, envelope, self._outcome(txn, result), commit, rows, digests)
 
     def _outcome(self, txn: EntryTxn, result: Any) -> Outcome:

@@ -221,7 +221,7 @@ def test_consumer_groups_work_in_a_full_keyspace():
 
 
 def test_no_space_clears_by_itself():
-    """Once compaction has dropped enough, writes pass again without intervention."""
+    """Before format 6, writes pass again once compaction has dropped enough."""
     member = SteppedMember()
     full(member)
     member.execute(Delete(b"ballast"))
