@@ -114,8 +114,7 @@ class Budget:
         Raises:
             InvalidRequest: ``units`` is invalid; on entry, if it is more than the burst.
             AcquireTimeout: On entry, if the units were not free in time. Its ``retry_after`` says
-                in how many seconds they are expected to be. Only with ``timeout=0`` does that
-                account for other waiters and excess use; otherwise it is the units' refill time.
+                in how many seconds they are expected to be, given other waiters and excess use.
         """
         check_units("units", units, 1, UNITS_MAX)  # Only the cluster knows the burst in force.
         return warn_if_unused(Used(self, units, check_timeout(timeout)))

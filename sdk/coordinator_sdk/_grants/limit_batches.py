@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections import OrderedDict
 from functools import partial
-from itertools import islice
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
@@ -223,8 +223,8 @@ class BatchPool:
         batch = self._batch
         if batch is not None and not self._waiting and self._spend(batch, units):
             return batch
-        if timeout == 0 and not self._is_offline and not self._has_debt():
-            return await self._try_once(units)
+        if timeout == 0 and self._may_try():
+            return await self._try_once(units, 0, TIMEOUT_SECONDS_MIN)
         answer: asyncio.Future[Batch | None] = self._loop.create_future()
         demand = Demand(units, answer)
         self._waiting[demand] = None
@@ -236,18 +236,42 @@ class BatchPool:
                 return await answer
         except BaseException as error:
             self._withdraw(demand, answer)
-            if isinstance(error, TimeoutError):
-                raise self._timeout_error(units, timeout or 0) from None
-            raise
+            if not isinstance(error, TimeoutError):
+                raise
+        return await self._try_after_timeout(units, timeout or 0)
 
-    async def _try_once(self, units: int) -> Batch:
-        """Ask the cluster for exactly these units, which refuses at once if it lacks them."""
+    def _may_try(self) -> bool:
+        return not self._is_offline and not self._has_debt()
+
+    async def _try_after_timeout(self, units: int, timeout: float) -> Batch:
+        """End a wait with a try, because only the cluster knows when to retry."""
+        if self._may_try():
+            try:
+                async with asyncio.timeout(TIMEOUT_SECONDS_MIN):
+                    if self._fetch_task is not None and self._fetch_task.cancelling():
+                        # The withdrawn request must leave the queue first, or it would count.
+                        await asyncio.wait([self._fetch_task])
+                    return await self._try_once(units, timeout, 0)
+            except AcquireTimeout:
+                raise
+            except (TimeoutError, CoordinatorError):
+                pass  # The caller's error is still that its time has run out.
+        raise self._timeout_error(units, timeout)
+
+    async def _try_once(self, units: int, timeout: float, refill_wait: float) -> Batch:
+        """Ask the cluster for exactly these units, which refuses at once if it lacks them.
+
+        Args:
+            units: How many to take.
+            timeout: The caller's timeout, for the error.
+            refill_wait: How long to wait for the next refill if the units have accrued.
+        """
         batch = self._new_batch(units)
         batch.is_try = True
         try:
-            await self._request(batch, TIMEOUT_SECONDS_MIN)
+            await self._request(batch, refill_wait)
         except AcquireTimeout:
-            raise self._timeout_error(units, 0, batch.retry_after) from None
+            raise self._timeout_error(units, timeout, batch.retry_after) from None
         batch.free, batch.calls, batch.granted_at = 0, 1, now()
         batch.timer = self._loop.call_later(self._refund_seconds, self._end, batch)
         self._count_try(units, batch.granted_at)
@@ -257,10 +281,11 @@ class BatchPool:
         self, units: int, timeout: float, retry_after: float | None = None
     ) -> AcquireTimeout:
         """Build the error of a refused call; without the cluster's advice, assume no free units."""
+        debt = sum(each.units for each in takewhile(lambda each: not each.answer, self._waiting))
         return AcquireTimeout(
             f"limit {self._name!r}: {units} units were not free within {timeout:g} s",
             name=self._name,
-            retry_after=retry_after or units / self._pace.per_second,
+            retry_after=retry_after or (debt + units) / self._pace.per_second,
         )
 
     def finish_call(self, batch: Batch | None, units: int, used: int) -> None:

@@ -214,6 +214,16 @@ async def test_a_refused_try_says_when_to_retry(client: Client) -> None:
     assert refused.value.retry_after == pytest.approx(3 * 3600, abs=60)
 
 
+async def test_a_timeout_says_when_the_debt_is_paid(client: Client) -> None:
+    """The time includes excess use by others, but not the request that has just timed out."""
+    async with client.limits.rate("indebted", 24, per=DAY, away="share").take(24) as used:
+        used.actual(34)
+    with pytest.raises(AcquireTimeout, match=r"within 0\.01 s") as refused:
+        async with client.limits.rate("indebted", 24, per=DAY).take(2, timeout=0.01):
+            pass
+    assert refused.value.retry_after == pytest.approx(12 * 3600, abs=60)
+
+
 async def test_a_resized_limit_can_be_removed(client: Client) -> None:
     """Once it is not in use, it is removed, and programs set the rate again."""
     await client.limits.resize("removed", 5, per=DAY)
