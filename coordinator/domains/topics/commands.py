@@ -23,7 +23,7 @@ from coordinator.domains.topics import batches, leftovers, message_ids, model
 from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
-from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups
+from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups, skip_removed
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, MessageRecord, TopicRecord, read_topic
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.plain_publishes import plain_publishes
@@ -158,6 +158,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         _trim(txn, namespace, topic, record)
         _write_topic(txn, namespace, topic, record)
     elif pushed_out:
+        skip_removed(txn, namespace, topic, record, pushed_out[: model.PUBLISH_TRIM_MAX])
         for old in pushed_out[: model.PUBLISH_TRIM_MAX]:
             txn.delete(old.key)
         if len(pushed_out) > model.PUBLISH_TRIM_MAX:
@@ -438,6 +439,8 @@ def _trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> No
         if is_retained and any(group.holds(message) for group in groups):
             break
         over += 1
+    if groups:
+        skip_removed(txn, namespace, topic, record, oldest[:slice_max][:over])
     for message in oldest[:slice_max][:over]:
         txn.delete(message.key)
     if over:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from coordinator.domains.topics import model
 from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import (
     deferred,
@@ -15,6 +16,7 @@ from coordinator.domains.topics.consumers import (
     progress,
     records,
 )
+from coordinator.domains.topics.consumers.backlog import TOPICS_PER_SURVEY
 from coordinator.domains.topics.consumers.group_patterns import ABSENCES_MAX, PATTERNS_MAX
 from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PARKED_MAX
 from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
@@ -247,6 +249,61 @@ def test_a_group_that_holds_misses_nothing_that_its_new_filter_rejects(
         billing.fire("trim")
     assert billing.drain() == [wanted]
     assert billing.group.missed == 0
+
+
+@pytest.mark.parametrize("cause", ["deletion", "recreation", "retention"])
+def test_a_lost_message_is_reported_however_many_unwanted_ones_precede_it(
+    billing: Billing, cause: str
+) -> None:
+    """The cursor has not reached it when its topic is deleted, or trimmed before the hold."""
+    billing.set(headers={"kind": "x"}, hold=cause != "retention")
+    first = billing.publish(kind="x")
+    billing.apply(
+        TopicPublishMany(NS, [MessageDraft("orders.a", b"")] * (FILTER_SCAN_MAX * 2 + 50))
+    )
+    _, lost = billing.publish(kind="x")
+    assert places(billing.take(2, limit=1)) == [first]
+    if cause == "retention":
+        billing.apply(TopicCreate(NS, "orders.a", Retention(0, 1, 0)))
+    else:
+        billing.apply(TopicDelete(NS, "orders.a"))
+    if cause != "deletion":
+        billing.publish()
+    while billing.timers_of("trim"):
+        billing.fire("trim")
+    billing.set(hold=True)
+    [(start, end)] = ranges(billing.take().gaps)
+    assert start <= lost <= end
+    assert billing.group.missed == end - start + 1
+
+
+@pytest.mark.parametrize("cause", ["publish", "trim", "age", "deletion"])
+def test_a_new_filter_applies_to_gaps_in_topics_that_are_not_surveyed_yet(
+    billing: Billing, cause: str
+) -> None:
+    """Retention removes only unwanted messages there, but must not hide an earlier deletion."""
+    billing.set(hold=True)
+    billing.apply(TopicCreate(NS, "orders.z", Retention(1000 * (cause == "age"), 3, 0)))
+    for number in range(TOPICS_PER_SURVEY):
+        billing.publish(f"orders.{number}")
+    if cause == "deletion":
+        billing.publish("orders.z", kind="x")
+        billing.apply(TopicDelete(NS, "orders.z"))
+    billing.publish("orders.z")
+    billing.publish("orders.z")
+    wanted = [billing.publish("orders.z", kind="x")]
+    billing.set(headers={"kind": "x"})
+    assert not records.is_surveyed(billing.group, "orders.z")
+    if cause == "publish":
+        wanted += [billing.publish("orders.z", kind="x") for _ in range(2)]
+    elif cause == "age":
+        billing.fire("age")
+        billing.fire("age")
+    else:
+        billing.apply(TopicCreate(NS, "orders.z", Retention(0, 1, 0)))
+    assert len(billing.scan(*model.messages(NS, "orders.z"))) == len(wanted)
+    assert billing.drain() == wanted
+    assert bool(billing.group.missed) == (cause == "deletion")
 
 
 def publish_to_many_groups(billing: Billing, names: list[str]) -> list[Message]:

@@ -116,11 +116,12 @@ class TopicReader:
         self._read_page()
         if self._page:
             self._next = topics.sequence_of(self._page[-1].key)
-        # Retention removes only unwanted messages from under a group that holds and filters.
-        # A wanted one may have gone with its topic, or before the group began to hold.
-        was_wanted = self.place is not None and self.place[1] != UNWANTED
+        # Retention removes only unwanted messages from under a group that holds and filters. If
+        # the topic is queued, `holding.skip_removed` has moved the cursor past those, so others
+        # have gone with their topic, or before the group began to hold.
+        is_queued = self.place is not None
         is_protected = (
-            group.record.hold and group.record.headers and not (record.is_deleted or was_wanted)
+            group.record.hold and group.record.headers and not (record.is_deleted or is_queued)
         )
         if self._next > first and not is_protected:
             self.missed = record.distance(first - 1, self._next - 1)

@@ -115,13 +115,18 @@ def holding_groups(
     txn: DomainTxn, namespace: str, topic: str, first: int
 ) -> Sequence[HoldingGroup]:
     """Return the groups that hold retention of a topic, for sequences from ``first`` on."""
-    stored = txn.get(_key(namespace))
-    if stored is None:
+    patterns = _patterns(txn, namespace)
+    if not patterns:
         return ()
+    return [HoldingGroup(txn, namespace, name, topic, first) for name in _matching(patterns, topic)]
+
+
+def _matching(patterns: dict[str, str], topic: str) -> list[str]:
+    """Return the names of the groups that read a topic, given `_patterns`."""
     return [
-        HoldingGroup(txn, namespace, name, topic, first)
-        for name, patterns in _decode_holders(stored.value).items()
-        if any(topics.matches(pattern, topic) for pattern in patterns.split())
+        name
+        for name, of_group in patterns.items()
+        if any(topics.matches(pattern, topic) for pattern in of_group.split())
     ]
 
 
@@ -141,3 +146,29 @@ def check_unheld(groups: Sequence[HoldingGroup], topic: str, message: KeyValue) 
                 group=group.name,
                 sequence=sequence,
             )
+
+
+def skip_removed(
+    txn: DomainTxn, namespace: str, topic: str, record: topics.TopicRecord, removed: list[KeyValue]
+) -> None:
+    """Move the cursors of holding groups past messages that retention is removing.
+
+    These groups do not want them, which cannot be told once they are gone. Call this before
+    ``first_sequence`` of the record changes.
+    """
+    if txn.format < records.ORDERED_FORMAT or not (patterns := _patterns(txn, namespace)):
+        return
+    sequences = [topics.sequence_of(message.key) for message in removed]
+    # The messages of a deleted topic are lost, whether or not a group wants them.
+    sequences = [sequence for sequence in sequences if sequence >= record.first_sequence]
+    for name in _matching(patterns, topic) if sequences else ():
+        group = records.group_record(txn, namespace, name)
+        assert group is not None, "a group that is removed holds nothing"
+        key = records.key("cursor", namespace, name, group.created_revision, topic)
+        cursor, place = records.read_cursor(txn, key)
+        # A group that has caught up needs no write; see `backlog`.
+        if place is None or cursor > sequences[-1]:
+            continue
+        has_gap = cursor < sequences[0] and record.distance(cursor - 1, sequences[0] - 1) > 0
+        if not has_gap:
+            txn.put(key, records.encode_cursor(sequences[-1] + 1, place))
