@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from functools import partial
 from typing import TYPE_CHECKING
 
 from .. import consumers as _consumers
 from .._base.work import check_function, check_workers
+from .._workers.reads import last_read, note_read
 from .._workers.worker import grace_after
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
@@ -93,6 +95,17 @@ class Consumer(SyncIterator[ReceivedMessage]):
                     function(message)
             except Exception as error:
                 self._inner._log(message._inner, error)
+
+    def __next__(self) -> ReceivedMessage:
+        note_read(threading.current_thread())
+        return super().__next__()
+
+    async def _next(self) -> ReceivedMessage:
+        read = last_read()  # This task has a copy of the calling thread's context.
+        message = await super()._next()
+        if (thread := read.taker()) is not None:
+            message._inner._taken_by = thread, read
+        return message
 
     def _wrap(self, item: _consumers.ReceivedMessage) -> ReceivedMessage:
         return ReceivedMessage(self._portal, item)

@@ -21,6 +21,7 @@ from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
 from .._parts.timeouts import NO_TIMEOUT
+from .._workers.reads import current_taker, note_read
 from .._workers.worker import Worker, grace_after
 from ..errors import (
     ClientClosed,
@@ -46,12 +47,13 @@ from .received import ReceivedMessage
 from .settings import ConsumerOptions, matches, set_group
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Coroutine
 
     from msgspec import Raw
 
     from .._base.arguments import Duration
     from .._connection.connection import ClusterConnection
+    from .._workers.reads import Read, Taker
     from ..protocol.requests import BaseRequest
     from ..protocol.topics import TopicGap
     from ..sessions import Session, Sessions
@@ -149,6 +151,7 @@ class Consumer(WarnsIfUnused):
         self._pending: set[asyncio.Future[Any]] = set()
         """Requests in flight, which `close` waits for."""
         self._opening = asyncio.Lock()
+        self._opened_by: Read | None = None
         self._joining: asyncio.Task[None] | None = None
         self._topics: list[str] = []
         self._may_have_more = False
@@ -179,6 +182,7 @@ class Consumer(WarnsIfUnused):
             CoordinatorError: The group cannot be created or joined.
         """
         if not self._is_closed:
+            self._opened_by = note_read(current_taker())
             await self._open()
         if self._stream is None and self._link.closed:
             raise ClientClosed("the client has been closed")
@@ -204,11 +208,12 @@ class Consumer(WarnsIfUnused):
                     self._link.open(self._stream, NO_TIMEOUT)
 
     async def close(self, *, grace: Duration | None = None) -> None:
-        """Leave the group, after the running ``async with`` bodies of messages have ended.
+        """Leave the group, after the messages that the program has taken are settled.
 
-        Messages that have not started return to the group at once. Bodies that outlast the grace
-        period are cancelled with `MessageLost`. Neither uses up a try. A body that calls this is
-        not waited for, and keeps its message until it ends.
+        Messages that have not started return to the group at once, and the others after the grace
+        period; their ``async with`` bodies are cancelled with `MessageLost`. Neither uses up a try.
+        The caller is not waited for: a body keeps its message until it ends, and other messages
+        that the caller has taken return to the group.
 
         Args:
             grace: The grace period in seconds; by default the client's.
@@ -229,6 +234,9 @@ class Consumer(WarnsIfUnused):
         if self._stream is not None:
             self._link.close_stream(self._stream)
         self._return_unstarted()
+        for batch in self._batches:
+            for message in batch.messages.values():
+                message._begin_taker_slot(self._opened_by)
         self._wake()
 
     async def _leave(self, within: float) -> None:
@@ -292,14 +300,21 @@ class Consumer(WarnsIfUnused):
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> ReceivedMessage:
+    def __anext__(self) -> Coroutine[Any, Any, ReceivedMessage]:
+        # Not a coroutine function: the message is the caller's even if another task runs the read.
+        taker = current_taker()
+        return self._read(taker, note_read(taker))
+
+    async def _read(self, taker: Taker, read: Read) -> ReceivedMessage:
         self._creation_site = None
         await self._worker.pace()
         try:
-            return await self._next()
+            message = await self._next()
         except StopAsyncIteration:
             await self._end_of_items()
             raise
+        message._taken_by = taker, read
+        return message
 
     async def _end_of_items(self) -> None:
         try:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from .._base.arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
 from .._base.work import error_text
+from .._workers.reads import has_given_up, has_returned
 from ..errors import (
     CoordinatorError,
     Exhausted,
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from .._base.arguments import Duration
+    from .._workers.reads import Read, Taker
     from .._workers.slot import Slot
     from ..protocol.kv import Guard
     from .batch import ReceivedBatch
@@ -98,6 +100,9 @@ class ReceivedMessage:
         self._expires_at = self._limit_at = math.inf
         """When its ``ack_within`` and its ``time_limit`` end, in the time of the event loop."""
         self._slot: Slot | None = None
+        self._taken_by: tuple[Taker, Read] | None = None
+        self._taker_slot: Slot | None = None
+        """Makes a stop wait for it while it is outside ``async with``."""
         self._is_settled = False
         self._is_ack_awaited = True
         """Whether the body's end waits for the acknowledgement even without attached writes."""
@@ -182,6 +187,9 @@ class ReceivedMessage:
         except (NotHeld, NotFound) as error:
             self._lose(str(error))
             raise self._lost_error() from error
+        finally:
+            if self._is_settled:
+                self._end_taker_slot()
 
     async def _complete(self) -> None:
         """Acknowledge it with its writes; if they are refused, this consumer keeps the message."""
@@ -263,6 +271,9 @@ class ReceivedMessage:
         except (NotHeld, NotFound) as error:
             self._lose(str(error))
             raise self._lost_error() from error
+        finally:
+            if self._is_settled:
+                self._end_taker_slot()
         if self._number in missing:
             self._lose(TIMED_OUT)
             raise self._lost_error()
@@ -273,6 +284,35 @@ class ReceivedMessage:
         if self._is_settled:
             raise NotHeld(f"{self._title} is settled already", topic=self.topic)
 
+    # ------------------------------------------------------------- without a body
+
+    def _begin_taker_slot(self, opening: Read | None) -> None:
+        """Make the stop of its consumer wait for it, if the program has it outside a body.
+
+        Args:
+            opening: Identifies the task that opened the consumer. That is taken to have the
+                message if a helper task has returned it.
+        """
+        if self._taken_by is None or self._slot is not None:
+            return
+        taker, read = self._taken_by
+        if has_given_up(taker):
+            return
+        if opening is not None and has_returned(taker, self):
+            read = opening
+        self._taker_slot = self._consumer._worker.begin(self._interrupt, is_here=False)
+        read.add_slot(self._taker_slot)
+        if isinstance(taker, asyncio.Task):
+            taker.add_done_callback(self._on_taker_done)
+
+    def _on_taker_done(self, taker: asyncio.Task[Any]) -> None:
+        if has_given_up(taker):
+            self._end_taker_slot()
+
+    def _end_taker_slot(self) -> None:
+        if self._taker_slot is not None:
+            self._taker_slot.end()
+
     # ------------------------------------------------------------- the body
 
     async def __aenter__(self) -> Self:
@@ -281,6 +321,7 @@ class ReceivedMessage:
         self._cancelling = 0 if self._task is None else self._task.cancelling()
         if self._slot is None:
             self._slot = self._consumer._worker.begin(self._interrupt)
+        self._end_taker_slot()
         return self
 
     async def __aexit__(
@@ -329,6 +370,7 @@ class ReceivedMessage:
         if self._slot is not None and self._slot.threads:
             ISOLATION.add_overrun(self, self._slot)
         self._end_slot()
+        self._end_taker_slot()
         if self._is_settled or self._is_lost:
             return
         self._is_settled = True
@@ -360,6 +402,7 @@ class ReceivedMessage:
         if self._is_lost:
             return
         self._is_lost, self._reason_lost = True, reason
+        self._end_taker_slot()
         if self._slot is not None:
             ISOLATION.add_overrun(self, self._slot)
         if self._lost is not None:

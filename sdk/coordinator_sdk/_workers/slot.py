@@ -7,6 +7,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Self, TypeVar
 
 from .._base.work import call_in_thread
+from .reads import forget_reads, taken_slots
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection
@@ -136,12 +137,14 @@ _marks: ContextVar[tuple[CallerMark, ...]] = ContextVar("slots", default=())
 
 def enclosing_slots() -> list[Slot]:
     """Return the occupied slots that the calling code belongs to, the innermost last."""
-    return [mark.slot for mark in _marks.get() if mark.slot is not None and not mark.slot.is_free]
+    marked = [mark.slot for mark in _marks.get() if mark.slot is not None and not mark.slot.is_free]
+    return taken_slots() + marked
 
 
 def leave_slots() -> None:
     """Declare that the current task is independent of the handler that started it."""
     _marks.set(())
+    forget_reads()
 
 
 async def finish_slots(slots: Collection[Slot], grace: float) -> None:

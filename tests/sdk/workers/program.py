@@ -56,6 +56,11 @@ async def run_async() -> None:
             serving.add_done_callback(lambda task: task.cancelled() or task.exception())
             await stop.wait()
             say("handler")
+        elif FORM == "async-ack":
+            async with client.topics.consume("work", group="work") as consumer:
+                async for message in consumer:
+                    await work(message)
+                    await message.ack()
         else:
             await questions.handle(work)
 
@@ -88,6 +93,11 @@ def run_sync() -> None:
         say(f"ready {os.getpid()}")
         if questions is not None:
             questions.handle(work)
+        elif FORM == "sync-ack":
+            with client.topics.consume("work", group="work") as consumer:
+                for message in consumer:
+                    work(message)
+                    message.ack()
         elif FORM == "job":
             client.jobs.once("work", work)
         else:
@@ -122,15 +132,16 @@ def run_gunicorn() -> None:
 
     client = sync.Client(URL, namespace=NAMESPACE)
 
-    @client.schedules.every("@yearly", "work")
-    def work() -> None:
+    def work(_: object) -> None:
         say("begun")
         while not cast(Any, client)._inner._link.workers.is_stopping:
             time.sleep(0.01)
         say("finished")
 
     def post_worker_init(_: object) -> None:
-        client.schedules.ready()
+        client.connect()  # The manual's recipe.
+        if FORM == "gunicorn":
+            client.schedules.ready()
         say(f"ready {os.getppid()}")
 
     class Application(BaseApplication):  # type: ignore[misc]
@@ -139,8 +150,14 @@ def run_gunicorn() -> None:
             self.cfg.set("loglevel", "error")
             self.cfg.set("control_socket_disable", True)
             self.cfg.set("post_worker_init", post_worker_init)
+            self.cfg.set("preload_app", FORM != "gunicorn-threads")
+            self.cfg.set("threads", 2 if FORM == "gunicorn-threads" else 1)
 
         def load(self) -> object:
+            if FORM == "gunicorn":
+                client.schedules.every("@yearly", "work")(work)
+            else:
+                client.topics.handler("work", group="work")(work)
             return lambda environ, start_response: []
 
     Application().run()
@@ -148,11 +165,11 @@ def run_gunicorn() -> None:
 
 if HANDLER == "before":
     signal.signal(signal.SIGTERM, exit_on_signal)
-if FORM == "async":
+if FORM in ("async", "async-ack"):
     asyncio.run(run_async())
 elif FORM == "uvicorn":
     run_uvicorn()
-elif FORM == "gunicorn":
+elif FORM.startswith("gunicorn"):
     run_gunicorn()
 else:
     run_sync()

@@ -34,7 +34,11 @@ PROGRAM = Path(__file__).with_name("program.py")
         ("handler", "none", -signal.SIGTERM),
         ("job", "none", -signal.SIGTERM),
         ("schedule", "none", -signal.SIGTERM),
+        ("async-ack", "none", -signal.SIGTERM),
+        ("sync-ack", "before", 3),
         ("gunicorn", "none", 0),
+        ("gunicorn-preload", "none", 0),
+        ("gunicorn-threads", "none", 0),
         ("uvicorn", "none", -signal.SIGTERM),
         ("fork", "none", signal.SIGTERM),
     ],
@@ -53,7 +57,7 @@ async def test_a_program_finishes_its_work(
         pid = int((await process.stdout.readline()).removeprefix(b"ready "))
         try:
             asking = None
-            if form in ("handler", "uvicorn"):
+            if form in ("handler", "uvicorn") or form.endswith(("-ack", "-preload", "-threads")):
                 await client.topics.publish("work", "x")
             elif form in ("schedule", "gunicorn"):
                 await client.schedules.run("work")
