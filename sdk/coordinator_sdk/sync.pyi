@@ -189,11 +189,12 @@ class Consumer:
     def __iter__(self) -> Self: ...
     def __next__(self) -> ReceivedMessage: ...
     def close(self, *, grace: Duration | None = None) -> None:
-        """Leave the group, after the running ``with`` bodies of messages have ended.
+        """Leave the group, after the messages that the program has taken are settled.
 
-        Messages that have not started return to the group at once. Bodies that outlast the grace
-        period are cancelled with `MessageLost`. Neither uses up a try. A body that calls this is
-        not waited for, and keeps its message until it ends.
+        Messages that have not started return to the group at once, and the others after the grace
+        period; their ``with`` bodies are cancelled with `MessageLost`. Neither uses up a try.
+        The caller is not waited for: a body keeps its message until it ends, and other messages
+        that the caller has taken return to the group.
 
         Args:
             grace: The grace period in seconds; by default the client's.
@@ -1455,8 +1456,7 @@ class Budget:
         Raises:
             InvalidRequest: ``units`` is invalid; on entry, if it is more than the burst.
             AcquireTimeout: On entry, if the units were not free in time. Its ``retry_after`` says
-                in how many seconds they are expected to be. Only with ``timeout=0`` does that
-                account for other waiters and excess use; otherwise it is the units' refill time.
+                in how many seconds they are expected to be, given other waiters and excess use.
         """
 
 class KeyWatch:
