@@ -306,6 +306,41 @@ def test_a_new_filter_applies_to_gaps_in_topics_that_are_not_surveyed_yet(
     assert bool(billing.group.missed) == (cause == "deletion")
 
 
+@pytest.mark.parametrize("pattern", ["orders.z", "orders.>", "orders.*"])
+@pytest.mark.parametrize("hold", [True, False])
+@pytest.mark.parametrize("headers", [{}, {"kind": "y"}], ids=["dropped", "changed"])
+@pytest.mark.parametrize("publishes", [True, False])
+def test_a_new_filter_makes_no_gap_of_what_the_old_one_rejected(
+    billing: Billing, pattern: str, hold: bool, headers: dict[str, str], publishes: bool
+) -> None:
+    """The group had caught up. A publish may reach the topic before the survey does."""
+    billing.apply(TopicCreate(NS, "orders.z", Retention(0, 2, 0)))
+    for number in range(TOPICS_PER_SURVEY if pattern == "orders.*" else 0):
+        billing.apply(TopicCreate(NS, f"orders.{number}"))
+    billing.set(pattern, headers={"kind": "x"}, hold=hold)
+    wanted = billing.publish("orders.z", kind="x")
+    assert billing.drain() == [wanted]
+    billing.fire("tidy")
+    kept = [billing.publish("orders.z", kind="y") for _ in range(5)][-2:]
+    billing.set(pattern, headers=headers)
+    billing.apply(TopicCreate(NS, "orders.z", Retention(0, 3, 0)))
+    if publishes:
+        kept.append(billing.publish("orders.z", kind="y"))
+    assert billing.drain() == kept
+    assert billing.group.missed == 0
+
+
+@pytest.mark.parametrize("pattern", ["orders.a", "orders.>"])
+def test_dropping_the_filter_hides_no_loss(billing: Billing, pattern: str) -> None:
+    billing.apply(TopicCreate(NS, "orders.a", Retention(0, 1, 0)))
+    billing.set(pattern, headers={"kind": "x"})
+    billing.publish(kind="x")
+    kept = billing.publish()
+    billing.set(pattern, headers={})
+    assert billing.drain() == [kept]
+    assert billing.group.missed == 1
+
+
 def publish_to_many_groups(billing: Billing, names: list[str]) -> list[Message]:
     """Publish a batch for so many groups that its last messages are deferred."""
     for number in range(20):

@@ -317,9 +317,33 @@ def survey(group: OpenGroup, pattern: GroupPattern) -> None:
             if group.record.headers and (reader := TopicReader(group, topic)).gap is None:
                 reader.save()  # The filter may have changed since the topic was queued.
         elif not records.is_surveyed(group.record, topic):
+            if pattern.was_surveyed:
+                skip_rejected(group, topic)
             TopicReader(group, topic).queue()
     pattern.is_surveyed = len(names) < TOPICS_PER_SURVEY
     pattern.surveyed_up_to = "" if pattern.is_surveyed else names[-1]
+
+
+def skip_rejected(group: OpenGroup, topic: str, wanted: int | None = None) -> None:
+    """Move a cursor past the removed messages, if the group had caught up under its old filter.
+
+    The cursor of such a group stays behind the messages that the filter rejects, which are no gap.
+
+    Args:
+        group: A group whose filter has changed.
+        topic: A topic that was surveyed before the change.
+        wanted: The sequence for which the topic is being queued, if it is.
+    """
+    txn, namespace, key = group.txn, group.namespace, group.key("cursor", topic)
+    record = topics.read_topic(txn, namespace, topic)
+    if record is None or records.read_cursor(txn, key)[1] is not None:
+        return
+    if wanted is None and first_deferred(txn, namespace) is not None:
+        return  # A removed message may be yet to be queued.
+    kept_from, _ = topics.bounds(txn, namespace, topic, record)
+    end = kept_from if wanted is None else min(kept_from, wanted)
+    if records.unread_from(txn, namespace, group.name, group.record, topic, kept_from) < end:
+        txn.put(key, records.encode_cursor(end, None))
 
 
 def forget_cursor(group: OpenGroup, topic: str, record: topics.TopicRecord) -> None:
@@ -406,6 +430,8 @@ def queue_for_groups(txn: DomainTxn, namespace: str, message: Published) -> None
         elif records.is_surveyed(group.record, topic):
             _queue(group, topic, message.sequence, message.place)
         else:
+            if any(each.was_surveyed for each in records.indexed_patterns(group.record, topic)):
+                skip_rejected(group, topic, message.sequence)
             TopicReader(group, topic).queue()
     if is_queued_by_all:
         txn.put(_queued_key(namespace, topic), b"")

@@ -103,7 +103,7 @@ def _set_with_patterns(
         group_patterns.start(group)
         record.patterns[0].is_default = old is not None or not command.joins
     elif old is not None and old.headers != record.headers:
-        group_patterns.restart(group)
+        group_patterns.change_filter(group)
     if command.pattern and not command.joins:
         record.pattern = command.pattern
         group_patterns.replace_all(group, command.pattern)

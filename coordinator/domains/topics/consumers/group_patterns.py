@@ -69,6 +69,20 @@ def restart(group: OpenGroup) -> None:
         new.absences = old.absences
 
 
+def change_filter(group: OpenGroup) -> None:
+    """Like `restart`, but the group stays caught up with the messages that are gone by now."""
+    surveyed = {
+        each.pattern
+        for each in group.record.patterns
+        if each.is_indexed and (each.is_surveyed or each.was_surveyed)
+    }
+    restart(group)
+    for pattern in group.record.patterns:
+        pattern.was_surveyed = pattern.pattern in surveyed
+        if pattern.was_surveyed and not pattern.is_indexed:
+            backlog.skip_rejected(group, pattern.pattern)
+
+
 def _add(group: OpenGroup, pattern: str) -> GroupPattern:
     record = group.record
     if len(record.patterns) >= PATTERNS_MAX:

@@ -93,6 +93,7 @@ class GroupPattern(Struct, array_like=True, gc=False):
         is_default: Whether it applies to takes that name no pattern.
         is_attended: Whether a consumer has taken from it since the last check.
         absences: Number of consecutive checks that found it without a consumer.
+        was_surveyed: Whether its index was complete when the header filter changed.
     """
 
     pattern: str
@@ -103,6 +104,7 @@ class GroupPattern(Struct, array_like=True, gc=False):
     is_default: bool = False
     is_attended: bool = True
     absences: int = 0
+    was_surveyed: bool = False
 
     @property
     def is_dormant(self) -> bool:
