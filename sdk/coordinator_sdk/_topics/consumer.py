@@ -310,10 +310,12 @@ class Consumer(WarnsIfUnused):
         await self._worker.pace()
         try:
             message = await self._next()
+            message._taken_by = taker, read
         except StopAsyncIteration:
             await self._end_of_items()
             raise
-        message._taken_by = taker, read
+        finally:
+            del taker  # A task that fails here would keep its reader's variables alive in a cycle.
         return message
 
     async def _end_of_items(self) -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
+import weakref
 from typing import TYPE_CHECKING, Any, Self
 
 from .._base.arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
@@ -296,14 +298,33 @@ class ReceivedMessage:
         if self._taken_by is None or self._slot is not None:
             return
         taker, read = self._taken_by
+        self._taken_by = None  # The result of a task may refer to this message.
         if has_given_up(taker):
             return
         if opening is not None and has_returned(taker, self):
             read = opening
-        self._taker_slot = self._consumer._worker.begin(self._interrupt, is_here=False)
+        twin = self._leave_to_program()
+        self._taker_slot = self._consumer._worker.begin(twin._interrupt, is_here=False)
         read.add_slot(self._taker_slot)
         if isinstance(taker, asyncio.Task):
-            taker.add_done_callback(self._on_taker_done)
+            taker.add_done_callback(twin._on_taker_done)
+
+    def _leave_to_program(self) -> ReceivedMessage:
+        """Have it returned as soon as the program drops it, since nobody can settle it then.
+
+        Returns:
+            An object with the same state, which the SDK refers to instead from now on.
+        """
+        twin = object.__new__(ReceivedMessage)
+        twin.__dict__ = self.__dict__
+        self._batch.messages[self._number] = twin
+        weakref.finalize(self, twin._on_dropped).atexit = False
+        return twin
+
+    def _on_dropped(self) -> None:
+        """Return it to the group, unless it is settled or lost; any thread may call this."""
+        with contextlib.suppress(RuntimeError):  # The event loop is closed.
+            self._batch.loop.call_soon_threadsafe(self._abandon, None)
 
     def _on_taker_done(self, taker: asyncio.Task[Any]) -> None:
         if has_given_up(taker):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
@@ -141,6 +142,53 @@ def test_a_thread_does_not_wait_for_itself(
         message = unwrap(next(consumer))
         (consumer if closed == "consumer" else client).close()
         assert message._is_lost
+
+
+@pytest.mark.parametrize("form", ["break", "skip", "dropped meanwhile"])
+async def test_a_stop_does_not_wait_for_a_message_that_the_program_has_dropped(
+    client: Client, consumer: Consumer, form: str
+) -> None:
+    """Nobody can settle it any more, so it is returned, without using up a try."""
+    taken = asyncio.Event()
+
+    async def read() -> None:
+        async for _message in consumer:
+            taken.set()
+            if form == "dropped meanwhile":
+                await until(lambda: consumer._worker.is_stopping)
+            if form != "skip":
+                break
+
+    reading = asyncio.create_task(read())
+    await taken.wait()
+    await consumer.close()
+    await reading
+    async with client.topics.consume("work", group="work") as successor:
+        assert (await anext(successor)).tries == 0
+
+
+@pytest.mark.parametrize("form", ["pool", "ends meanwhile"])
+def test_a_stop_does_not_wait_for_a_message_that_a_thread_has_dropped(
+    member: CoordinatorProcess, namespace: str, form: str
+) -> None:
+    taken = threading.Event()
+
+    def read() -> None:
+        for _message in consumer:
+            taken.set()
+            if form == "pool":
+                break
+
+    with (
+        ThreadPoolExecutor(1) as pool,
+        sync.Client(member.url, namespace=namespace, grace=NEVER) as client,
+    ):
+        client.topics.publish("work", "x")
+        with client.topics.consume("work", group="work") as consumer:
+            reading = pool.submit(read)
+            taken.wait()
+        reading.result()
+        assert client.consumers.get("work").waiting == 1
 
 
 async def test_a_reader_can_settle_its_messages_after_its_loop(
