@@ -296,13 +296,14 @@ class Machine:
         kind = type(body)
         if kind in commands.MAY_BE_LARGE and commands.is_large(self, body):
             return self._apply_in_slices(entry, envelope, txn)
+        is_at_quota = self.keyspace.bytes_used >= self.quota_bytes
         try:
-            if kind in self.consuming and self.refuses_growth:
+            if (is_at_quota or self.alarms) and kind in self.consuming and self.refuses_growth:
                 raise NoSpace(NO_SPACE, limit="quota")
             result = self.applies[kind](txn, body)
         except Exception as error:
             return self._fail(entry, envelope, txn, error)
-        commit = self._commit(txn, body)
+        commit = self._commit(txn, body) if is_at_quota else txn.commit()
         return self._finish(entry, envelope, self._outcome(txn, result), commit)
 
     def _commit(self, txn: EntryTxn, body: Any) -> Commit:
