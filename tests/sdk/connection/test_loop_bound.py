@@ -16,7 +16,12 @@ import pytest
 from coordinator_sdk import Client, ClientClosed
 from coordinator_sdk.testing import CoordinatorProcess, running
 
-pytestmark = [pytest.mark.process, pytest.mark.skipif(not hasattr(os, "fork"), reason="no fork")]
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.skipif(not hasattr(os, "fork"), reason="no fork"),
+    # The collector may find the sockets of an ended loop during a test; see `unclosed`.
+    pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning"),
+]
 
 
 @pytest.fixture(scope="module")
@@ -118,7 +123,6 @@ def test_a_client_works_in_the_next_event_loop(coordinator: CoordinatorProcess) 
     assert client.closed
 
 
-@pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
 def test_a_job_runs_in_the_next_event_loop(coordinator: CoordinatorProcess) -> None:
     """A job that is the first call in another event loop gets a session of that loop; if it is
     cancelled there, the next call runs it."""
