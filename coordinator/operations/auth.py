@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from coordinator.api.checks import refuse_controls
+from coordinator.api.checks import TEXT_BYTES_MAX, refuse_controls
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_count, invalid
 from coordinator.api.login.authentication import Authenticator, now_ms
@@ -295,6 +295,10 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
         raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
     if op.key is not None and op.key.access not in (0, 1, 2):
         raise invalid("key.access", "0 reads, 1 writes, 2 does both")
+    if op.key is not None and type(op) is auth.RoleGrant:
+        for field in ("key", "range_end"):
+            if len(getattr(op.key, field)) > TEXT_BYTES_MAX:
+                raise invalid(f"key.{field}", f"at most {TEXT_BYTES_MAX} bytes")
     if op.domain is not None:
         check_action(op.domain.action)
         for field in ("namespace", "name"):

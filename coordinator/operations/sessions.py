@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi, Titles, titles_of
+from coordinator.api.field_rules import invalid
 from coordinator.api.listing import id_of
 from coordinator.api.login.caller import Caller
 from coordinator.api.reading import View, joined, lease_times, read_long
@@ -27,6 +28,8 @@ from coordinator_sdk.protocol.sessions import (
     SessionOpen,
 )
 
+TTL_MS_MAX: Final = 366 * 86_400_000
+METADATA_BYTES_MAX: Final = 32_768
 KEYS_AT_ONCE: Final = 250
 """How many records of one session are processed in one step."""
 
@@ -40,6 +43,7 @@ def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
     titles = titles_of(domains)
     return {
         SessionOpen: Change(
+            _check_open,
             prepare=_choose_session,
             admit=admit_lease,
             route=Route(
@@ -66,6 +70,14 @@ def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
             route=Route("DELETE /sessions/{session}", "Close a session", raises=(SessionNotFound,))
         ),
     }
+
+
+def _check_open(op: SessionOpen) -> None:
+    if op.ttl_ms > TTL_MS_MAX:
+        raise invalid("ttl_ms", f"at most {TTL_MS_MAX} ms, a year")
+    size = sum(len(name.encode()) + len(value.encode()) for name, value in op.metadata.items())
+    if size > METADATA_BYTES_MAX:
+        raise invalid("metadata", f"at most {METADATA_BYTES_MAX} bytes of names and values")
 
 
 def _choose_session(op: SessionOpen, caller: Caller, id: int) -> None:

@@ -94,6 +94,14 @@ class DomainTxn(Protocol):
     def quota_bytes(self) -> int:
         """The quota of the keyspace."""
 
+    @property
+    def live_bytes(self) -> int:
+        """The size of all live records, with this entry's changes so far."""
+
+    @property
+    def refuses_growth(self) -> bool:
+        """Whether the quota was used up before this entry; see `coordinator.state.growth`."""
+
     def get(self, key: bytes) -> KeyValue | None:
         """Read one record."""
 
@@ -178,6 +186,9 @@ class DomainCommand:
             fields, in ``fields_since``.
         plain: Begins a batch of commands that each write one record, and may delete others. A
             batch has the same effect as calling ``apply`` for each, but is faster.
+        is_session_bound: Whether what it adds ends with the session that it names. It is then
+            bounded by the share of that session's user. A command that is neither this nor
+            consuming may use the reserve above the quota; see `coordinator.state.growth`.
     """
 
     apply: Callable[[DomainTxn, Any], Any]
@@ -185,6 +196,7 @@ class DomainCommand:
     is_consuming: bool = False
     since: int = OLDEST
     plain: Callable[[PlainView], PlainWriter] | None = None
+    is_session_bound: bool = False
 
 
 @dataclass(frozen=True)

@@ -155,6 +155,12 @@ class LogoutsExpire(Struct, array_like=True, tag="auth.logouts_expire"):
     now_ms: int
 
 
+class ApiKeysExpire(Struct, array_like=True, tag="auth.api_keys_expire"):
+    """Remove those of these API keys that have expired by the cluster's clock."""
+
+    keys: list[Id]
+
+
 class ClientsSeen(Struct, array_like=True, tag="clients.seen"):
     """Report the clients that are connected to a member, and those that have closed.
 

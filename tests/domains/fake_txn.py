@@ -91,6 +91,8 @@ class FakeMachine(FakeView):
         self.events: list[Event] = []
         self.life = 0
         self.quota_bytes = 2 << 30
+        self.live_bytes = 0
+        self.refuses_growth = False
         self.user_keys: dict[bytes, bytes] = {}
         """What commands have written for users beside their own records."""
         self.published = 1

@@ -13,6 +13,7 @@ import logging
 import time
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.login.api_key_expiry import ApiKeyExpiry
 from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.credentials import LOGIN_MS_MAX, Credentials
@@ -82,6 +83,7 @@ class Authenticator:
             raise ConfigError([str(error)]) from None
         node.on_tick.append(self.credentials.keys.tick)
         node.on_tick.append(LogoutExpiry(node, now_ms).tick)
+        node.on_tick.append(ApiKeyExpiry(node, now_ms).tick)
 
     def register(self, metrics: Metrics) -> None:
         """Register the metrics of logins."""

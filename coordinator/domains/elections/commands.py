@@ -35,8 +35,8 @@ def apply_campaign(txn: DomainTxn, command: ElectionCampaign) -> TicketState:
 DOMAIN = Domain(
     ELECTIONS.domain,
     commands={
-        ElectionCampaign: DomainCommand(apply_campaign, _OWN),
-        ElectionProclaim: DomainCommand(ELECTIONS.proclaim, _OWN),
+        ElectionCampaign: DomainCommand(apply_campaign, _OWN, is_session_bound=True),
+        ElectionProclaim: DomainCommand(ELECTIONS.proclaim, _OWN, is_session_bound=True),
         ElectionResign: DomainCommand(ELECTIONS.release, _OWN),
         ElectionCancel: DomainCommand(
             ELECTIONS.cancel,

@@ -27,7 +27,7 @@ _READ = allowed("lock:acquire", "lock:read")
 DOMAIN = Domain(
     MEMBERS.domain,
     commands={
-        GroupJoin: DomainCommand(MEMBERS.acquire, _OWN, since=3),
+        GroupJoin: DomainCommand(MEMBERS.acquire, _OWN, since=3, is_session_bound=True),
         GroupLeave: DomainCommand(MEMBERS.release, _OWN, since=3),
         GroupRemove: DomainCommand(MEMBERS.remove, _OWN_TICKET, since=3),
         GroupArrive: DomainCommand(MEMBERS.arrive, _OWN, since=3),

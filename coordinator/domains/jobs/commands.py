@@ -145,7 +145,9 @@ MAY_RUN = allowed("job:run", owners=RUNNERS.sessions)
 DOMAIN = Domain(
     RUNNERS.domain,
     commands={
-        JobStart: DomainCommand(apply_start, MAY_RUN, is_consuming=True, since=2),
+        JobStart: DomainCommand(
+            apply_start, MAY_RUN, is_consuming=True, since=2, is_session_bound=True
+        ),
         JobFinish: DomainCommand(apply_finish, MAY_RUN, since=2),
         JobAbandon: DomainCommand(apply_abandon, MAY_RUN, since=2),
         JobForget: DomainCommand(apply_forget, allowed("job:operate"), since=2),

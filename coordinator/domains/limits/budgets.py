@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 from msgspec.structs import replace
 
+from coordinator.state import growth
 from coordinator.state.grants.grant_records import (
     Limit,
     decode_permit_holder,
@@ -279,6 +280,8 @@ class BudgetQueue(PermitQueue):
         )
         if not budget.named and budget.pace == pace:
             return self._result(txn.revision - 1, False)
+        if txn.get(self.limit_key(namespace, name)) is None:
+            growth.require_space(txn)
         # A new record has no clock reading, so earlier time is not refilled at the new rate.
         resized = LimitRecord(_BY_OPERATOR, min(budget.limit, request.burst), budget.taken, *pace)
         self._grant_waiters(txn, namespace, name, resized)

@@ -33,6 +33,7 @@ DOMAIN = Domain(
         LockAcquire: DomainCommand(
             LOCKS.acquire,
             allowed("lock:acquire", also_on="also", owners=LOCKS.sessions),
+            is_session_bound=True,
         ),
         LockRelease: DomainCommand(LOCKS.release, _OWN),
         LockShare: DomainCommand(LOCKS.share, _OWN, since=3),

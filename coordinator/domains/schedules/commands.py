@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.model import ACCOUNTING_FORMAT, CONFIRMS, WORKERS, ScheduleRecord
+from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
@@ -140,7 +141,8 @@ class OpenSchedule:
     def plan_run(self, planned_ms: int) -> None:
         """Open a run, or record it as skipped because of earlier runs."""
         record = self.record
-        if record.overlap == SKIP and record.is_running or len(record.open) >= OPEN_MAX:
+        open_max = 1 if record.overlap != SKIP and growth.is_reserve_used(self.txn) else OPEN_MAX
+        if record.overlap == SKIP and record.is_running or len(record.open) >= open_max:
             self._record_run(ScheduledRunInfo(planned_ms, SKIPPED))
             return
         if record.overlap == SKIP:
@@ -581,7 +583,7 @@ DOMAIN = Domain(
         ScheduleSet: DomainCommand(
             apply_set, allowed("schedule:serve"), is_consuming=True, since=2
         ),
-        ScheduleJoin: DomainCommand(apply_join, _SERVE, since=2),
+        ScheduleJoin: DomainCommand(apply_join, _SERVE, since=2, is_session_bound=True),
         ScheduleBegin: DomainCommand(apply_begin, _SERVE, since=ACCOUNTING_FORMAT),
         ScheduleFinish: DomainCommand(apply_finish, _SERVE, since=2),
         ScheduleCancel: DomainCommand(apply_cancel, _SERVE, since=2),

@@ -33,7 +33,7 @@ def apply_cancel(txn: DomainTxn, command: SemaphoreCancel) -> Struct:
 DOMAIN = Domain(
     SEMAPHORES.domain,
     commands={
-        SemaphoreAcquire: DomainCommand(SEMAPHORES.acquire, _OWN, since=2),
+        SemaphoreAcquire: DomainCommand(SEMAPHORES.acquire, _OWN, since=2, is_session_bound=True),
         SemaphoreRelease: DomainCommand(SEMAPHORES.release, _OWN, since=2),
         SemaphoreCancel: DomainCommand(
             apply_cancel,

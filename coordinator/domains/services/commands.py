@@ -7,6 +7,7 @@ from typing import Any
 from msgspec import Struct
 
 from coordinator.domains.services import model, status
+from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn, session_record
 from coordinator.state.permissions.rules import Requester, Rule, all_if_empty, allowed, listing
 from coordinator_sdk.errors import NotFound, NotHeld
@@ -58,6 +59,7 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
     Raises:
         SessionNotFound: The session has ended.
         NotHeld: Another process has taken the instance over from the session ``renews``.
+        NoSpace: A permanent instance is new or larger, and the quota is used up.
     """
     if not command.permanent:
         session_record(txn, command.session)
@@ -82,12 +84,18 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
     has_same_options = options == (b"" if indexed is None else indexed.value)
     if old is not None and old.lease == command.session and old.value == value and has_same_options:
         return ServiceRegisterResult(old.mod_revision, command.instance, created=False)
+    if command.permanent and len(value) + len(options) > _permanent_bytes(old, indexed):
+        growth.require_space(txn)
     txn.put(key, value, command.session)
     if command.probe is not None:
         txn.put(probe_key, options, command.session)
     elif earlier is not None and earlier.probe is not None:
         txn.delete(probe_key)
     return ServiceRegisterResult(txn.revision, command.instance, created=old is None)
+
+
+def _permanent_bytes(*records: KeyValue | None) -> int:
+    return sum(len(record.value) for record in records if record is not None and not record.lease)
 
 
 def _inherit_single_status(
@@ -302,7 +310,9 @@ DOMAIN = Domain(
     model.DOMAIN,
     commands={
         ServiceRegister: DomainCommand(
-            apply_register, _or_operator(_REGISTERS, "; `service:operate` if permanent")
+            apply_register,
+            _or_operator(_REGISTERS, "; `service:operate` if permanent"),
+            is_session_bound=True,
         ),
         ServiceDeregister: DomainCommand(apply_deregister, _or_operator(_MANAGES, "")),
         ServiceSetStatus: DomainCommand(

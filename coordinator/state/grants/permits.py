@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import astuple
 
+from coordinator.state import growth
 from coordinator.state.domain import DomainTxn, session_record
 from coordinator.state.grants.grant_records import (
     Limit,
@@ -300,6 +301,8 @@ class SemaphoreQueue(PermitQueue):
         limit = self._limit(txn, namespace, name) or Limit(0, 0, 0)
         if (limit.named, limit.limit) == (0, request.limit):
             return self._result(txn.revision - 1, False)
+        if not limit.limit:
+            growth.require_space(txn)
         limit.named, limit.limit = 0, request.limit
         self._grant_waiters(txn, namespace, name, limit)
         return self._result(txn.revision, True)

@@ -16,7 +16,7 @@ from coordinator.wire import etcd_texts as texts
 from coordinator_sdk.errors import AlreadyExists, InvalidRequest
 
 from . import refusals
-from .records import SPACES, SYSTEM, LeaseRecord
+from .records import OVERHEAD_BYTES, SPACES, SYSTEM, LeaseRecord
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Iterator
@@ -43,11 +43,13 @@ class Owner:
         leases: Number of leases, sessions included.
         records: Number of system records attached to them: what the sessions hold, await and
             register.
+        record_bytes: The size of those records, as the quota counts it.
     """
 
     name: str
     leases: int = 0
     records: int = 0
+    record_bytes: int = 0
 
 
 class StoredLease:
@@ -89,11 +91,13 @@ class StoredLease:
 class LeaseTable:
     """All leases by id, and each user's usage."""
 
-    __slots__ = ("_owners", "by_id")
+    __slots__ = ("_owners", "by_id", "record_bytes")
 
     def __init__(self) -> None:
         self.by_id: dict[int, StoredLease] = {}
         self._owners: dict[str, Owner] = {}
+        self.record_bytes = 0
+        """The sum of `Owner.record_bytes`."""
 
     def __len__(self) -> int:
         return len(self.by_id)
@@ -175,26 +179,38 @@ class LeaseTable:
         if not owner.leases:
             del self._owners[owner.name]
 
-    def attach(self, lease_id: int, space: int, key: bytes) -> None:
-        """Attach a key to an existing lease."""
-        lease = self.by_id[lease_id]
-        lease.keys[space][key] = None
+    def attach(self, space: int, record: KeyValue) -> None:
+        """Attach the key of a record to its lease, which exists."""
+        lease = self.by_id[record.lease]
+        lease.keys[space][record.key] = None
         if space == SYSTEM:
+            size = len(record.key) + len(record.value) + OVERHEAD_BYTES
             lease.owner.records += 1
+            lease.owner.record_bytes += size
+            self.record_bytes += size
 
-    def detach(self, lease_id: int, space: int, key: bytes) -> None:
+    def detach(self, space: int, record: KeyValue) -> None:
         """Undo `attach`."""
-        lease = self.by_id[lease_id]
-        del lease.keys[space][key]
+        lease = self.by_id[record.lease]
+        del lease.keys[space][record.key]
         if space == SYSTEM:
+            size = len(record.key) + len(record.value) + OVERHEAD_BYTES
             lease.owner.records -= 1
+            lease.owner.record_bytes -= size
+            self.record_bytes -= size
+
+    def resize(self, lease_id: int, added_bytes: int) -> None:
+        """Account for another value of a system record that stays attached to its lease."""
+        self.by_id[lease_id].owner.record_bytes += added_bytes
+        self.record_bytes += added_bytes
 
     def detach_all(self, space: int, records: Iterable[KeyValue]) -> None:
-        """Undo `attach` for the keys of records that have a lease."""
+        """Undo `attach` for the records that have a lease."""
         by_id = self.by_id
         for record in records:
-            if record.lease:
-                lease = by_id[record.lease]
-                del lease.keys[space][record.key]
-                if space == SYSTEM:
-                    lease.owner.records -= 1
+            if not record.lease:
+                continue
+            if space == SYSTEM:
+                self.detach(space, record)
+            else:
+                del by_id[record.lease].keys[space][record.key]

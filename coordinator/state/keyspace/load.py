@@ -166,7 +166,7 @@ class Loader:
             if record.lease:
                 if record.lease not in leases:
                     raise refusals.damaged(f"lease {record.lease:016x} of a key is missing")
-                leases.attach(record.lease, space, record.key)
+                leases.attach(space, record)
             if verify:
                 total += row_digest(record)
             if number % _PAUSE_RECORDS == 0:

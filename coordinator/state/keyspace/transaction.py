@@ -31,6 +31,7 @@ from .records import (
     DIGEST_MASK,
     DIGEST_WEIGHTS,
     OVERHEAD_BYTES,
+    SYSTEM,
     Commit,
     Events,
     Row,
@@ -112,6 +113,11 @@ class Transaction:
         return bool(self.events)
 
     @property
+    def grown_bytes(self) -> int:
+        """By how much the live records have grown so far; negative if they have shrunk."""
+        return self._added_bytes - self._history_bytes
+
+    @property
     def header_revision(self) -> int:
         """The revision to put in the header of an answer given now."""
         return self.revision if self.events else self.published
@@ -186,7 +192,7 @@ class Transaction:
                 store.deleted_keys.remove(key)
             self._digest += digest * DIGEST_WEIGHTS[space]
             if lease:
-                self._leases.attach(lease, space, key)
+                self._leases.attach(space, new)
         else:
             new = KeyValue(key, old.create_revision, revision, old.version + 1, lease, value)
             digest = row_digest(new)
@@ -197,9 +203,11 @@ class Transaction:
             self._digest += (digest - before) * DIGEST_WEIGHTS[space]
             if lease != old.lease:
                 if old.lease:
-                    self._leases.detach(old.lease, space, key)
+                    self._leases.detach(space, old)
                 if lease:
-                    self._leases.attach(lease, space, key)
+                    self._leases.attach(space, new)
+            elif lease and space == SYSTEM:
+                self._leases.resize(lease, len(value) - len(old.value))
         store.live[key] = new
         digests[key] = digest
         if sub:
@@ -273,7 +281,7 @@ class Transaction:
         store.keys.remove(key)
         store.deleted_keys.insert(key)
         if old.lease:
-            self._leases.detach(old.lease, space, key)
+            self._leases.detach(space, old)
         digest = store.digests.pop(key, None) or row_digest(old)
         self._digest -= digest * DIGEST_WEIGHTS[space]
         self._digests.append(digest)

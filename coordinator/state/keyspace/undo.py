@@ -61,7 +61,7 @@ def _restore(keyspace: Keyspace, store: Space, event: Event, revision: int) -> N
         _forget_newest(keyspace, store, key, revision)
         store.deleted_keys.remove(key)
     elif current.lease:
-        keyspace.leases.detach(current.lease, store.number, key)
+        keyspace.leases.detach(store.number, current)
     if old is None:
         store.keys.remove(key)
         if key in store.history:
@@ -74,7 +74,7 @@ def _restore(keyspace: Keyspace, store: Space, event: Event, revision: int) -> N
     if version.sub:
         store.subs[key] = version.sub
     if old.lease:
-        keyspace.leases.attach(old.lease, store.number, key)
+        keyspace.leases.attach(store.number, old)
 
 
 def _forget_newest(keyspace: Keyspace, store: Space, key: bytes, revision: int) -> Version:

@@ -10,7 +10,7 @@ from coordinator.state.keyspace import execute
 from coordinator.state.keyspace.check import check_id
 from coordinator.state.keyspace.records import SYSTEM, USER, upper_bound
 from coordinator.state.keyspace.scan_limit import check_scan_limit
-from coordinator.state.machine import membership, restore
+from coordinator.state.machine import bounds, membership, restore
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.members import Member
 from coordinator.state.machine.skipping import SKIP_FORMAT
@@ -244,8 +244,9 @@ def apply_access_command(
 ) -> AuthResult | ApiKeyCreateResult:
     """Change users, roles or API keys, and note who did it."""
     machine, meta = txn.machine, txn.meta
+    bounds.check_access_command(txn, command)
     former = machine.auth.revision
-    result = access_commands.apply(machine.auth, command, meta.clock_ms)
+    result = access_commands.apply(machine.auth, command, meta.clock_ms, meta.actor, txn.format)
     machine.extend_chain_with_auth()
     revision = machine.auth.revision
     if revision != former:
@@ -262,7 +263,7 @@ CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
     Compact: apply_compact,
     LeaseGrant: apply_lease_grant,
     LeaseRevoke: apply_lease_revoke,
-    SessionOpen: apply_open,
+    SessionOpen: bounds.within_share(apply_open),
     SessionClose: apply_close,
     LeaseExpire: apply_lease_expire,
     LeaseContinue: apply_lease_continue,

@@ -66,6 +66,16 @@ class EntryTxn:
         """The quota of the keyspace."""
         return self.machine.quota_bytes
 
+    @property
+    def live_bytes(self) -> int:
+        """The size of all live records, with this entry's changes so far."""
+        return self.machine.keyspace.live_bytes + self.keys.grown_bytes
+
+    @property
+    def refuses_growth(self) -> bool:
+        """Whether the quota was used up before this entry."""
+        return self.machine.refuses_growth
+
     def commit(self) -> Commit:
         """Make the entry's changes the new revision, if there are any."""
         commit = self.keys.commit()

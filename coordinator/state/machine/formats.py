@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from coordinator.wire.command import (
     OLDEST,
+    ApiKeysExpire,
     ClientsSeen,
     LogoutsExpire,
     ReplicasChange,
@@ -35,6 +36,7 @@ CORE: Final[dict[Since, int]] = {
     ReplicasChange: 5,
     TokenRevoke: 6,
     LogoutsExpire: 6,
+    ApiKeysExpire: 6,
     TimelineBegin: 6,
 }
 """The format that each command of the core needs.

@@ -22,7 +22,7 @@ import msgspec
 from coordinator.state.domain import Domain, Meta
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
-from coordinator.state.machine import commands, formats, membership, restore
+from coordinator.state.machine import bounds, commands, formats, membership, restore
 from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.batches import plain_puts
 from coordinator.state.machine.clock import ClockJump
@@ -170,7 +170,7 @@ class Machine:
         self.rules |= domain.rules
         self.domain_of |= dict.fromkeys((*domain.commands, *domain.rules), domain.name)
         for kind, command in domain.commands.items():
-            self.applies[kind] = command.apply
+            self.applies[kind] = bounds.bounded(command)
             if command.rule is None:
                 self.rules[kind] = MEMBERS_ONLY
             if command.is_consuming:

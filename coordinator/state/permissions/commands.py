@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, get_args
 
 from coordinator.state.keyspace.check import check_id
+from coordinator.state.permissions import api_key_limits
 from coordinator.state.permissions.records import ApiKeyRecord
-from coordinator.wire.command import LogoutsExpire, TokenKeyAdd, TokenRevoke
+from coordinator.wire.command import OLDEST, ApiKeysExpire, LogoutsExpire, TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import (
@@ -45,6 +46,7 @@ Command = (
     | TokenKeyAdd
     | TokenRevoke
     | LogoutsExpire
+    | ApiKeysExpire
 )
 COMMANDS: Final[tuple[type[Any], ...]] = get_args(Command)
 _CREATING: Final = (
@@ -53,26 +55,31 @@ _CREATING: Final = (
 """Commands that store a new name or secret."""
 
 
-def apply(store: AuthStore, command: Command, clock_ms: int) -> AuthResult | ApiKeyCreateResult:
+def apply(
+    store: AuthStore, command: Command, clock_ms: int, actor: str = "", format: int = OLDEST
+) -> AuthResult | ApiKeyCreateResult:
     """Change users, roles or API keys.
 
     Args:
         store: The users, roles and API keys.
         command: The change.
         clock_ms: The cluster's clock.
+        actor: The user who sent it.
+        format: The cluster's format.
 
     Raises:
         NotApplied: It is refused; nothing has changed.
     """
-    _apply(store, command, clock_ms)
+    if isinstance(command, _CREATING):
+        check_names(command)
     if isinstance(command, auth.ApiKeyCreate):
+        _create_key(store, command, clock_ms, actor if format >= api_key_limits.FORMAT else None)
         return ApiKeyCreateResult(command.key, "", store.revision)
+    _apply(store, command, clock_ms)
     return AuthResult(store.revision)
 
 
 def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
-    if isinstance(command, _CREATING):
-        check_names(command)
     match command:
         case auth.AuthEnable():
             store.enable()
@@ -112,8 +119,8 @@ def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
             store.role_revoke_domain(command.role, permission)
         case auth.RoleGrant() | auth.RoleRevoke():  # With neither permission, or with both.
             raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
-        case auth.ApiKeyCreate():
-            _create_key(store, command, clock_ms)
+        case ApiKeysExpire():
+            store.expire_keys(command.keys, clock_ms)
         case auth.ApiKeyRevoke():
             store.key_revoke(command.key)
         case TokenKeyAdd():
@@ -130,7 +137,9 @@ def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
             store.expire_logouts(command.users, command.now_ms)
 
 
-def _create_key(store: AuthStore, command: auth.ApiKeyCreate, clock_ms: int) -> None:
+def _create_key(
+    store: AuthStore, command: auth.ApiKeyCreate, clock_ms: int, creator: str | None
+) -> None:
     check_id(command.key, "key")
     if command.expires_ms < 0:
         raise InvalidRequest("expires_ms: must not be negative", field="expires_ms")
@@ -145,7 +154,8 @@ def _create_key(store: AuthStore, command: auth.ApiKeyCreate, clock_ms: int) -> 
             command.expires_ms,
             command.label,
             clock_ms,
-        )
+        ),
+        creator,
     )
 
 

@@ -401,6 +401,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     internal.TokenKeyAdd: MEMBERS_ONLY,
     internal.TokenRevoke: MEMBERS_ONLY,
     internal.LogoutsExpire: MEMBERS_ONLY,
+    internal.ApiKeysExpire: MEMBERS_ONLY,
     internal.ClientsSeen: MEMBERS_ONLY,
     internal.ReplicasChange: MEMBERS_ONLY,
     internal.TimelineBegin: MEMBERS_ONLY,

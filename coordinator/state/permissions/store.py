@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Raw
 from msgspec.structs import replace
 
+from coordinator.state.permissions.api_key_limits import displaced_by, is_expired
 from coordinator.state.permissions.logouts import add_logout, drop_expired, summarize
 from coordinator.state.permissions.records import (
     API_KEYS_MAX,
@@ -227,6 +228,11 @@ class AuthStore:
         if user is None:
             raise NotFound(texts.USER_NOT_FOUND, user=name)
         return user
+
+    def is_root(self, name: str) -> bool:
+        """Return whether a user has the role root; without authentication, everybody has."""
+        user = self.users.get(name)
+        return not self.enabled or (user is not None and ROOT in user.roles)
 
     def user_add(
         self,
@@ -505,8 +511,12 @@ class AuthStore:
 
     # ------------------------------------------------------------ API keys
 
-    def key_create(self, record: ApiKeyRecord) -> None:
+    def key_create(self, record: ApiKeyRecord, creator: str | None = None) -> None:
         """Add an API key.
+
+        Args:
+            record: The key.
+            creator: The user who asks for it; None for the limit of the formats before 6.
 
         Raises:
             NotFound: There is no such user.
@@ -522,7 +532,11 @@ class AuthStore:
             raise Conflict(texts.ROLE_NOT_GRANTED, user=record.user, role=record.role)
         if record.key in self.api_keys:
             raise AlreadyExists("key: there is an API key of this id", field="key")
-        if len(self.api_keys) >= API_KEYS_MAX:
+        if creator is not None:
+            keys = self.api_keys.values()
+            if expired := displaced_by(record, keys, is_by_root=self.is_root(creator)):
+                self.expire_keys([expired.key], record.created_ms)
+        elif len(self.api_keys) >= API_KEYS_MAX:
             raise Exhausted(f"at most {API_KEYS_MAX} API keys", limit="api_keys")
         self.api_keys[record.key] = record
         self._commit("api_keys", record.key)
@@ -537,6 +551,15 @@ class AuthStore:
             raise NotFound("no such API key", key=f"{key:016x}")
         del self.api_keys[key]
         self._commit("api_keys", key)
+
+    def expire_keys(self, keys: list[int], clock_ms: int) -> None:
+        """Remove those of the keys that have expired. No permission changes, nor the revision."""
+        for key in keys:
+            record = self.api_keys.get(key)
+            if record is not None and is_expired(record, clock_ms):
+                del self.api_keys[key]
+                self._touch("api_keys", key)
+                self.rights.clear()
 
     def correct_key_times(self, clock_ms: int) -> bool:
         """Restore the intended lifetime of API keys created while the clock was ahead.

@@ -18,6 +18,7 @@ from coordinator.domains.topics.consumers.open_batch import OpenBatch
 from coordinator.domains.topics.consumers.open_group import OpenGroup
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, Item
 from coordinator.domains.topics.consumers.taking import Selection
+from coordinator.state import growth
 from coordinator.state.domain import DomainCommand, DomainTxn, session_record
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound, NotHeld
@@ -57,6 +58,7 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
     Raises:
         NotFound: There is no such group, and the request has no pattern for a new one.
         Exhausted: Too many groups hold retention, or the group has too many patterns.
+        NoSpace: The group is new or gets a larger filter, and the quota is used up.
     """
     namespace, name = command.namespace, command.name
     old = records.group_record(txn, namespace, name)
@@ -77,6 +79,8 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
             since_ms=command.since_ms,
             **(records.SETTINGS | settings),
         )
+    if old is None or records.filter_bytes(group.headers) > records.filter_bytes(old.headers):
+        growth.require_space(txn)
     if txn.format >= records.ORDERED_FORMAT:
         return _set_with_patterns(txn, command, old, group, settings)
     if group == old:
@@ -99,6 +103,10 @@ def _set_with_patterns(
     """Apply `ConsumerGroupSet` from format 6 on."""
     group = OpenGroup(txn, command.namespace, command.name, new if old is None else None)
     record = group.record = replace(group.record, **settings)
+    if old is None:
+        record.creator = txn.meta.actor
+    if record.hold and not (old and old.hold):
+        record.held_by = txn.meta.actor
     if not record.patterns:
         group_patterns.start(group)
         record.patterns[0].is_default = old is not None or not command.joins
@@ -227,9 +235,12 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | TakenBef
     Raises:
         NotFound: There is no such group.
         SessionNotFound: The session has ended.
+        NoSpace: The reserve above the quota is used up.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     session_record(txn, command.session)
+    if growth.is_reserve_used(txn):
+        raise growth.no_space()  # The group keeps what comes back when a session ends.
     gaps, is_alone = list[TopicGap](), False
     if group.is_current:
         selection = Selection(group, command)
@@ -435,6 +446,8 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         txn.delete(key)
         group.record.waiting -= len(items)
         group.redeliver(items)
+    elif kind == "tidy" and growth.is_reserve_used(txn):
+        txn.set_timer(key, group_patterns.ATTENDANCE_MS)  # It may index many topics.
     elif kind == "tidy":
         group_patterns.tidy(group)
     elif kind == "attendance":
@@ -505,7 +518,7 @@ TIMERS: Final = ("remove", "within", "later", "tidy", "attendance")
 
 COMMANDS: Final[dict[type[Any], DomainCommand]] = {
     ConsumerGroupSet: DomainCommand(apply_set, rules.SET, since=5),
-    ConsumerGroupRemove: DomainCommand(apply_remove, rules.OPERATE, since=5),
+    ConsumerGroupRemove: DomainCommand(apply_remove, rules.REMOVE, since=5),
     ConsumerGroupRewind: DomainCommand(apply_rewind, rules.OPERATE, since=5),
     MessageTake: DomainCommand(apply_take, rules.TAKE, since=5),
     MessageSettle: DomainCommand(apply_settle, rules.CONSUME, since=5),
@@ -515,5 +528,6 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
 }
 """Part of the commands of the topics domain.
 
-Consumers can take and settle while the quota is used up: retention may be waiting for them.
+Consumers can take and settle while the quota is used up: retention may be waiting for them. They
+use the reserve above it.
 """

@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 HOLDERS_MAX: Final = 100
 """Most groups of a namespace that may hold retention: all are checked before a deletion."""
+WORK_QUEUES_PER_USER_MAX: Final = 100
+"""From format 6 on, a group with the name of its only topic counts against this limit of the user
+who made it hold instead: a publisher may do that, and must not use up the holds of others."""
 
 _decode_holders = msgspec.msgpack.Decoder(dict[str, str]).decode
 
@@ -60,16 +63,40 @@ def update_index(
     if new == old:
         return
     if new is not None:
-        if len(patterns) >= HOLDERS_MAX:
-            raise Exhausted(
-                f"hold: at most {HOLDERS_MAX} consumer groups of a namespace hold retention",
-                limit="holders",
-            )
+        assert group is not None
+        if txn.format < records.ORDERED_FORMAT:
+            _check_holders(len(patterns))
+        elif new != name and old in (None, name):
+            _check_holders(sum(other != of_group for other, of_group in patterns.items()))
+        elif old is None:
+            _check_work_queues(txn, namespace, patterns, group.held_by)
         patterns[name] = new
     if patterns:
         txn.put(_key(namespace), records.encode(dict(sorted(patterns.items()))))
     else:
         txn.delete(_key(namespace))
+
+
+def _check_holders(others: int) -> None:
+    if others >= HOLDERS_MAX:
+        raise Exhausted(
+            f"hold: at most {HOLDERS_MAX} consumer groups of a namespace hold retention",
+            limit="holders",
+        )
+
+
+def _check_work_queues(txn: DomainTxn, namespace: str, patterns: dict[str, str], user: str) -> None:
+    names = [name for name, of_group in patterns.items() if name == of_group]
+    groups = (records.group_record(txn, namespace, name) for name in names)
+    if (
+        sum(each is not None and each.held_by == user for each in groups)
+        >= WORK_QUEUES_PER_USER_MAX
+    ):
+        raise Exhausted(
+            f"hold: one user may make at most {WORK_QUEUES_PER_USER_MAX} work queues of a "
+            "namespace hold retention",
+            limit="holders",
+        )
 
 
 class HoldingGroup:

@@ -12,6 +12,7 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, DeadRecord, Item
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX, is_selected
+from coordinator.state import growth
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.topics import TopicGap
 
@@ -31,13 +32,15 @@ WAITING_MAX: Final = 100_000
 DEAD_MAX: Final = 10_000
 """Most dead letters that a group keeps; beyond that it drops the oldest, or stops if it holds."""
 DEAD_QUOTA_SHARE: Final = 16
-"""The dead letters of a group may use the quota divided by this; a single one always fits."""
+"""The dead letters of a group may use the quota divided by this, unless there is only one."""
 NAMESPACE_DEAD_QUOTA_SHARE: Final = 4
 """Likewise for all groups of a namespace together."""
 SMALL_DEAD_QUOTA_SHARE: Final = 1024
 """A group whose dead letters use at most the quota divided by this can draw on a reserve."""
 RESERVE_DEAD_QUOTA_SHARE: Final = 3
 """Replaces `NAMESPACE_DEAD_QUOTA_SHARE` for such a group, so that others cannot crowd it out."""
+FIRST_DEAD_QUOTA_SHARE: Final = 2
+"""Replaces it for the only letter of a group."""
 DEAD_OVERHEAD_BYTES: Final = 200
 """What a dead letter counts beside its message and reason."""
 BURIED_PER_ENTRY: Final = 100
@@ -433,13 +436,21 @@ class OpenGroup:
 
     def _has_room(self, letters: int, total_bytes: int) -> bool:
         """Return whether one more letter fits beside others, given their size together."""
-        quota = self.txn.quota_bytes
+        quota, record = self.txn.quota_bytes, self.record
+        # Letters leave half of the reserve above the quota to the consumers that free space.
+        left_in_cluster = quota + growth.reserve_bytes(quota) // 2 - self.txn.live_bytes
+        if total_bytes - record.dead_bytes > max(0, left_in_cluster):
+            return False
+        others = self._dead_bytes_of_others()
+        if not letters:
+            first_max = max(quota // FIRST_DEAD_QUOTA_SHARE - others, record.dead_room)
+            return not others or record.hold or total_bytes <= first_max
         is_small = total_bytes <= quota // SMALL_DEAD_QUOTA_SHARE
         share = RESERVE_DEAD_QUOTA_SHARE if is_small else NAMESPACE_DEAD_QUOTA_SHARE
-        left_by_others = quota // share - self._dead_bytes_of_others()
+        left_by_others = quota // share - others
         # Other groups can keep this one from growing, but never take the room that it has.
-        bytes_max = min(quota // DEAD_QUOTA_SHARE, max(left_by_others, self.record.dead_room))
-        return not letters or (letters < DEAD_MAX and total_bytes <= bytes_max)
+        bytes_max = min(quota // DEAD_QUOTA_SHARE, max(left_by_others, record.dead_room))
+        return letters < DEAD_MAX and total_bytes <= bytes_max
 
     def _make_room(self, size: int) -> bool:
         """Drop the oldest letters to make room for one; False if that takes too many."""

@@ -58,6 +58,7 @@ ACK_WITHIN_MS_MAX: Final = 86_400_000
 TRIES_MAX: Final = 1000
 DELAY_MS_MAX: Final = 31 * 86_400_000
 REASON_BYTES_MAX: Final = 1024
+FILTER_BYTES_MAX: Final = 16_384
 
 _BATCH = {"session": "0000000000000a1b", "token": 42}
 _SINCE = "If start is time: the earliest publication time, in Unix milliseconds."
@@ -67,6 +68,8 @@ def _check_set(request: ConsumerGroupSet) -> None:
     if request.pattern:
         check_pattern(request)
     _check_start(request)
+    if records.filter_bytes(request.headers or {}) > FILTER_BYTES_MAX:
+        raise invalid("headers", f"at most {FILTER_BYTES_MAX} bytes of names and values")
     if request.ack_within_ms is not None:
         check_between("ack_within_ms", request.ack_within_ms, ACK_WITHIN_MS_MIN, ACK_WITHIN_MS_MAX)
     if request.tries is not None:

@@ -138,6 +138,8 @@ class ConsumerGroupRecord(Struct, array_like=True):
         alone: Session and token of each batch that is tried alone.
         dead_room: What its dead letters count in the namespace's share: the highest
             ``dead_bytes`` since letters were last replayed or dropped on request.
+        creator: The user who created it; empty if that is not known.
+        held_by: The user who last switched ``hold`` on.
     """
 
     pattern: str
@@ -167,6 +169,8 @@ class ConsumerGroupRecord(Struct, array_like=True):
     gaps: list[TopicGap] = []
     alone: list[tuple[int, int]] = []
     dead_room: int = 0
+    creator: str = ""
+    held_by: str = ""
 
 
 class Item(Struct, array_like=True, gc=False, omit_defaults=True):
@@ -217,6 +221,11 @@ decode_dead = msgspec.msgpack.Decoder(DeadRecord).decode
 decode_size = msgspec.msgpack.Decoder(int).decode
 _decode_cursor = msgspec.msgpack.Decoder(int | tuple[int, Place]).decode
 _encode_group = record_encoder(ConsumerGroupRecord, fields=14)
+
+
+def filter_bytes(headers: dict[str, str]) -> int:
+    """Return the size of the names and values of a header filter."""
+    return sum(len(name.encode()) + len(value.encode()) for name, value in headers.items())
 
 
 def encode_group(group: ConsumerGroupRecord) -> bytes:

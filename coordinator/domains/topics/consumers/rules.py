@@ -159,6 +159,19 @@ def _may_operate(requester: Requester, request: Any) -> bool:
     return all(_may(requester, "topic:operate", request.namespace, each) for each in patterns)
 
 
+def _may_remove(requester: Requester, request: Any) -> bool:
+    """Return whether a requester may operate a group, or has created it and may still read it."""
+    if _may_operate(requester, request):
+        return True
+    group = _group(requester, request.namespace, request.name)
+    return (
+        group is not None
+        and group.creator == requester.actor != ""
+        and (not group.hold or group.held_by == requester.actor)
+        and _may_read(requester, request)
+    )
+
+
 def _hide(requester: Requester, request: Any, result: Any) -> None:
     result.groups[:] = [
         group for group in result.groups if _may_see(requester, request.namespace, group)
@@ -183,6 +196,10 @@ READ: Final = Rule(_ALL_TOPICS, _may_read)
 TAKE: Final = Rule(_OWN_TOPICS, _may_take)
 CONSUME: Final = Rule(_OWN_TOPICS, _may_consume)
 OPERATE: Final = Rule("`topic:operate` on all topics of the group", _may_operate)
+REMOVE: Final = Rule(
+    f"{OPERATE.needs}; or `topic:subscribe` for its creator, unless another user has made it hold",
+    _may_remove,
+)
 SET: Final = Rule(
     "as for the group; `topic:operate`, too, to hold retention; `topic:publish` alone to make the "
     "group named after a topic hold it",

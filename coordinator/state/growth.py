@@ -1,0 +1,66 @@
+"""How far the state may grow, in terms of the cluster's quota. Pure.
+
+* What creates lasting data is refused once the quota is used up.
+* What finishes accepted work, such as the outcome of a job, may use a *reserve* above the quota.
+* What ends with a session is not refused for the quota. Each user has a *share* for it instead.
+
+`coordinator.state.machine.bounds` enforces the last two for all commands.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from coordinator.wire.etcd_texts import NO_SPACE
+from coordinator_sdk.errors import NoSpace
+
+if TYPE_CHECKING:
+    from coordinator.state.domain import DomainTxn
+
+FORMAT: Final = 6
+"""The cluster format from which these bounds apply."""
+RESERVE_QUOTA_SHARE: Final = 2
+"""The reserve is the quota divided by this."""
+RESERVE_BYTES_MIN: Final = 2 << 20
+"""More than the one request by which a write may exceed the quota."""
+SESSION_QUOTA_SHARE: Final = 4
+"""The records of one user's sessions may use the quota divided by this."""
+SESSION_BYTES_MIN: Final = 256 << 10
+
+
+def reserve_bytes(quota_bytes: int) -> int:
+    """Return the size of the reserve above a quota."""
+    return max(quota_bytes // RESERVE_QUOTA_SHARE, RESERVE_BYTES_MIN)
+
+
+def session_bytes(quota_bytes: int, *, is_root: bool) -> int:
+    """Return how many bytes the records of one user's sessions may have."""
+    return max(quota_bytes if is_root else quota_bytes // SESSION_QUOTA_SHARE, SESSION_BYTES_MIN)
+
+
+def is_reserve_used(txn: DomainTxn) -> bool:
+    """Return whether live records have used up both the quota and the reserve."""
+    quota = txn.quota_bytes
+    return txn.format >= FORMAT and txn.live_bytes >= quota + reserve_bytes(quota)
+
+
+def is_quota_used(txn: DomainTxn) -> bool:
+    """Return whether new data is refused."""
+    return txn.format >= FORMAT and txn.refuses_growth
+
+
+def require_space(txn: DomainTxn) -> None:
+    """Refuse a command that is about to create lasting data, if the quota is used up.
+
+    This is for commands that only sometimes do; others declare ``is_consuming``.
+
+    Raises:
+        NoSpace: The quota is used up.
+    """
+    if is_quota_used(txn):
+        raise no_space()
+
+
+def no_space() -> NoSpace:
+    """Return the error for a quota that is used up."""
+    return NoSpace(NO_SPACE, limit="quota")

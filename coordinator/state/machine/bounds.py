@@ -1,0 +1,112 @@
+"""Bounds the growth of the state by the commands that a used-up quota does not simply refuse. Pure.
+
+A command is judged by its effect, after it has been applied, and is rolled back if that is too
+much. So a command that frees space always passes, and a new one is bounded without declaring
+anything. `coordinator.state.growth` defines the bounds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from coordinator.state import growth
+from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator_sdk.errors import Exhausted
+from coordinator_sdk.protocol import auth
+
+if TYPE_CHECKING:
+    from coordinator.state.domain import DomainCommand
+    from coordinator.state.machine.entry import EntryTxn
+    from coordinator_sdk.protocol.kv import KeyValue
+
+Apply = Callable[[Any, Any], Any]
+
+ADDING_ACCESS: Final = (
+    auth.UserAdd,
+    auth.UserSetCertificates,
+    auth.UserGrantRole,
+    auth.RoleAdd,
+    auth.RoleGrant,
+    auth.ApiKeyCreate,
+)
+"""The commands that add users, roles, permissions or API keys."""
+
+
+def bounded(command: DomainCommand) -> Apply:
+    """Return the function that applies a domain's command within its bound."""
+    if command.is_session_bound:
+        return within_share(command.apply)
+    if command.is_consuming or command.rule is None:
+        return command.apply
+    return within_reserve(command.apply)
+
+
+def within_share(apply: Apply) -> Apply:
+    """Make a command fail if it takes the user of its session beyond that user's share."""
+
+    def apply_within_share(txn: EntryTxn, command: Any) -> Any:
+        result = apply(txn, command)
+        if txn.machine.keyspace.leases.record_bytes > growth.SESSION_BYTES_MIN:
+            _check_share(txn, command.session, is_finishing=False)
+        return result
+
+    return apply_within_share
+
+
+def within_reserve(apply: Apply) -> Apply:
+    """Make a command fail if it adds lasting records while the reserve is used up."""
+
+    def apply_within_reserve(txn: EntryTxn, command: Any) -> Any:
+        result = apply(txn, command)
+        if txn.keys.grown_bytes > 0:
+            _check_share(txn, getattr(command, "session", 0), is_finishing=True)
+            # A counter that gains a digit is no new record.
+            if growth.is_reserve_used(txn) and _lasting_growth(txn) >= OVERHEAD_BYTES:
+                raise growth.no_space()
+        return result
+
+    return apply_within_reserve
+
+
+def _check_share(txn: EntryTxn, session: int, *, is_finishing: bool) -> None:
+    """Refuse growth beyond a user's share; work that it has begun may use half as much again."""
+    machine = txn.machine
+    lease = machine.keyspace.leases.by_id.get(session)
+    if lease is None or txn.format < growth.FORMAT:
+        return
+    owner = lease.owner
+    if owner.record_bytes <= growth.SESSION_BYTES_MIN or txn.keys.grown_bytes <= 0:
+        return
+    is_root = not owner.name or machine.auth.is_root(owner.name)
+    share = growth.session_bytes(machine.quota_bytes, is_root=is_root)
+    if owner.record_bytes > (share + share // 2 if is_finishing else share):
+        whose = f"user {owner.name!r}" if owner.name else "clients without a user"
+        raise Exhausted(
+            f"records: the sessions of {whose}, with their grants, waiters and instances, may have "
+            f"at most {share} bytes; --quota-backend-bytes changes that",
+            limit="session_bytes_per_user",
+        )
+
+
+def _lasting_growth(txn: EntryTxn) -> int:
+    """Return the bytes that an entry has added in records that end with no session."""
+    return sum(
+        _lasting_size(event.kv) - _lasting_size(event.prev_kv) for _, event in txn.keys.events
+    )
+
+
+def _lasting_size(record: KeyValue | None) -> int:
+    if record is None or record.lease or not record.version:
+        return 0
+    return len(record.key) + len(record.value) + OVERHEAD_BYTES
+
+
+def check_access_command(txn: EntryTxn, command: Any) -> None:
+    """Let only root add users, roles, permissions and API keys while the quota is used up.
+
+    Raises:
+        NoSpace: Somebody else tries to.
+    """
+    if isinstance(command, ADDING_ACCESS) and not txn.machine.auth.is_root(txn.meta.actor):
+        growth.require_space(txn)
