@@ -26,7 +26,7 @@ from coordinator.api.login.authorization import authorize, redact
 from coordinator.api.login.caller import Caller
 from coordinator.api.monitoring.client_accounts import ClientAccounts
 from coordinator.api.operation_times import OperationTimes
-from coordinator.api.reading import KeyRange, NowView, filled, fresh, past_view
+from coordinator.api.reading import KeyRange, NowView, View, filled, fresh, past_view
 from coordinator.api.registry import Change, ChangeOrRead, ListQuery, Live, Operation, Query
 from coordinator.api.retries import retry_error, was_decided
 from coordinator.wire.etcd_texts import TOO_LARGE
@@ -45,6 +45,7 @@ from coordinator_sdk.protocol.auth import USER_EMPTY
 if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator.state.machine.requests import Outcome
+    from coordinator.state.permissions.rules import Requester
 
 Serve = Callable[[Any, int, Any], None]
 """A handler; it takes the connection, the request's id and its body."""
@@ -446,7 +447,7 @@ def _answer_query(query: Query, connection: Connection, id: int, body: Any) -> N
         connection.spawn(id, _answer_past(query, query.ranges(body), connection, id, body))
         return
     view = NowView(node.keyspace)
-    connection.answer(id, view.revision, redact(node, requester, body, query.answer(view, body)))
+    connection.answer(id, view.revision, _result(node, query, view, body, requester))
 
 
 async def _answer_past(
@@ -455,5 +456,11 @@ async def _answer_past(
     node = connection.node
     view = await past_view(node, ranges, body.revision)
     requester = authorize(node, connection.caller, body)  # Permissions may have changed meanwhile.
-    result = redact(node, requester, body, query.answer(view, body))
-    connection.answer(id, node.keyspace.revision, result)
+    connection.answer(id, node.keyspace.revision, _result(node, query, view, body, requester))
+
+
+def _result(node: Node, query: Query, view: View, body: Any, requester: Requester | None) -> Any:
+    """Compute the part of a query's result that the requester may see."""
+    if requester is not None and query.answer_for is not None:
+        return query.answer_for(view, body, requester)
+    return redact(node, requester, body, query.answer(view, body))

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from coordinator.api.reading import KeyRange, View
     from coordinator.api.route import Route
     from coordinator.node.node import Node
+    from coordinator.state.permissions.rules import Requester
 
 
 def chosen_id(caller: Caller, request_id: int) -> int:
@@ -113,11 +114,14 @@ class Query(_Operation):
         check: As for `Change`.
         ranges: Returns the key ranges that ``answer`` reads. Needed to read a past revision, which
             the request names in its field ``revision``.
+        answer_for: Replaces ``answer`` while authentication is on, if hidden records must be left
+            out before the result is computed. Also takes the requester.
     """
 
     answer: Callable[[View, Any], Any]
     check: Callable[[Any], None] | None = None
     ranges: Callable[[Any], list[KeyRange]] | None = None
+    answer_for: Callable[[View, Any, Requester], Any] | None = None
 
 
 @dataclass(frozen=True)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import chain
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from coordinator.api.domain_api import DomainApi
     from coordinator.node.node import Node
     from coordinator.state.keyspace.space import Space
+    from coordinator.state.permissions.rights import Interval
     from coordinator.state.permissions.rules import Requester
 
 TEXT_MAX: Final = 200
@@ -59,6 +61,7 @@ class Name(NamedTuple):
         name: The name.
         part: The instance of a service, or the id of a session.
         about: Additional information, such as the holder.
+        application: The application of a session, which decides who may see it.
     """
 
     rank: int
@@ -67,6 +70,7 @@ class Name(NamedTuple):
     name: str
     part: str = ""
     about: str = ""
+    application: str = ""
 
 
 class _Text:
@@ -137,7 +141,7 @@ async def _answer(
                 await node.turns.next()
                 if left <= 0 or connection.is_closed:
                     break
-    result = SearchResult([FoundName(*name[2:]) for name in best], left > 0)
+    result = SearchResult([FoundName(*name[2:6]) for name in best], left > 0)
     connection.answer(id, node.revision, result)
 
 
@@ -169,11 +173,13 @@ def _sources(
                     yield _records(system, prefix, text, title), visible
     if _is_allowed(node, requester, SessionList()):
         visible = hidden_by(_listed, node, SessionList(), _of_session)
-        yield _sessions(system, text, op.limit), visible
+        # Hidden sessions must not use up the limit.
+        sees_all = requester is None or requester.rights.may_all("session:read", "", "")
+        yield _sessions(system, text, op.limit if sees_all else RECORDS_PER_TURN), visible
     documents = f"{CONFIG}{op.namespace.replace('%', '%25').replace('/', '%2F')}/"
-    visible = hidden_by(_readable, documents)
-    yield _first_keys(user, text, op.limit), visible
-    yield _keys(user, text, op.limit, documents), visible
+    intervals = _readable_intervals(requester)
+    yield _first_keys(user, intervals, text, op.limit), None
+    yield _keys(user, intervals, text, op.limit, documents), None
 
 
 def _best(limit: int, names: list[Name]) -> list[Name]:
@@ -276,24 +282,31 @@ def _sessions(store: Space, text: _Text, limit: int) -> Matches:
             process = f"{session.application}@{session.host}/{session.pid}"
             rank = _BEGINS if is_id else text.rank(f"{process} {session.actor}")
             if rank is not None:
-                name = Name(rank, len(process), "sessions", process, id, session.actor)
-                names.append(name)
+                about = session.actor, session.application
+                names.append(Name(rank, len(process), "sessions", process, id, *about))
                 if len(names) == limit:
                     break
         yield names, len(keys)
 
 
-def _first_keys(store: Space, text: _Text, limit: int) -> Matches:
+def _first_keys(store: Space, intervals: list[Interval], text: _Text, limit: int) -> Matches:
     """Yield the first keys that begin with the text, in its exact letter case."""
     start = text.given.encode()
-    keys = next(store.live_chunks(start, start + b"\xff" * 8, limit), [])
-    yield [name for key in keys if (name := _key_name(key, text)) is not None], len(keys)
+    end = start + b"\xff" * 8
+    for lower, upper in intervals:
+        lower, upper = max(lower, start), min(upper or end, end)
+        if lower < upper:
+            keys = next(store.live_chunks(lower, upper, limit), [])
+            yield [name for key in keys if (name := _key_name(key, text)) is not None], len(keys)
 
 
-def _keys(store: Space, text: _Text, limit: int, documents: str) -> Matches:
-    """Search all keys; those with the prefix ``documents`` also match as documents."""
+def _keys(
+    store: Space, intervals: list[Interval], text: _Text, limit: int, documents: str
+) -> Matches:
+    """Search keys; those with the prefix ``documents`` also match as documents."""
     folder = documents.encode()
-    for keys in store.live_chunks(b"", None, RECORDS_PER_TURN):
+    chunks = (store.live_chunks(lower, upper, RECORDS_PER_TURN) for lower, upper in intervals)
+    for keys in chain.from_iterable(chunks):
         names: list[Name] = []
         for key in keys if text.may_be_in_some(keys) else ():
             if len(names) < 2 * limit and text.may_be_in(key):
@@ -352,13 +365,11 @@ def _of_domain(named_by: str, name: Name) -> dict[str, str]:
 
 
 def _of_session(name: Name) -> dict[str, str]:
-    return {"actor": name.about, "application": name.name.partition("@")[0]}
+    return {"actor": name.about, "application": name.application}
 
 
-def _readable(requester: Requester, documents: str, names: list[Name]) -> list[Name]:
-    may_read = requester.rights.may_read
-    return [
-        name
-        for name in names
-        if may_read(((documents if name.kind == "config" else "") + name.name).encode())
-    ]
+def _readable_intervals(requester: Requester | None) -> list[Interval]:
+    """Return the keys to search: others must not use up the limit, nor the number of records."""
+    if requester is None or requester.rights.is_root:
+        return [(b"", None)]
+    return list(requester.rights.readable)

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.checks import limit_check
-from coordinator.api.login.authorization import redacted
+from coordinator.api.login.authorization import authorize, redacted
 from coordinator.api.reading import View, read_long
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
 from coordinator.state.grants.deadlocks import decode_blocked
 from coordinator.state.grants.grant_records import decode_holder, decode_ticket, decode_waiter
+from coordinator.state.grants.visibility import readable_locks
+from coordinator.state.permissions.rules import Requester, may_read_grant
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.tickets import (
     AWAITED_KINDS,
@@ -46,26 +48,38 @@ def operations() -> dict[type[Any], Operation]:
 
 async def _answer(connection: Connection, id: int, op: WaitList) -> None:
     node = connection.node
-    result = await read_long(node, lambda view: _awaited(view, op))
+    result = await read_long(
+        node, lambda view: _awaited(view, op, authorize(node, connection.caller, op))
+    )
     connection.answer(id, node.revision, redacted(node, connection.caller, op, result))
 
 
-def _awaited(view: View, op: WaitList) -> Steps[WaitListResult]:
-    """Visit each queue, reading only its first waiters."""
-    blocked = _Blocked(view, op.namespace)
+def _awaited(view: View, op: WaitList, requester: Requester | None) -> Steps[WaitListResult]:
+    """Visit each queue that the requester may read, reading only its first waiters."""
+    blocked = _Blocked()
+    yield from blocked.read(view, op.namespace, requester)
     awaited: list[Awaiting] = []
     total = 0
     for kind in AWAITED_KINDS:
         start, end = systemkey.children(op.namespace, kind, "waiter")
         while first := view.scan(start, end, limit=1):
             name = str(systemkey.unpack(first[0].key)[3])
-            awaited.append(_awaiting(view, (op.namespace, kind), name, blocked))
-            total += 1
+            if _may_read(requester, kind, op.namespace, name):
+                awaiting = _awaiting(view, (op.namespace, kind), name, blocked)
+                if requester is not None:
+                    for party in (*awaiting.holders, *awaiting.waiters):
+                        party.also = readable_locks(requester, op.namespace, party.also)
+                awaited.append(awaiting)
+                total += 1
             start = systemkey.children(op.namespace, kind, "waiter", name)[1]
             if len(awaited) > 2 * LIMIT_MAX:
                 awaited = _longest(awaited, op.limit)
             yield
     return WaitListResult(_longest(awaited, op.limit), total)
+
+
+def _may_read(requester: Requester | None, kind: str, namespace: str, name: str) -> bool:
+    return requester is None or may_read_grant(requester, kind, namespace, name)
 
 
 def _longest(awaited: list[Awaiting], limit: int) -> list[Awaiting]:
@@ -86,16 +100,30 @@ class _Blocked:
         waiting: These tickets by the domain and name of what they wait for.
     """
 
-    def __init__(self, view: View, namespace: str) -> None:
+    def __init__(self) -> None:
         self.tickets: dict[bytes, str] = {}
         self.waiting: dict[tuple[str, str], list[str]] = {}
+
+    def read(self, view: View, namespace: str, requester: Requester | None) -> Steps[None]:
+        """Index the holders of which the requester may read what they hold and what they await."""
         for kind in AWAITED_KINDS:
-            blocked_range = systemkey.children(namespace, kind, "blocked")
-            for record in view.scan(*blocked_range, limit=BLOCKED_MAX):
-                wait = decode_blocked(record.value).wait
+            room = BLOCKED_MAX
+            for chunk in view.chunks(*systemkey.children(namespace, kind, "blocked")):
+                for record in chunk:
+                    held = str(systemkey.unpack(record.key)[3])
+                    if room and _may_read(requester, kind, namespace, held):
+                        room -= self._add(record, requester)
+                if not room:
+                    break
+                yield
+
+    def _add(self, record: KeyValue, requester: Requester | None) -> bool:
+        wait = decode_blocked(record.value).wait
+        for name in (wait.name, *wait.also):
+            if _may_read(requester, wait.domain, wait.namespace, name):
                 self.tickets[record.key] = wait.ticket
-                for name in (wait.name, *wait.also):
-                    self.waiting.setdefault((wait.domain, name), []).append(wait.ticket)
+                self.waiting.setdefault((wait.domain, name), []).append(wait.ticket)
+        return record.key in self.tickets
 
 
 def _awaiting(view: View, scope: tuple[str, str], name: str, blocked: _Blocked) -> Awaiting:

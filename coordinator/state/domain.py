@@ -9,12 +9,14 @@ from typing import TYPE_CHECKING, Any, Protocol
 from msgspec import Struct
 
 from coordinator.state.permissions.rules import Rule
+from coordinator.state.quotas.kinds import Accounting
 from coordinator.state.sessions import records
 from coordinator.wire.command import OLDEST
 from coordinator_sdk.protocol.kv import KeyValue
 
 if TYPE_CHECKING:
     from coordinator.state.sessions.records import SessionRecord
+    from coordinator_sdk.errors import NoSpace
 
 
 class Meta(Struct, gc=False):
@@ -29,6 +31,7 @@ class Meta(Struct, gc=False):
         origin: The address that it came from.
         clock_ms: The cluster's clock, for timestamps only: it goes backwards when a jump is
             corrected.
+        scope: The role or API key that the user is limited to, or its token.
     """
 
     index: int
@@ -38,6 +41,7 @@ class Meta(Struct, gc=False):
     actor: str
     origin: str
     clock_ms: int
+    scope: str = ""
 
 
 class Records(Protocol):
@@ -131,6 +135,19 @@ class DomainTxn(Protocol):
     def lease_exists(self, lease: int) -> bool:
         """Return whether a lease or session exists."""
 
+    def sender_may(self, action: str, namespace: str, name: str) -> bool:
+        """Return whether the sender of the command is allowed an action.
+
+        For objects that only the state names, so that the command's rule can't check them.
+        """
+
+    def quota_refusal(self, namespace: str, overhead_of: str = "") -> NoSpace | None:
+        """Return the error for a namespace that has reached its quota by now; None if it has not.
+
+        Only timers, hooks and essential commands need to ask: others are checked by their effect.
+        With ``overhead_of``, it concerns the allowance for the overhead of that kind instead.
+        """
+
     def perform(self, command: Any) -> Any:
         """Apply another command as a part of this entry, such as a put of a user's key.
 
@@ -214,6 +231,9 @@ class Domain:
             earlier revision, to start its timers: those are not part of the history.
         timer_work: How many records a timer may change, by its kind (the third part of its key), if
             more than a few. The leader fires fewer such timers at a time.
+        accounting: How its records count against quotas; by default, each as an object.
+        on_removal: Called before each of the domain's records is deleted with its namespace, in key
+            order, to remove what the record has outside the namespace, such as an index entry.
     """
 
     name: str
@@ -223,6 +243,8 @@ class Domain:
     on_timer: Callable[[DomainTxn, bytes], None] | None = None
     on_return: Callable[[DomainTxn, KeyValue], None] | None = None
     timer_work: Mapping[str, int] = field(default_factory=dict)
+    accounting: Accounting = field(default_factory=Accounting)
+    on_removal: Callable[[DomainTxn, KeyValue], None] | None = None
 
     @property
     def rules(self) -> dict[type[Any], Rule]:

@@ -114,7 +114,7 @@ class Cluster(ClientPart):
         *,
         domain: str = "",
         name: str = "",
-        namespace: str = "default",
+        namespace: str | None = None,
         limit: int = 0,
         before: int = 0,
     ) -> BlameResult:
@@ -125,7 +125,7 @@ class Cluster(ClientPart):
             domain: ``locks``, ``services``, ``topics``, ``elections``, ``discovery``, or ``auth``
                 for users, roles and API keys.
             name: The name within that domain; for ``auth``, of a user, a role or an API key.
-            namespace: Its namespace.
+            namespace: Its namespace; the client's by default.
             limit: Maximum number of changes; 0 for as many as fit in one answer.
             before: Only changes below this revision; 0 for all.
 
@@ -137,7 +137,7 @@ class Cluster(ClientPart):
             PermissionDenied: The caller may not read this history.
         """
         raw = key.encode() if isinstance(key, str) else key
-        body = Blame(raw, domain, namespace, name, limit, before)
+        body = Blame(raw, domain, self._namespace_or_own(namespace), name, limit, before)
         return await self._link.call(body)
 
     async def grants(
@@ -145,7 +145,7 @@ class Cluster(ClientPart):
         domain: str,
         name: str,
         *,
-        namespace: str = "default",
+        namespace: str | None = None,
         limit: int = 0,
         before: int = 0,
     ) -> GrantHistoryResult:
@@ -155,7 +155,7 @@ class Cluster(ClientPart):
             domain: ``locks``, ``semaphores``, ``elections``, ``groups``, ``jobs`` or
                 ``schedules``.
             name: The name in that domain.
-            namespace: Its namespace.
+            namespace: Its namespace; the client's by default.
             limit: Maximum number of grants; 0 for as many as fit in one answer.
             before: Only grants with a fencing token below this one; 0 for all.
 
@@ -166,17 +166,17 @@ class Cluster(ClientPart):
             InvalidRequest: The domain has no grants.
             PermissionDenied: The caller may not read this history.
         """
-        body = GrantHistory(domain, name, namespace, limit, before)
+        body = GrantHistory(domain, name, self._namespace_or_own(namespace), limit, before)
         return await self._link.call(body)
 
     async def search(
-        self, text: str, *, namespace: str = "default", limit: int = 20
+        self, text: str, *, namespace: str | None = None, limit: int = 20
     ) -> SearchResult:
         """Search the names of services, locks, topics, sessions, keys and everything else.
 
         Args:
             text: A part of the name; case-insensitive.
-            namespace: The namespace to search for services, locks and the like.
+            namespace: Where to search for services, locks and the like; the client's by default.
             limit: Maximum number of names.
 
         Returns:
@@ -185,13 +185,13 @@ class Cluster(ClientPart):
         Raises:
             InvalidRequest: The text is empty.
         """
-        return await self._link.call(NameSearch(text, namespace, limit))
+        return await self._link.call(NameSearch(text, self._namespace_or_own(namespace), limit))
 
-    async def waits(self, *, namespace: str = "default", limit: int = 50) -> WaitListResult:
+    async def waits(self, *, namespace: str | None = None, limit: int = 50) -> WaitListResult:
         """Report who waits for whom, across all locks and semaphores.
 
         Args:
-            namespace: The namespace to report on.
+            namespace: The namespace to report on; the client's by default.
             limit: Maximum number of locks and semaphores.
 
         Returns:
@@ -200,7 +200,10 @@ class Cluster(ClientPart):
         Raises:
             InvalidRequest: The limit is too high.
         """
-        return await self._link.call(WaitList(namespace, limit))
+        return await self._link.call(WaitList(self._namespace_or_own(namespace), limit))
+
+    def _namespace_or_own(self, namespace: str | None) -> str:
+        return self._namespace if namespace is None else namespace
 
     async def findings(self) -> list[ClusterFinding]:
         """Report the current problems and their remedies; this also works without a leader.

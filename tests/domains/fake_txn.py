@@ -141,6 +141,12 @@ class FakeMachine(FakeView):
     def lease_exists(self, lease: int) -> bool:
         return lease in self.leases
 
+    def sender_may(self, action: str, namespace: str, name: str) -> bool:
+        return True
+
+    def quota_refusal(self, namespace: str, overhead_of: str = "") -> None:
+        """No namespace has a quota."""
+
     def perform(self, command: Any) -> Any:
         if isinstance(command, Put):
             self.user_keys[command.key] = command.value

@@ -9,6 +9,7 @@ from __future__ import annotations
 from coordinator.domains.elections.model import ELECTIONS
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.planned_handover import HandOver
+from coordinator.state.grants.visibility import hiding_others
 from coordinator.state.permissions.rules import allowed, listing
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
@@ -46,10 +47,11 @@ DOMAIN = Domain(
     },
     queries={
         ElectionTicket: allowed("election:campaign", "election:read"),
-        ElectionGet: allowed("election:read"),
-        ElectionList: listing("election:read", "elections"),
+        ElectionGet: hiding_others(allowed("election:read")),
+        ElectionList: hiding_others(listing("election:read", "elections"), "elections"),
         ElectionObserve: allowed("election:read"),
     },
     on_lease_end=ELECTIONS.on_lease_end,
     on_timer=_HAND_OVER.on_timer,
+    on_removal=ELECTIONS.on_removal,
 )

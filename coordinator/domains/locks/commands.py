@@ -10,7 +10,9 @@ from coordinator.domains.locks.model import LOCKS
 from coordinator.domains.locks.transactions import RULE, apply_txn
 from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.grants.planned_handover import HandOver
+from coordinator.state.grants.visibility import hiding_others
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.quotas.kinds import Accounting
 from coordinator_sdk.protocol.locks import (
     LockAcquire,
     LockCancel,
@@ -47,9 +49,11 @@ DOMAIN = Domain(
     },
     queries={
         LockTicket: allowed("lock:acquire", "lock:read"),
-        LockGet: allowed("lock:read"),
-        LockList: listing("lock:read", "locks"),
+        LockGet: hiding_others(allowed("lock:read")),
+        LockList: hiding_others(listing("lock:read", "locks"), "locks"),
     },
     on_lease_end=LOCKS.on_lease_end,
     on_timer=_HAND_OVER.on_timer,
+    on_removal=LOCKS.on_removal,
+    accounting=Accounting(kinds={"limit": None}),
 )

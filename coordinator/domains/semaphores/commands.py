@@ -10,7 +10,9 @@ from msgspec import Struct
 
 from coordinator.domains.semaphores.model import SEMAPHORES
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.grants.visibility import hiding_others
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.quotas.kinds import Accounting, overhead
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,
@@ -45,9 +47,14 @@ DOMAIN = Domain(
     },
     queries={
         SemaphoreTicket: allowed("lock:acquire", "lock:read"),
-        SemaphoreGet: allowed("lock:read"),
-        SemaphoreList: listing("lock:read", "semaphores"),
+        SemaphoreGet: hiding_others(allowed("lock:read")),
+        SemaphoreList: hiding_others(listing("lock:read", "semaphores"), "semaphores"),
     },
     on_lease_end=SEMAPHORES.on_lease_end,
     on_timer=SEMAPHORES.on_timer,
+    on_removal=SEMAPHORES.on_removal,
+    accounting=Accounting(
+        kinds={"limit": overhead("semaphores")},
+        essential=(SemaphoreAcquire, SemaphoreRelease, SemaphoreCancel, SemaphoreRemove),
+    ),
 )

@@ -215,20 +215,32 @@ class LiveSubscription:
         later = self.audience.positions if self.audience is not None else {}
         return self.replay.positions_with(later, limit)
 
-    def lag(self, outstanding: Outstanding) -> int:
-        """Count the messages that are still to be sent; if it is live, only this turn's."""
+    def lag(self, outstanding: Outstanding, topic: str = "") -> int:
+        """Count the messages still to be sent, or those of a topic; if live, only this turn's."""
         replay = self.replay
         if self.audience is None:
-            return outstanding.count(self.request.pattern, replay.revision, replay.positions)
+            return outstanding.count(
+                topic or self.request.pattern, replay.revision, replay.positions
+            )
         pending = [m for m in self.audience.pending if m.revision > replay.revision]
+        if topic:
+            pending = [m for m in pending if m.topic == topic]
         wanted = self.wanted(pending, 0) if self.first_sequence else None
         return len(pending if wanted is None else wanted)
 
-    def info(self, outstanding: Outstanding) -> SubscriptionInfo:
-        """Return its view; unless it is live, ``outstanding`` must have scanned its topics."""
+    def info(self, outstanding: Outstanding, topic: str = "") -> SubscriptionInfo:
+        """Return its view, or the part for one topic.
+
+        Unless it is live, ``outstanding`` must have scanned those topics.
+        """
         request = self.request
-        shown = self.positions(POSITIONS_SHOWN_MAX)
-        lag = self.lag(outstanding)
+        if topic:
+            later = self.audience.positions if self.audience is not None else {}
+            known = [each[topic] for each in (self.replay.positions, later) if topic in each]
+            shown = {topic: max(known)} if known else {}
+        else:
+            shown = self.positions(POSITIONS_SHOWN_MAX)
+        lag = self.lag(outstanding, topic)
         return SubscriptionInfo(
             namespace=request.namespace,
             pattern=request.pattern,
@@ -291,9 +303,12 @@ class Fanout:
         """Record that a subscription is not live from now on."""
         self.behind[subscription] = self.clock_ms()
 
-    def infos(self, topic: str = "") -> Iterator[SubscriptionInfo | None]:
+    def infos(
+        self, topic: str = "", may_see: Callable[[str], bool] = lambda pattern: True
+    ) -> Iterator[SubscriptionInfo | None]:
         """Yield the views of the first subscriptions, or of those that match a topic.
 
+        Of a subscription whose pattern fails ``may_see``, the view covers only that topic.
         Now and then it yields None: the caller may pause there, and the state may change.
         """
         outstanding = Outstanding(self.namespace)
@@ -303,10 +318,11 @@ class Fanout:
             if subscription.is_closed or (topic and not model.matches(pattern, topic)):
                 yield None
                 continue
+            only = "" if may_see(pattern) else topic
             if subscription.audience is None:
-                for _ in outstanding.scan(self.records(), pattern):
+                for _ in outstanding.scan(self.records(), only or pattern):
                     yield None
-            yield subscription.info(outstanding)
+            yield subscription.info(outstanding, only)
             shown += 1
             if shown == SUBSCRIPTIONS_SHOWN_MAX:
                 return

@@ -11,9 +11,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
+from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model
 from coordinator.domains.topics.fanout import Fanout, LiveSubscription
+from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.keyspace.refusals import lost_in_failover
 from coordinator.state.sessions import records
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
     from coordinator.api.connection import Connection
     from coordinator.node.node import Node
     from coordinator.state.keyspace.watcher import Watcher
+    from coordinator.state.permissions.rules import Requester
 
 SLICE_SECONDS = 0.005
 """Time spent on a list of subscriptions before other work gets a turn."""
@@ -187,15 +190,27 @@ def _list_subscribers(
         connection.fail(id, error)
         return
     feed = feeds(connection.node).get(request.namespace)
-    infos = feed.fanout.infos(request.topic) if feed is not None else iter(())
     shown: list[SubscriptionInfo] = []
     try:
+        requester = authorize(connection.node, connection.caller, request)
+        may_see = partial(_may_operate, requester, request.namespace)
+        infos = feed.fanout.infos(request.topic, may_see) if feed is not None else iter(())
         if _collect_slice(infos, shown):
             _answer_subscribers(connection, id, shown)
         else:
             connection.spawn(id, _collect_rest(connection, id, infos, shown))
     except Exception as failure:
         connection.fail(id, failure)
+
+
+def _may_operate(requester: Requester | None, namespace: str, pattern: str) -> bool:
+    """Return whether a requester may operate all topics of a pattern; else it sees only its own."""
+    prefix = pattern_prefix(pattern)
+    return (
+        requester is None
+        or prefix is None
+        or requester.rights.may_all("topic:operate", namespace, prefix)
+    )
 
 
 def _collect_slice(infos: Iterator[SubscriptionInfo | None], shown: list[SubscriptionInfo]) -> bool:

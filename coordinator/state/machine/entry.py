@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.state.keyspace.check import check_id
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.timers import TimerRecord
+from coordinator.state.permissions.rights import rights_of
 from coordinator.wire import systemkey
 from coordinator.wire.etcd_texts import LEASE_NOT_FOUND
 from coordinator_sdk.errors import LeaseNotFound
@@ -15,8 +16,11 @@ from coordinator_sdk.protocol.kv import KeyValue, LeaseRevokeResult
 if TYPE_CHECKING:
     from coordinator.state.domain import Meta
     from coordinator.state.keyspace.leases import StoredLease
+    from coordinator.state.keyspace.ranges import Steps
     from coordinator.state.keyspace.records import Commit
     from coordinator.state.machine.machine import Machine
+    from coordinator.state.quotas.ledger import Ledger
+    from coordinator_sdk.errors import NoSpace
 
 
 LEASE_TTL_MS_MIN: Final = 500
@@ -33,6 +37,7 @@ class EntryTxn:
     __slots__ = (
         "_ended",
         "_granted",
+        "_ledger",
         "_timers_undo",
         "format",
         "keys",
@@ -50,6 +55,7 @@ class EntryTxn:
         self._timers_undo: list[tuple[bytes, TimerRecord | None]] = []
         self._granted: dict[int, int] = {}
         self._ended: list[int] = []
+        self._ledger: Ledger | None = None
 
     @property
     def life(self) -> int:
@@ -75,6 +81,35 @@ class EntryTxn:
     def refuses_growth(self) -> bool:
         """Whether the quota was used up before this entry."""
         return self.machine.refuses_growth
+
+    def quota_refusal(self, namespace: str, overhead_of: str = "") -> NoSpace | None:
+        """Return the error for a namespace that has reached its quota by now, or None."""
+        usage = self.machine.usage
+        if not usage.has_quota(namespace):
+            return None
+        self.ledger.follow(self.keys.events)
+        return usage.refusal(self.ledger, namespace, overhead_of)
+
+    def charge(self, *, may_refuse: bool) -> None:
+        """Add the entry's changes to the usage of their owners; `commit` must follow.
+
+        Raises:
+            NoSpace: A quota refuses them; `rollback` must follow.
+        """
+        if self.keys.events:
+            self.machine.usage.charge(self.ledger, self.keys.events, may_refuse=may_refuse)
+
+    def prepare_steps(self) -> Steps[None]:
+        """Do in slices what committing the changes so far would do in one step."""
+        yield from self.keys.prepare_rows_steps()
+        yield from self.ledger.follow_steps(self.keys.events)
+
+    @property
+    def ledger(self) -> Ledger:
+        """The sums of the entry's changes by owner, as far as they have been followed."""
+        if self._ledger is None:
+            self._ledger = self.machine.usage.ledger()
+        return self._ledger
 
     def commit(self) -> Commit:
         """Make the entry's changes the new revision, if there are any."""
@@ -210,6 +245,14 @@ class EntryTxn:
         records = [event.prev_kv for _, event in events[start:]]
         self.machine.end_lease_hooks(self, (kv for kv in records if kv is not None))
         return LeaseRevokeResult(self.keys.header_revision, count)
+
+    def sender_may(self, action: str, namespace: str, name: str) -> bool:
+        """Return whether the sender of the command, which was authorized, is allowed an action."""
+        auth, meta = self.machine.auth, self.meta
+        if not (auth.enabled and meta.actor):
+            return True
+        rights = rights_of(auth, meta.actor, auth.revision, meta.scope, meta.clock_ms)
+        return rights.may(action, namespace, name)
 
     def perform(self, command: Any) -> Any:
         """Apply another command as a part of this entry."""

@@ -35,6 +35,8 @@ from coordinator.state.permissions.audit_log import AuditLog
 from coordinator.state.permissions.authorize import authorize_command
 from coordinator.state.permissions.core_rules import CORE_RULES, MEMBERS_ONLY
 from coordinator.state.permissions.store import AuthStore
+from coordinator.state.quotas.rules import RULES as QUOTA_RULES
+from coordinator.state.quotas.usage import UsageTable
 from coordinator.wire import systemkey
 from coordinator.wire.command import FIRST_TIMELINE, OLDEST, CommandCodec, Envelope
 from coordinator.wire.culprit import culprit_of, mark_culprit
@@ -103,9 +105,11 @@ class Machine:
         self.domains = {domain.name: domain for domain in domains}
         self.applies: dict[type[Any], Any] = dict(commands.CORE)
         self.consuming: frozenset[type[Any]] = frozenset(commands.CONSUMING)
+        self.essential = set(commands.ESSENTIAL)
+        """The commands that no quota of a namespace or prefix refuses."""
         self.domain_of: dict[type[Any], str] = {}
         """The name of the domain of each command and query that has one."""
-        self.rules = dict(CORE_RULES)
+        self.rules = CORE_RULES | QUOTA_RULES
         """The permission rule of each command and query."""
         self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
         """Per command that `apply_batch` accepts: its space, and the function to begin a batch."""
@@ -120,6 +124,7 @@ class Machine:
         """The encoded tags of the commands in `plain`, to spot their entries without decoding."""
         self.codec = CommandCodec(kinds)
         self.keyspace = keyspace or Keyspace()
+        self.usage = UsageTable(self.keyspace, {each.name: each.accounting for each in domains})
         self.auth = AuthStore()
         self.audit_log = AuditLog()
         requests = [kind for kind in kinds if issubclass(kind, BaseRequest)]
@@ -168,11 +173,13 @@ class Machine:
 
     def _add_domain(self, domain: Domain) -> None:
         self.rules |= domain.rules
+        self.essential.update(domain.accounting.essential)
         self.domain_of |= dict.fromkeys((*domain.commands, *domain.rules), domain.name)
         for kind, command in domain.commands.items():
             self.applies[kind] = bounds.bounded(command)
             if command.rule is None:
                 self.rules[kind] = MEMBERS_ONLY
+                self.essential.add(kind)
             if command.is_consuming:
                 self.consuming |= {kind}
             if command.plain is not None:
@@ -290,6 +297,7 @@ class Machine:
             envelope.actor,
             envelope.origin,
             self.clock_ms,
+            envelope.scope,
         )
         txn = EntryTxn(self, meta)
         body = envelope.body
@@ -301,6 +309,8 @@ class Machine:
             if (is_at_quota or self.alarms) and kind in self.consuming and self.refuses_growth:
                 raise NoSpace(NO_SPACE, limit="quota")
             result = self.applies[kind](txn, body)
+            if kind is not Put or not self.usage.charge_put(txn.keys.events[0][1]):
+                txn.charge(may_refuse=kind not in self.essential)
         except Exception as error:
             return self._fail(entry, envelope, txn, error)
         commit = self._commit(txn, body) if is_at_quota else txn.commit()
@@ -344,6 +354,7 @@ class Machine:
     ) -> Generator[None, None, Applied]:
         try:
             result = yield from commands.apply_large(txn, envelope.body)
+            txn.charge(may_refuse=type(envelope.body) not in self.essential)
         except Exception as error:
             return self._fail(entry, envelope, txn, error)
         rows, digests = txn.keys.prepared_rows()

@@ -2,7 +2,8 @@
 
 Keys follow etcd. A transaction needs the rights for all its compares and for the operations of both
 branches. Asking for previous values needs the right to read them. Attaching a key to a lease, or
-revoking the lease, needs the right to write all keys attached to it.
+revoking the lease, needs the right to write all keys attached to it. Unlike in etcd, a lease
+belongs to the user who granted it, and others reach it only through its keys.
 """
 
 from __future__ import annotations
@@ -10,11 +11,12 @@ from __future__ import annotations
 from typing import Any
 
 from coordinator.state.keyspace.execute import walk
-from coordinator.state.keyspace.leases import SESSION
+from coordinator.state.keyspace.leases import PLAIN, SESSION, StoredLease
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.permissions.records import KEY_SCOPE
-from coordinator.state.permissions.rights import roles_of
+from coordinator.state.permissions.rights import rights_of_user, roles_of
 from coordinator.state.permissions.rules import (
+    ISOLATION_FORMAT,
     KNOWN,
     OPEN,
     Requester,
@@ -45,7 +47,7 @@ def _may_put(requester: Requester, op: kv.Put) -> bool:
     return (
         rights.may_write(op.key)
         and (not op.prev_kv or rights.may_read(op.key))
-        and (not op.lease or _may_control_lease(requester, op.lease))
+        and (not op.lease or _may_attach(requester, op))
         and may_use_guard(requester, op.guard)
     )
 
@@ -98,28 +100,59 @@ def _may_use_leases(requester: Requester, op: Any) -> bool:
     return bool(requester.rights.writable) or requester.rights.may("lease:use")
 
 
-def _may_control_lease(requester: Requester, lease: int) -> bool:
-    """Return whether a requester may revoke a lease and attach keys to it."""
-    record = requester.keyspace.leases.get(lease)
-    if record is None:
+def _may_control_lease(requester: Requester, lease: StoredLease) -> bool:
+    """Return whether a requester may delete everything that ends with a lease."""
+    if lease.kind == SESSION:
+        return requester.owns(lease.id)
+    return requester.rights.is_root or requester.rights.writable.covers_all(lease.keys[USER])
+
+
+def _is_foreign(requester: Requester, lease: StoredLease) -> bool:
+    """Return whether a plain lease was granted by another user."""
+    owner = lease.owner.name
+    return lease.kind != SESSION and bool(owner) and not requester.is_own(owner)
+
+
+def _may_attach(requester: Requester, op: kv.Put) -> bool:
+    """Another user's lease takes only keys that leave its owner in control of it."""
+    lease = requester.keyspace.leases.get(op.lease)
+    if lease is None:
         return True
-    if record.kind == SESSION:
-        return requester.owns(lease)
-    return requester.rights.is_root or requester.rights.writable.covers_all(record.keys[USER])
+    if requester.format >= ISOLATION_FORMAT and _is_foreign(requester, lease):
+        owner = rights_of_user(requester.auth, lease.owner.name)
+        # A user who may write no key at all grants its leases for others to use.
+        if owner is None or (owner.writable and not owner.may_write(op.key)):
+            return False
+    return _may_control_lease(requester, lease)
 
 
 def _may_revoke(requester: Requester, op: kv.LeaseRevoke) -> bool:
-    return _may_use_leases(requester, op) and _may_control_lease(requester, op.lease)
+    lease = requester.keyspace.leases.get(op.lease)
+    if lease is None or not _may_use_leases(requester, op):
+        return _may_use_leases(requester, op)
+    if requester.format >= ISOLATION_FORMAT and not _shares_lease(requester, lease):
+        return False
+    return _may_control_lease(requester, lease)
+
+
+def _shares_lease(requester: Requester, lease: StoredLease) -> bool:
+    """Return whether a lease is the requester's, or has a key that it may read or write."""
+    rights = requester.rights
+    return not _is_foreign(requester, lease) or any(
+        rights.may_read(key) or rights.may_write(key) for key in lease.keys[USER]
+    )
 
 
 def _may_keep_alive(requester: Requester, op: kv.LeaseKeepAlive) -> bool:
     may_use_leases = _may_use_leases(requester, op)
 
-    def may_renew(lease: int) -> bool:
-        record = requester.keyspace.leases.get(lease)
-        if record is None:
+    def may_renew(id: int) -> bool:
+        lease = requester.keyspace.leases.get(id)
+        if lease is None:
             return True
-        return requester.owns(lease) if record.kind == SESSION else may_use_leases
+        if lease.kind == SESSION:
+            return requester.owns(id)
+        return may_use_leases and _shares_lease(requester, lease)
 
     return (may_use_leases or requester.rights.may_some("session:open")) and all(
         map(may_renew, op.leases)
@@ -127,21 +160,25 @@ def _may_keep_alive(requester: Requester, op: kv.LeaseKeepAlive) -> bool:
 
 
 def _may_see_lease(requester: Requester, op: kv.LeaseTimeToLive) -> bool:
-    return _may_use_leases(requester, op) and (not op.keys or _may_read_keys(requester, op.lease))
-
-
-def _may_read_keys(requester: Requester, lease: int) -> bool:
-    record = requester.keyspace.leases.get(lease)
-    return (
-        record is None
-        or record.kind == SESSION
-        or requester.rights.is_root
-        or requester.rights.readable.covers_all(record.keys[USER])
+    lease = requester.keyspace.leases.get(op.lease, PLAIN)
+    return _may_use_leases(requester, op) and (
+        lease is None
+        or (_shares_lease(requester, lease) and (not op.keys or _may_read_keys(requester, lease)))
     )
 
 
+def _may_read_keys(requester: Requester, lease: StoredLease) -> bool:
+    return requester.rights.is_root or requester.rights.readable.covers_all(lease.keys[USER])
+
+
 def _hide_leases(requester: Requester, op: kv.LeaseList, result: kv.LeaseListResult) -> None:
-    result.leases[:] = [lease for lease in result.leases if _may_read_keys(requester, lease.lease)]
+    result.leases[:] = [
+        info
+        for info in result.leases
+        if (lease := requester.keyspace.leases.get(info.lease)) is not None
+        and _may_read_keys(requester, lease)
+        and _shares_lease(requester, lease)
+    ]
 
 
 def _may_get_session(requester: Requester, op: sessions.SessionGet) -> bool:
@@ -284,6 +321,7 @@ _ABOUT_READABLE = (
 )
 _SYSTEM = "; system keys: `cluster:admin`"
 _LEASE_USE = "`lease:use`, or to write any key"
+_SHARED = "own lease, or a right to one of its keys"
 _ADMIN = allowed("auth:admin", on="")
 _ABOUT_USER = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_user)
 _ABOUT_ROLE = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_role)
@@ -295,8 +333,8 @@ MEMBERS_ONLY = Rule("to be a member, or `cluster:admin`", _CLUSTER_ADMIN.allows)
 
 CORE_RULES: dict[type[Any], Rule] = {
     kv.Put: Rule(
-        "to write the key; with `prev_kv` to read it; with a lease to write all its keys, or "
-        "to own the session",
+        "to write the key; with `prev_kv` to read it; with a lease to write all its keys and not "
+        "to lock its owner out, or to own the session",
         _may_put,
     ),
     kv.Range: Rule("to read the range" + _SYSTEM, _may_read),
@@ -311,15 +349,17 @@ CORE_RULES: dict[type[Any], Rule] = {
     kv.Progress: OPEN,
     kv.LeaseGrant: Rule(_LEASE_USE, _may_use_leases),
     kv.LeaseRevoke: Rule(
-        _LEASE_USE + "; and to write all its keys; for a session, to own it", _may_revoke
+        f"{_LEASE_USE}; {_SHARED}; and to write all its keys; for a session, to own it", _may_revoke
     ),
     kv.LeaseKeepAlive: Rule(
-        _LEASE_USE + "; for own sessions `session:open` is enough, others are refused",
+        f"{_LEASE_USE}; {_SHARED}; for own sessions `session:open` is enough, others are refused",
         _may_keep_alive,
     ),
-    kv.LeaseTimeToLive: Rule(_LEASE_USE + "; with `keys` to read all its keys", _may_see_lease),
+    kv.LeaseTimeToLive: Rule(
+        f"{_LEASE_USE}; {_SHARED}; with `keys` to read all its keys", _may_see_lease
+    ),
     kv.LeaseList: Rule(
-        _LEASE_USE + "; shows leases all of whose keys may be read",
+        _LEASE_USE + "; shows leases all of whose keys may be read, of empty ones only the own",
         _may_use_leases,
         _hide_leases,
     ),

@@ -15,7 +15,7 @@ from coordinator_sdk.protocol import auth as texts
 from coordinator_sdk.protocol.auth import ROOT, Access, DomainPermission, KeyPermission
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from coordinator.state.permissions.records import ApiKeyRecord, UserRecord
     from coordinator.state.permissions.store import AuthStore
@@ -57,6 +57,9 @@ class KeyIntervals:
 
     def __bool__(self) -> bool:
         return bool(self._starts)
+
+    def __iter__(self) -> Iterator[Interval]:
+        return zip(self._starts, self._ends, strict=True)
 
     def covers(self, key: bytes, range_end: bytes = b"") -> bool:
         """Return whether every key of a range is in the set."""
@@ -201,6 +204,12 @@ def rights_of(
             store.rights.clear()
         rights = store.rights[actor, scope] = _rights_of(store, user, scope)
     return rights
+
+
+def rights_of_user(store: AuthStore, name: str) -> Rights | None:
+    """Return all rights of a stored user; None for others, such as those of an external issuer."""
+    user = store.users.get(name)
+    return None if user is None else rights_of(store, name, user.since, "", 0)
 
 
 def check_not_logged_out(user: UserRecord, scope: str) -> None:

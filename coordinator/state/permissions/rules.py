@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records
+from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
     from coordinator.state.keyspace.keyspace import Keyspace
@@ -19,6 +20,17 @@ if TYPE_CHECKING:
     from coordinator.state.permissions.store import AuthStore
     from coordinator.state.sessions.records import SessionRecord
     from coordinator_sdk.protocol.kv import Guard, KeyValue
+
+ISOLATION_FORMAT: Final = 6
+"""The format from which guards, leases and consumer groups reveal nothing to other users."""
+_GRANT_ACTIONS: Final = {
+    **dict.fromkeys(("locks", "semaphores", "groups"), ("lock:read", "lock:acquire")),
+    "elections": ("election:read", "election:campaign"),
+    "jobs": ("job:read", "job:run"),
+    "limits": ("limit:read", "limit:take"),
+    "schedules": ("schedule:read", "schedule:serve"),
+}
+"""The actions that allow reading and taking a grant, by its domain."""
 
 
 class Requester(NamedTuple):
@@ -69,7 +81,7 @@ class Rule:
         allows: Returns whether a requester may make a request. None if everybody may, even without
             authentication.
         hide: Removes from a listing's result what the requester may not see. Called with the
-            requester, the request and the result.
+            requester, the request and the result. It raises if nothing of the result may be seen.
     """
 
     needs: str
@@ -159,10 +171,37 @@ def listing(action: str, items: str, on: str = "name") -> Rule:
 
 
 def may_use_guard(requester: Requester, guard: Guard | None) -> bool:
-    """Return whether a requester may test a fencing token: the grant's owner and readers may."""
+    """Return whether a requester may test a fencing token, which tells whether a grant is held.
+
+    Readers of the grant may. With a session of their own, so may its holder, and those who may take
+    it: a holder that has lost the grant must get `GuardFailed`.
+    """
     if guard is None:
         return True
-    if requester.session(guard.session) is not None and requester.owns(guard.session):
-        return True
-    action = f"{guard.kind.removesuffix('s')}:read"
-    return requester.rights.may(action, guard.namespace, guard.name)
+    may, kind = requester.rights.may, guard.kind.removesuffix("s")
+    is_own = requester.owns(guard.session)
+    if requester.format < ISOLATION_FORMAT:
+        is_live = requester.session(guard.session) is not None
+        return (is_own and is_live) or may(f"{kind}:read", guard.namespace, guard.name)
+    read, take = _GRANT_ACTIONS.get(guard.kind, (f"{kind}:read", f"{kind}:acquire"))
+    return may(read, guard.namespace, guard.name) or (
+        is_own and (may(take, guard.namespace, guard.name) or _is_holder(requester, guard))
+    )
+
+
+def may_read_grant(requester: Requester, domain: str, namespace: str, name: str) -> bool:
+    """Return whether a requester may read a lock, a leadership or another grant."""
+    actions = _GRANT_ACTIONS.get(domain)
+    read = actions[0] if actions else f"{domain.removesuffix('s')}:read"
+    return requester.rights.may(read, namespace, name)
+
+
+def _is_holder(requester: Requester, guard: Guard) -> bool:
+    """Return whether the session of a guard holds its grant, alone or with others."""
+    if requester.session(guard.session) is None:
+        return False
+    place = guard.namespace, guard.kind, "holder", guard.name
+    keys = systemkey.pack(*place), systemkey.pack(*place, guard.session, guard.owner)
+    return any(
+        held is not None and held.lease == guard.session for held in map(requester.get, keys)
+    )

@@ -7,6 +7,9 @@ than the group allows. That uses up a try only of messages that the consumer had
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from functools import cache, partial
+from itertools import islice
 from typing import Any, Final
 
 from msgspec import Struct
@@ -21,7 +24,7 @@ from coordinator.domains.topics.consumers.taking import Selection
 from coordinator.state import growth
 from coordinator.state.domain import DomainCommand, DomainTxn, session_record
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import Conflict, NotFound, NotHeld
+from coordinator_sdk.errors import Conflict, NotHeld
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
     ConsumerGroupResult,
@@ -64,8 +67,7 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
     old = records.group_record(txn, namespace, name)
     pattern = command.pattern or (old.pattern if old is not None else "")
     if not pattern:
-        text = f"there is no consumer group {name!r}: a new one needs the pattern of its topics"
-        raise NotFound(text, name=name)
+        raise records.no_pattern(name)
     requested = {field: getattr(command, field) for field in records.SETTINGS}
     settings = {field: value for field, value in requested.items() if value is not None}
     if old is not None:
@@ -183,7 +185,7 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
 
 
 def _stop_timers(group: OpenGroup) -> None:
-    for kind in ("tidy", "attendance"):
+    for kind in ("tidy", "attendance", "bury"):
         group.txn.cancel_timer(group.key(kind))
 
 
@@ -241,11 +243,12 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | TakenBef
     session_record(txn, command.session)
     if growth.is_reserve_used(txn):
         raise growth.no_space()  # The group keeps what comes back when a session ends.
-    gaps, is_alone = list[TopicGap](), False
+    gaps, is_alone, is_rationed = list[TopicGap](), False, False
     if group.is_current:
         selection = Selection(group, command)
         selection.select()
         taken, is_alone = selection.items, selection.is_alone
+        is_rationed = selection.is_rationed
         if pending := group.record.gaps:
             pattern = selection.pattern
             gaps = group.pop_gaps(
@@ -254,7 +257,7 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | TakenBef
     else:
         taken = _take_before_6(group, command, gaps)
     token = txn.revision
-    if is_alone:
+    if is_alone or is_rationed:
         group.record.alone.append((command.session, token))
     group.save()
     if not taken:
@@ -395,10 +398,26 @@ def apply_drop(txn: DomainTxn, command: DeadLetterDrop) -> DeadLetterResult:
 
 
 def _letters(group: OpenGroup, ids: list[str]) -> list[KeyValue]:
+    """Return the letters that a request names, or the oldest; only those the sender may operate."""
     if not ids:
-        return group.txn.scan(*group.all_of("dead"), limit=LETTERS_MAX)
+        return list(islice(_operable(group, _oldest_letters(group)), LETTERS_MAX))
     keys = dict.fromkeys(group.key("dead", *records.parse_letter_id(letter)) for letter in ids)
-    return [stored for key in keys if (stored := group.txn.get(key)) is not None]
+    return list(_operable(group, filter(None, map(group.txn.get, keys))))
+
+
+def _oldest_letters(group: OpenGroup) -> Iterator[KeyValue]:
+    start, end = group.all_of("dead")
+    while letters := group.txn.scan(start, end, limit=LETTERS_MAX):
+        yield from letters
+        start = letters[-1].key + b"\0"
+
+
+def _operable(group: OpenGroup, letters: Iterable[KeyValue]) -> Iterator[KeyValue]:
+    """Skip the letters of former patterns on which the sender has no ``topic:operate``."""
+    may = cache(partial(group.txn.sender_may, "topic:operate", group.namespace))
+    for stored in letters:
+        if not group.is_current or may(records.decode_dead(stored.value).item.topic):
+            yield stored
 
 
 def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:
@@ -448,6 +467,8 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         group.redeliver(items)
     elif kind == "tidy" and growth.is_reserve_used(txn):
         txn.set_timer(key, group_patterns.ATTENDANCE_MS)  # It may index many topics.
+    elif kind == "bury":
+        group.bury_overflow()
     elif kind == "tidy":
         group_patterns.tidy(group)
     elif kind == "attendance":
@@ -512,7 +533,7 @@ KINDS: Final = (
     "overflow",
 )
 """The kinds of a group's records, other than the ``group`` record itself."""
-TIMERS: Final = ("remove", "within", "later", "tidy", "attendance")
+TIMERS: Final = ("remove", "within", "later", "tidy", "attendance", "bury")
 """The kinds of timers of the topics domain that belong to consumer groups."""
 
 

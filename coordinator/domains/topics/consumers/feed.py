@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
 from coordinator.api.connection import Connection
+from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
@@ -26,6 +27,7 @@ from coordinator.domains.topics.selection import FILTER_SCAN_MAX, selected
 from coordinator.node.containment import Subject
 from coordinator.state.keyspace import SYSTEM
 from coordinator.wire import systemkey
+from coordinator_sdk.errors import CoordinatorError, Unauthenticated
 from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, MessagesReady
 from coordinator_sdk.protocol.kv import Event, EventType, Watch
 
@@ -61,7 +63,12 @@ class Follower:
     id: int
     budget: int
     group: FollowedGroup
-    pattern: str = ""
+    request: ConsumerGroupFollow
+
+    @property
+    def pattern(self) -> str:
+        """Its own pattern; empty if it follows the group's."""
+        return self.request.pattern
 
     def credit(self, amount: int) -> None:
         """Allow more notifications: the member waits again."""
@@ -74,8 +81,19 @@ class Follower:
 
     def notify(self, names: list[str]) -> None:
         """Notify the member of topics that have messages."""
+        connection = self.connection
+        try:
+            # The group's pattern may have changed since the stream was opened.
+            authorize(connection.node, connection.caller, self.request)
+        except Unauthenticated:
+            names = []  # Its connection ends the stream, unless the token is renewed in time.
+        except CoordinatorError as error:
+            self.budget = 0
+            self.cancel()
+            connection.fail(self.id, error)
+            return
         self.budget -= 1
-        self.connection.send([self.id], MessagesReady(names))
+        connection.send([self.id], MessagesReady(names))
 
 
 class FollowedGroup:
@@ -358,7 +376,7 @@ class ConsumerFeed:
             self._route(group)
             self._survey(group, "")
         credit = request.credit if connection.gives_credit else sys.maxsize
-        return Follower(connection, id, credit, group, request.pattern)
+        return Follower(connection, id, credit, group, request)
 
     def schedule_check(self, group: FollowedGroup) -> None:
         """Queue a group for a check; at most `GROUPS_AT_ONCE` are notified at a time."""

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from coordinator.api.reading import KeyRange, View
+    from coordinator.state.permissions.rules import Requester
     from coordinator_sdk.protocol.kv import Delete, Put
 
 ACK_WITHIN_MS_MIN: Final = 1000
@@ -170,7 +171,7 @@ def _with_messages(view: View, request: MessageTake, taken: MessagesTaken) -> Me
 def _find(view: View, namespace: str, name: str) -> records.ConsumerGroupRecord:
     group = records.group_record(view, namespace, name)
     if group is None:
-        raise NotFound(f"there is no consumer group {name!r}", name=name)
+        raise records.no_group(name)
     return group
 
 
@@ -206,9 +207,15 @@ def _in_flight(view: View, request: InFlightList) -> Iterator[list[InFlightMessa
     return progress.in_flight(view, request.namespace, request.name, group, request.page)
 
 
-def _oldest(view: View, request: OldestWaitingGet) -> OldestWaiting:
-    group = _find(view, request.namespace, request.name)
-    return progress.oldest_waiting(view, request.namespace, request.name, group)
+def _oldest(
+    view: View, request: OldestWaitingGet, requester: Requester | None = None
+) -> OldestWaiting:
+    namespace, name = request.namespace, request.name
+
+    def may_read(topic: str) -> bool:
+        return requester is None or requester.rights.may("topic:subscribe", namespace, topic)
+
+    return progress.oldest_waiting(view, namespace, name, _find(view, namespace, name), may_read)
 
 
 OPERATIONS: dict[type[Any], Operation] = {
@@ -318,6 +325,7 @@ OPERATIONS: dict[type[Any], Operation] = {
     ),
     OldestWaitingGet: Query(
         _oldest,
+        answer_for=_oldest,
         route=Route(
             "GET /consumers/{name:path}/oldest",
             "Read the oldest message that waits for a consumer",

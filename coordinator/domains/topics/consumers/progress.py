@@ -11,7 +11,7 @@ from coordinator.wire import systemkey
 from coordinator_sdk.protocol.consumers import InFlightMessage, OldestWaiting
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, GroupPattern
     from coordinator.state.domain import ListableRecords, Records
@@ -68,13 +68,18 @@ def queued_topics(
 
 
 def oldest_waiting(
-    view: Records, namespace: str, name: str, group: ConsumerGroupRecord
+    view: Records,
+    namespace: str,
+    name: str,
+    group: ConsumerGroupRecord,
+    may_read: Callable[[str], bool] = lambda topic: True,
 ) -> OldestWaiting:
-    """Return the oldest message that is unread or awaits redelivery."""
+    """Return the oldest message that is unread or awaits redelivery, of the readable topics."""
     candidates = [
         (topics.decode_head(message.value).timestamp_ms, message.mod_revision, sequence, topic)
         for source in (_unread, _returned)
         for topic, sequence, message in source(view, namespace, name, group)
+        if may_read(topic)
     ]
     published_ms, _, sequence, topic = min(candidates, default=(0, 0, 0, ""))
     return OldestWaiting(topic, sequence, published_ms)

@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 DOMAIN: Final = topics.DOMAIN
+USAGE_KIND: Final = "consumer groups"
 BATCHES_COUNTED: Final = 1000
 """Most batches that are read to count the messages in flight; there may be more."""
 ORDERED_FORMAT: Final = 6
@@ -272,8 +273,17 @@ def group_record(records: Records, namespace: str, name: str) -> ConsumerGroupRe
 
 
 def no_group(name: str) -> NotFound:
-    """Return the error for a group that does not exist."""
-    text = f"there is no consumer group {name!r}: it may have been removed, or was never created"
+    """Return the error for a group that does not exist, or is hidden from the caller."""
+    text = (
+        f"there is no consumer group {name!r}: it may have been removed, was never created, or has "
+        "only topics on which you lack `topic:subscribe`"
+    )
+    return NotFound(text, name=name)
+
+
+def no_pattern(name: str) -> NotFound:
+    """Like `no_group`, for a request that could have created the group with a pattern."""
+    text = f"there is no consumer group {name!r}: a new one needs the pattern of its topics"
     return NotFound(text, name=name)
 
 

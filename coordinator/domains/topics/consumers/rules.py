@@ -1,4 +1,9 @@
-"""The permission rules of consumer groups. Pure."""
+"""The permission rules of consumer groups. Pure.
+
+A group is authorized by its patterns, and each message by its own topic: a group keeps the messages
+of a pattern that it has lost. A user with no right to any of its patterns is answered as if the
+group did not exist.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.state.permissions.core_rules import may_write
-from coordinator.state.permissions.rules import Requester, Rule, may_use_guard
+from coordinator.state.permissions.rules import ISOLATION_FORMAT, Requester, Rule, may_use_guard
+from coordinator_sdk.errors import PermissionDenied
+from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupFollow,
     ConsumerGroupGet,
@@ -20,12 +27,52 @@ from coordinator_sdk.protocol.consumers import (
 )
 
 if TYPE_CHECKING:
-    from coordinator_sdk.protocol.consumers import MessageComplete
+    from collections.abc import Callable
+
+    from coordinator_sdk.protocol.consumers import ConsumerGroupInfo, MessageComplete
+
+Group = records.ConsumerGroupRecord | None
 
 
-def _group(requester: Requester, namespace: str, name: str) -> records.ConsumerGroupRecord | None:
+def _group(requester: Requester, namespace: str, name: str) -> Group:
     stored = requester.get(records.key("group", namespace, name))
     return None if stored is None else records.decode_group(stored.value)
+
+
+def _is_hidden(requester: Requester, namespace: str, patterns: list[str]) -> bool:
+    """Return whether a requester may not know of a group with these patterns."""
+    return not any(
+        _may(requester, action, namespace, pattern)
+        for pattern in patterns
+        for action in ("topic:subscribe", "topic:operate")
+    )
+
+
+def _is_isolated(requester: Requester, request: Any) -> bool:
+    """Return whether groups are hidden from a request: in the log, only from format 6 on."""
+    return requester.format >= ISOLATION_FORMAT or not request.is_change
+
+
+def _of_group(check: Callable[[Requester, Any, Group], bool]) -> Callable[[Requester, Any], bool]:
+    """Make the check of a request for a group; it raises `NotFound` for a hidden group."""
+
+    def allows(requester: Requester, request: Any) -> bool:
+        group = _group(requester, request.namespace, request.name)
+        if check(requester, request, group):
+            return True
+        if (
+            group is not None
+            and _is_isolated(requester, request)
+            and _is_hidden(requester, request.namespace, records.patterns_of(group))
+            and check(requester, request, None)
+        ):
+            if not isinstance(request, ConsumerGroupSet):
+                raise records.no_group(request.name)
+            if not request.pattern:  # With one, it would create the group, whose name is taken.
+                raise records.no_pattern(request.name)
+        return False
+
+    return allows
 
 
 def _may_subscribe(requester: Requester, request: Any, patterns: list[str]) -> bool:
@@ -35,24 +82,25 @@ def _may_subscribe(requester: Requester, request: Any, patterns: list[str]) -> b
     return all(_may(requester, "topic:subscribe", request.namespace, each) for each in patterns)
 
 
-def _may_read(requester: Requester, request: Any) -> bool:
-    """Return whether a requester may subscribe to all topics whose messages a group may have."""
-    group = _group(requester, request.namespace, request.name)
+def _may_read(requester: Requester, request: Any, group: Group) -> bool:
+    """Return whether a requester may subscribe to all patterns of a group."""
     return _may_subscribe(requester, request, [] if group is None else records.patterns_of(group))
 
 
-def _may_get(requester: Requester, request: Any) -> bool:
-    group = _group(requester, request.namespace, request.name)
-    return _may_subscribe(requester, request, records.active_patterns(group) if group else [])
+def _may_get(requester: Requester, request: Any, group: Group) -> bool:
+    """At a past revision, `_hide_group` decides by the patterns of that time."""
+    if group is None or request.revision:
+        return _may_subscribe(requester, request, [])
+    return _may_subscribe(requester, request, records.active_patterns(group))
 
 
-def _may_take(requester: Requester, request: Any) -> bool:
+def _may_take(requester: Requester, request: Any, group: Group) -> bool:
     """Return whether a requester may consume its pattern, and add it to the group if it is new."""
-    group = _group(requester, request.namespace, request.name)
     if not requester.owns(getattr(request, "session", 0)):
         return False
     if group is None:
-        return _may_subscribe(requester, request, [])
+        has_pattern = request.pattern and _is_isolated(requester, request)
+        return _may_subscribe(requester, request, [request.pattern] if has_pattern else [])
     # A group of an earlier format ignores the pattern of a request.
     pattern = (group.patterns and request.pattern) or records.default_pattern(group)
     if pattern in records.patterns_of(group):
@@ -62,9 +110,8 @@ def _may_take(requester: Requester, request: Any) -> bool:
     )
 
 
-def _may_consume(requester: Requester, request: Any) -> bool:
+def _may_consume(requester: Requester, request: Any, group: Group) -> bool:
     """Return whether a requester may consume one of a group's patterns, and owns the session."""
-    group = _group(requester, request.namespace, request.name)
     choices = [[]] if group is None else [[each] for each in records.patterns_of(group)]
     is_allowed = any(_may_subscribe(requester, request, patterns) for patterns in choices)
     return is_allowed and requester.owns(request.session)
@@ -77,12 +124,11 @@ def _may(requester: Requester, action: str, namespace: str, pattern: str) -> boo
     return rights.may_all(action, namespace, prefix)
 
 
-def _may_set(requester: Requester, request: ConsumerGroupSet) -> bool:
+def _may_set(requester: Requester, request: ConsumerGroupSet, group: Group) -> bool:
     """Return whether a requester may create or change a group.
 
     Holding retention affects publishers, so to hold more it also needs ``topic:operate``.
     """
-    group = _group(requester, request.namespace, request.name)
     if requester.format >= 6 and _is_publishers_hold(requester, request, group):
         return True
     own = [request.pattern] if request.pattern else []
@@ -135,11 +181,11 @@ def _only_joins(request: ConsumerGroupSet, group: records.ConsumerGroupRecord) -
     )
 
 
-def _may_complete(requester: Requester, request: MessageComplete) -> bool:
+def _may_complete(requester: Requester, request: MessageComplete, group: Group) -> bool:
     """Return whether a requester may consume, and make all writes and publishes of a request."""
     may = requester.rights.may
     return (
-        _may_consume(requester, request)
+        _may_consume(requester, request, group)
         and all(may_write(requester, put) for put in request.puts)
         and all(may_write(requester, delete) for delete in request.deletes)
         and all(
@@ -150,9 +196,8 @@ def _may_complete(requester: Requester, request: MessageComplete) -> bool:
     )
 
 
-def _may_operate(requester: Requester, request: Any) -> bool:
+def _may_operate(requester: Requester, request: Any, group: Group) -> bool:
     """Return whether a requester has ``topic:operate`` on all topics of a group."""
-    group = _group(requester, request.namespace, request.name)
     if group is None:
         return requester.rights.may_some("topic:operate", request.namespace)
     patterns = records.patterns_of(group)
@@ -173,29 +218,53 @@ def _may_remove(requester: Requester, request: Any) -> bool:
 
 
 def _hide(requester: Requester, request: Any, result: Any) -> None:
-    result.groups[:] = [
-        group for group in result.groups if _may_see(requester, request.namespace, group)
-    ]
+    result.groups[:] = [group for group in result.groups if _redact(requester, request, group)]
 
 
-def _may_see(requester: Requester, namespace: str, group: Any) -> bool:
-    """Return whether a requester may see a group; a search result has only its name."""
-    pattern = getattr(group, "pattern", "")
-    patterns = [pattern] if pattern else []
-    is_single = patterns and not group.patterns
-    if not is_single and (record := _group(requester, namespace, group.name)) is not None:
-        patterns = records.active_patterns(record)
-    return bool(patterns) and all(
-        _may(requester, "topic:subscribe", namespace, each) for each in patterns
-    )
+def _hide_group(requester: Requester, request: ConsumerGroupGet, info: ConsumerGroupInfo) -> None:
+    if _is_hidden(requester, request.namespace, info.patterns or [info.pattern]):
+        raise records.no_group(request.name)
+    if not _redact(requester, request, info):
+        raise PermissionDenied(PERMISSION_DENIED)
+
+
+def _redact(requester: Requester, request: Any, info: Any) -> bool:
+    """Remove dormant patterns that a requester may not read; False if it may not see the group."""
+    namespace = request.namespace
+    if not hasattr(info, "pattern"):  # A search result has only a name.
+        group = _group(requester, namespace, info.name)
+        return group is not None and _may_subscribe(
+            requester, request, records.active_patterns(group)
+        )
+    patterns = info.patterns or [info.pattern]
+    readable = [each for each in patterns if _may(requester, "topic:subscribe", namespace, each)]
+    if readable == patterns:
+        return True
+    group = None if request.revision else _group(requester, namespace, info.name)
+    dormant = [each.pattern for each in group.patterns if each.is_dormant] if group else []
+    info.patterns = readable if len(readable) > 1 else []
+    return info.pattern in readable and set(patterns) <= {*readable, *dormant}
+
+
+def _message_list(field: str) -> Rule:
+    """Return the rule of a list of a group's messages, which may be of its former patterns."""
+
+    def hide(requester: Requester, request: Any, result: Any) -> None:
+        may, messages = requester.rights.may, getattr(result, field)
+        messages[:] = [
+            each for each in messages if may("topic:subscribe", request.namespace, each.topic)
+        ]
+
+    return Rule(_BY_TOPIC, READ.allows, hide)
 
 
 _ALL_TOPICS: Final = "`topic:subscribe` on all topics of the group"
 _OWN_TOPICS: Final = "`topic:subscribe` on the consumer's pattern, own session"
-READ: Final = Rule(_ALL_TOPICS, _may_read)
-TAKE: Final = Rule(_OWN_TOPICS, _may_take)
-CONSUME: Final = Rule(_OWN_TOPICS, _may_consume)
-OPERATE: Final = Rule("`topic:operate` on all topics of the group", _may_operate)
+_BY_TOPIC: Final = f"{_ALL_TOPICS}; shows messages whose topics may be read"
+READ: Final = Rule(_ALL_TOPICS, _of_group(_may_read))
+TAKE: Final = Rule(_OWN_TOPICS, _of_group(_may_take))
+CONSUME: Final = Rule(_OWN_TOPICS, _of_group(_may_consume))
+OPERATE: Final = Rule("`topic:operate` on all topics of the group", _of_group(_may_operate))
 REMOVE: Final = Rule(
     f"{OPERATE.needs}; or `topic:subscribe` for its creator, unless another user has made it hold",
     _may_remove,
@@ -203,12 +272,12 @@ REMOVE: Final = Rule(
 SET: Final = Rule(
     "as for the group; `topic:operate`, too, to hold retention; `topic:publish` alone to make the "
     "group named after a topic hold it",
-    _may_set,
+    _of_group(_may_set),
 )
-COMPLETE: Final = Rule("as for the group, and for each write", _may_complete)
+COMPLETE: Final = Rule("as for the group, and for each write", _of_group(_may_complete))
 
 QUERIES: Final[dict[type[Any], Rule]] = {
-    ConsumerGroupGet: Rule(_ALL_TOPICS, _may_get),
+    ConsumerGroupGet: Rule(_ALL_TOPICS, _of_group(_may_get), _hide_group),
     ConsumerGroupList: Rule(
         "`topic:subscribe`; shows what it is allowed on",
         lambda requester, request: requester.rights.may_some("topic:subscribe", request.namespace),
@@ -216,8 +285,8 @@ QUERIES: Final[dict[type[Any], Rule]] = {
     ),
     ConsumerPositionList: READ,
     ConsumerGroupFollow: TAKE,
-    DeadLetterList: READ,
-    InFlightList: READ,
-    OldestWaitingGet: READ,
+    DeadLetterList: _message_list("letters"),
+    InFlightList: _message_list("messages"),
+    OldestWaitingGet: Rule(_BY_TOPIC, READ.allows),
 }
 """Part of the query rules of the topics domain."""

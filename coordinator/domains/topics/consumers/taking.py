@@ -28,19 +28,25 @@ class Selection:
     Attributes:
         items: The messages.
         is_alone: Whether it is a single message that may have killed its earlier consumers.
+        is_rationed: Whether they are the group's only new ones until they are settled, because the
+            groups of the namespace have used up their allowance for overhead.
         pattern: The consumer's pattern.
     """
 
     def __init__(self, group: OpenGroup, command: MessageTake) -> None:
         self.items: list[Item] = []
-        self.is_alone = False
+        self.is_alone = self.is_rationed = False
         self.pattern = command.pattern or records.default_pattern(group.record)
         self._group, self._command = group, command
         self._bytes_left = command.max_bytes or sys.maxsize
         self._passed_over = 0
 
     def select(self) -> None:
-        """Take redeliveries, and then new messages."""
+        """Take redeliveries, and then new messages.
+
+        Raises:
+            NoSpace: The pattern is new, and the namespace has no room for its index.
+        """
         group, record = self._group, self._group.record
         if not record.patterns:
             group_patterns.start(group)
@@ -49,6 +55,9 @@ class Selection:
                 # The request was authorized as in earlier formats, without its pattern.
                 self.pattern, group.has_more = record.pattern, True
                 return
+        refusal = group.txn.quota_refusal(group.namespace, records.USAGE_KIND)
+        if refusal is not None and records.find_pattern(record, self.pattern) is None:
+            raise refusal
         pattern = group_patterns.find(group, self.pattern)
         if record.overflow:
             group.bury_overflow()
@@ -62,8 +71,9 @@ class Selection:
             group_patterns.tidy(group)
         if not pattern.is_surveyed:
             group.has_more = True
-        elif not record.overflow:
+        elif not record.overflow and not (refusal and (record.alone or record.waiting)):
             self._take_new(pattern)
+            self.is_rationed = refusal is not None and bool(self.items)
 
     # ------------------------------------------------------------- redeliveries
 
@@ -117,7 +127,8 @@ class Selection:
         owners = [
             each for each in group.record.patterns if topics.matches(each.pattern, item.topic)
         ]
-        if not owners and not self._command.pattern:
+        takes_any = not owners and not self._command.pattern
+        if takes_any and group.txn.sender_may("topic:subscribe", group.namespace, item.topic):
             return False
         if active := [each for each in owners if not each.is_dormant]:
             group.txn.put(group.new_key("aside", active[-1].id), group.encode([item]))
