@@ -307,6 +307,13 @@ class BudgetQueue(PermitQueue):
         if systemkey.unpack(record.key)[2] == "limit":
             txn.set_timer(record.key, decode_budget(record.value).full_in_ms())
 
+    def on_removal(self, txn: DomainTxn, record: KeyValue) -> None:
+        """Delete the refill mark of a limit whose namespace is being removed."""
+        super().on_removal(txn, record)
+        namespace, _, kind, name, *_ = map(str, systemkey.unpack(record.key))
+        if kind == "limit":
+            txn.delete(due_key(namespace, name))
+
     def _limit(self, txn: DomainTxn, namespace: str, name: str) -> LimitRecord | None:
         record = txn.get(self.limit_key(namespace, name))
         return None if record is None else decode_budget(record.value)

@@ -10,6 +10,7 @@ from msgspec import Struct
 from coordinator.domains.limits.budgets import BUDGETS
 from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.quotas.kinds import Accounting, overhead
 from coordinator_sdk.protocol.limits import (
     LimitCancel,
     LimitCharge,
@@ -52,5 +53,10 @@ DOMAIN = Domain(
     },
     on_lease_end=BUDGETS.on_lease_end,
     on_timer=BUDGETS.on_timer,
+    on_removal=BUDGETS.on_removal,
     on_return=BUDGETS.on_return,
+    accounting=Accounting(
+        kinds={"limit": overhead("rate limits"), "due": overhead("rate limits", namespace_at=3)},
+        essential=(LimitSettle, LimitCancel, LimitRemove),
+    ),
 )

@@ -17,6 +17,7 @@ from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.quotas.kinds import Accounting, objects, overhead, size_with
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound
 from coordinator_sdk.protocol.kv import KeyValue
@@ -60,6 +61,8 @@ Losing an offer costs a live worker only its place in the queue, so the time can
 lapsed offer adds this much again, so that slow workers do not pass a run around forever.
 """
 OFFER_MS_MAX: Final = 30_000
+
+USAGE_KIND: Final = "schedules"
 
 PASSED_OVER: Final = "the cluster was unavailable, and a later planned time has come"
 
@@ -329,7 +332,10 @@ class OpenSchedule:
         runs = [model.decode_run(old.value) for old in stored]
         ended = [old for old in runs if old.planned_ms not in kept]
         ended.sort(key=lambda old: (old.planned_ms < run.planned_ms, old.state != SKIPPED))
-        for old in ended[: max(0, len(ended) + 1 - record.keep)]:
+        excess = len(ended) + 1 - record.keep
+        if self.txn.quota_refusal(self.namespace, USAGE_KIND):  # Past runs yield to new ones.
+            excess = max(excess, FORGOTTEN_MAX)
+        for old in ended[: max(0, excess)]:
             if old.planned_ms not in self._passed_ms:
                 self.txn.delete(model.run_key(self.namespace, self.name, old.planned_ms))
         self._put(run)
@@ -527,6 +533,13 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         schedule.save()
 
 
+def on_removal(txn: DomainTxn, record: KeyValue) -> None:
+    """Take a schedule whose namespace is being removed out of the index of due times."""
+    namespace, _, kind, name, *_ = map(str, systemkey.unpack(record.key))
+    if kind == "schedule" and (due_ms := model.decode(record.value).due_ms()) is not None:
+        txn.delete(model.due_key(due_ms, namespace, name))
+
+
 # ----------------------------------------------------------------- commands of the leader
 
 
@@ -574,6 +587,12 @@ def apply_miss(txn: DomainTxn, command: ScheduleMiss) -> None:
     schedule.save()
 
 
+def _defined_bytes(record: KeyValue) -> int:
+    """Count a schedule without its state, which changes with every run."""
+    schedule = model.decode(record.value)
+    return size_with(record, len(schedule.every) + len(schedule.zone))
+
+
 _SERVE = allowed("schedule:serve", owners=WORKERS.sessions)
 _OPERATE = allowed("schedule:operate")
 
@@ -601,4 +620,16 @@ DOMAIN = Domain(
     },
     on_lease_end=on_lease_end,
     on_timer=on_timer,
+    on_removal=on_removal,
+    accounting=Accounting(
+        kinds={
+            "schedule": objects(USAGE_KIND, _defined_bytes),
+            "run": overhead(USAGE_KIND),
+            "due": overhead(USAGE_KIND, namespace_at=4),
+        },
+        essential=(
+            *(ScheduleJoin, ScheduleBegin, ScheduleFinish, ScheduleCancel),
+            *(SchedulePause, ScheduleResume, ScheduleRemove),
+        ),
+    ),
 )

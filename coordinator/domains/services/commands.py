@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from msgspec import Struct
+from msgspec import Struct, msgpack
 
 from coordinator.domains.services import model, status
 from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn, session_record
 from coordinator.state.permissions.rules import Requester, Rule, all_if_empty, allowed, listing
+from coordinator.state.quotas.kinds import Accounting, objects, overhead, parts, size_with
+from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound, NotHeld
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.services import (
@@ -215,6 +217,13 @@ def probed_record(txn: DomainTxn, command: ServiceProbed) -> KeyValue | None:
     return record if record is not None and record.mod_revision == command.revision else None
 
 
+def on_removal(txn: DomainTxn, record: KeyValue) -> None:
+    """Take an instance whose namespace is being removed out of the index of probes."""
+    namespace, _, kind, *names = map(str, systemkey.unpack(record.key))
+    if kind == "instance":
+        txn.delete(model.probe_key(namespace, *names))
+
+
 InstanceCommand = ServiceRegister | ServiceDeregister | ServiceSetStatus
 
 
@@ -306,6 +315,14 @@ _READS = allowed("service:read", on="service", prefix_of=all_if_empty)
 _REGISTERS = allowed("service:register", on="service", owners=_owners)
 _MANAGES = allowed("service:register", on="service", owners=_owners, otherwise="service:operate")
 
+
+def _registered_bytes(record: KeyValue) -> int:
+    """Count an instance without its status, which must be able to change at the quota."""
+    instance = model.decode_instance(record.value)
+    described = instance.address, instance.tags, instance.metadata, instance.zone, instance.version
+    return size_with(record, len(msgpack.encode((*described, instance.probe))))
+
+
 DOMAIN = Domain(
     model.DOMAIN,
     commands={
@@ -328,5 +345,15 @@ DOMAIN = Domain(
         ),
     },
     on_timer=status.sweep_override,
+    on_removal=on_removal,
     on_return=status.restart_sweep,
+    accounting=Accounting(
+        kinds={
+            "instance": objects("instances", _registered_bytes),
+            "probe": parts("instances", namespace_at=3),
+            "maintenance": overhead("instances"),
+            "override": overhead("instances"),
+        },
+        essential=(ServiceDeregister, ServiceSetStatus),
+    ),
 )

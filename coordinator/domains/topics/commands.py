@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from coordinator.domains.topics import batches, leftovers, message_ids, model
+from coordinator.domains.topics.accounting import ACCOUNTING
 from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
@@ -28,6 +29,7 @@ from coordinator.domains.topics.model import SLICE_PAUSE_MS, MessageRecord, Topi
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.plain_publishes import plain_publishes
 from coordinator.domains.topics.planned import commands as planned
+from coordinator.domains.topics.removal import on_removal
 from coordinator.domains.topics.signals import commands as signals
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token
@@ -266,7 +268,9 @@ def _new_topic(
         record.first_sequence, record.last_revision = old.first_sequence, old.last_revision
         record.is_trimming, record.leaps, record.removal = old.is_trimming, old.leaps, old.removal
         txn.cancel_timer(model.timer_key("forget", namespace, topic))
-    elif (floor := txn.get(model.floor_key(namespace))) is not None:
+    elif floor := txn.get(model.floor_key(namespace)) or txn.get(
+        model.removed_floor_key(namespace)
+    ):
         record.first_sequence = model.decode_floor(floor.value) + 1
     if old is None:
         record.first_sequence = max(record.first_sequence, txn.life)
@@ -499,6 +503,7 @@ DOMAIN = Domain(
     },
     on_lease_end=consumers.on_lease_end,
     on_timer=on_timer,
+    on_removal=on_removal,
     on_return=on_return,
     timer_work={
         "trim": SLICE_MAX,
@@ -511,4 +516,5 @@ DOMAIN = Domain(
         leftovers.KIND: leftovers.SLICE_MAX,
         planned.OVERDUE: planned.DUE_PER_ENTRY,
     },
+    accounting=ACCOUNTING,
 )

@@ -5,6 +5,7 @@
 ``(ns, topics, message, name, sequence)``      a message, written once
 ``(ns, topics, floor)``                        the floor: the highest sequence of any
                                                deleted topic whose record is gone
+``("", topics, floor, ns)``                    the same for a namespace that was removed
 ``(ns, topics, age|trim|forget, name)``        keys of timers; no records
 =============================================  ===========================================
 
@@ -207,6 +208,11 @@ def message_key(namespace: str, topic: str, sequence: int) -> bytes:
 def floor_key(namespace: str) -> bytes:
     """Return the key of the highest sequence that a forgotten topic has used."""
     return systemkey.pack(namespace, DOMAIN, "floor")
+
+
+def removed_floor_key(namespace: str) -> bytes:
+    """Return the key of the floor that a removed namespace has left."""
+    return systemkey.pack("", DOMAIN, "floor", namespace)
 
 
 def timer_key(kind: str, namespace: str, topic: str) -> bytes:

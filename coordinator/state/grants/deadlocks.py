@@ -139,6 +139,14 @@ def forget_holds(txn: DomainTxn, holds: bytes, wait: Wait) -> None:
             txn.delete(key)
 
 
+def forget_holds_of_namespace(txn: DomainTxn, holds: bytes, namespace: str) -> None:
+    """Delete the records that `note_holds` wrote for a wait whose namespace is being removed."""
+    for key in _decode_keys(holds):
+        record = txn.get(key)
+        if record is not None and decode_blocked(record.value).wait.namespace == namespace:
+            txn.delete(key)
+
+
 def keep_holds(txn: DomainTxn, held: Guard, token: int) -> None:
     """Update a grant's `Blocked` record after the grant got a new token."""
     record = txn.get(_blocked_key(held))

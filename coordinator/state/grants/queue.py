@@ -33,7 +33,12 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from coordinator.state.domain import DomainTxn, session_record
-from coordinator.state.grants.deadlocks import Wait, forget_holds, note_holds
+from coordinator.state.grants.deadlocks import (
+    Wait,
+    forget_holds,
+    forget_holds_of_namespace,
+    note_holds,
+)
 from coordinator.state.grants.grant_records import (
     COUNTED_MAX,
     NOBODY,
@@ -365,6 +370,12 @@ class GrantQueue:
         elif kind == "ticket" or (kind == "waiter" and txn.get(record.key) is None):
             # If the key exists again, a planned hand-over moved a waiter there: keep its timer.
             txn.cancel_timer(record.key)
+
+    def on_removal(self, txn: DomainTxn, record: KeyValue) -> None:
+        """Unmark the grants, of any namespace, that a waiter held while it waited."""
+        namespace, _, kind, *_ = systemkey.unpack(record.key)
+        if kind == "owner" and record.value:
+            forget_holds_of_namespace(txn, record.value, str(namespace))
 
     # ------------------------------------------------------------- the queue
 
