@@ -204,16 +204,15 @@ def _may_operate(requester: Requester, request: Any, group: Group) -> bool:
     return all(_may(requester, "topic:operate", request.namespace, each) for each in patterns)
 
 
-def _may_remove(requester: Requester, request: Any) -> bool:
+def _may_remove(requester: Requester, request: Any, group: Group) -> bool:
     """Return whether a requester may operate a group, or has created it and may still read it."""
-    if _may_operate(requester, request):
+    if _may_operate(requester, request, group):
         return True
-    group = _group(requester, request.namespace, request.name)
     return (
         group is not None
         and group.creator == requester.actor != ""
         and (not group.hold or group.held_by == requester.actor)
-        and _may_read(requester, request)
+        and _may_read(requester, request, group)
     )
 
 
@@ -267,7 +266,7 @@ CONSUME: Final = Rule(_OWN_TOPICS, _of_group(_may_consume))
 OPERATE: Final = Rule("`topic:operate` on all topics of the group", _of_group(_may_operate))
 REMOVE: Final = Rule(
     f"{OPERATE.needs}; or `topic:subscribe` for its creator, unless another user has made it hold",
-    _may_remove,
+    _of_group(_may_remove),
 )
 SET: Final = Rule(
     "as for the group; `topic:operate`, too, to hold retention; `topic:publish` alone to make the "
