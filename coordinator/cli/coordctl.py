@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator import __version__
 from coordinator.cli import completion, errors, output, past
-from coordinator.cli.access import api_key, auth, blame, certs, role, user
+from coordinator.cli.access import api_key, auth, blame, certs, role, role_rule, user
 from coordinator.cli.cluster import (
     check,
     doctor,
@@ -62,7 +62,7 @@ SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
         *(doctor, monitoring, top, endpoint, member, drain, snapshot, upgrade, maintenance),
         *(check, mirror),
     ),
-    "access control and audit": (auth, user, role, api_key, certs, blame),
+    "access control and audit": (auth, user, role, role_rule, api_key, certs, blame),
 }
 """The commands, in the order of the help."""
 
@@ -171,7 +171,7 @@ async def _run(context: Context) -> int | None:
 
 def _fail(message: str, status: int, words: list[str]) -> int:
     if "--debug" in words:
-        traceback.print_exc()
+        output.notify(traceback.format_exc().rstrip())
     output.notify(f"Error: {' '.join(message.split())}")
     return status
 

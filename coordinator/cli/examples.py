@@ -177,6 +177,9 @@ role list
 role grant-permission releases readwrite config/ --prefix
 role grant-permission releases lock:acquire default 'deploy/*'
 role revoke-permission releases config/ --prefix
+role-rule add shop kubernetes 'system:serviceaccount:shop:*'
+role-rule delete shop kubernetes 'system:serviceaccount:shop:*'
+role-rule list
 api-key create deployer --ttl 720h --label ci
 api-key revoke 694d71ddacfda227
 api-key list

@@ -11,7 +11,7 @@ from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.values import seconds
 from coordinator_sdk import TLS, ApiKey, InvalidRequest, Password, Token
 from coordinator_sdk.client import endpoints_of
-from coordinator_sdk.credentials import secret_of
+from coordinator_sdk.credentials import secret_of, token_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -158,6 +158,8 @@ def credential_of(settings: Settings) -> tuple[Credential | None, str]:
         return _credential(settings, kinds_in_use[0], settings.flag(kinds_in_use[0]))
     for prefix in PREFIXES:
         for kind in kinds:
+            if kind == "token" and (token := token_of(os.environ, f"{prefix}TOKEN")):
+                return token, ""
             if value := settings.variable(prefix, kind):
                 return _credential(settings, kind, value)
     return None, ""

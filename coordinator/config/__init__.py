@@ -10,6 +10,7 @@ never overrides another source.
 from __future__ import annotations
 
 import difflib
+import re
 import tomllib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, fields, replace
@@ -30,6 +31,7 @@ from coordinator.config.values import (
     size_bytes,
     switch,
 )
+from coordinator_sdk._base.urls import MASK, mask_passwords, mask_url, passwords_in
 from coordinator_sdk.files import _explain, read_secret, read_text
 
 __all__ = [
@@ -57,8 +59,8 @@ class ConfigError(Exception):
     """
 
     def __init__(self, problems: list[str]) -> None:
-        super().__init__("\n".join(problems))
-        self.problems = problems
+        self.problems = [mask_passwords(problem) for problem in problems]
+        super().__init__("\n".join(self.problems))
 
 
 # ---------------------------------------------------------------- the settings
@@ -216,6 +218,7 @@ class Config:
     oidc_jwks_url: str = _flag("", "URL of the OIDC issuer's keys.", _AUTH)
     oidc_user_claim: str = _flag("sub", "The claim that names the user.", _AUTH)
     oidc_user_prefix: str = _flag("", "Prefix added to OIDC user names.", _AUTH)
+    oidc_issuers_file: str = _flag("", "More OIDC issuers, such as Kubernetes; TOML.", _AUTH)
     cert_file: str = _flag("", "Certificate for https, PEM.", _TLS)
     key_file: str = _flag("", "Private key of --cert-file, PEM.", _TLS)
     trusted_ca_file: str = _flag("", "CAs of client certificates, PEM.", _TLS)
@@ -369,6 +372,7 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
     values: dict[str, Any] = {}
     origins: dict[str, str] = {}
     problems: list[str] = []
+    url_passwords: list[str] = []
     path = flags.get("config-file") or environment.get("COORDINATOR_CONFIG_FILE", "").strip()
     from_file = _read_file(Path(path), settings, problems) if path else {}
     for flag, setting in settings.items():
@@ -381,6 +385,7 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
         origin = _origin_of(setting, texts)
         origins[setting.name] = origin
         if (text := texts.get(origin)) is not None:
+            url_passwords += passwords_in(text)
             try:
                 values[setting.name] = _read_value(setting, text)
             except ValueError as error:
@@ -392,8 +397,15 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
     config = _with_derived_defaults(Config(**values, origins=origins))
     problems += config.validate()
     if problems:
-        raise ConfigError(problems)
+        raise ConfigError([_without_passwords(problem, url_passwords) for problem in problems])
     return config
+
+
+def _without_passwords(problem: str, passwords: list[str]) -> str:
+    """Mask known passwords, also in the pieces that a comma in one has made of its URL."""
+    for piece in (piece for password in passwords for piece in names(password)):
+        problem = re.sub(rf"(?<=[: ]){re.escape(piece)}(?=[:@])", MASK, problem)
+    return problem
 
 
 def _password(environment: Mapping[str, str], variable: str, problems: list[str]) -> str:
@@ -473,4 +485,4 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
 def display_value(config: Config, flag: str) -> str:
     """Format the value of a flag for display; secrets are masked."""
     is_secret = setting_fields()[flag].metadata["is_secret"]
-    return "***" if is_secret else flag_text(config.value_of(flag))
+    return "***" if is_secret else mask_url(flag_text(config.value_of(flag)))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
+from coordinator.config.issuers import InvalidIssuers, is_safe_url, issuers_of
 from coordinator.config.tokens import parse_token_setting
 from coordinator.config.values import parse_url
 
@@ -48,21 +48,14 @@ def _oidc_problems(config: Config) -> Iterator[str]:
         yield "--oidc-audience, --oidc-jwks-file, --oidc-jwks-url: need --oidc-issuer"
     if config.oidc_jwks_file and not Path(config.oidc_jwks_file).is_file():
         yield f"--oidc-jwks-file {config.oidc_jwks_file}: no such file"
-    if config.oidc_jwks_url and not _is_safe_url(config.oidc_jwks_url):
+    if config.oidc_jwks_url and not is_safe_url(config.oidc_jwks_url):
         yield f"--oidc-jwks-url {config.oidc_jwks_url}: https, or http on this machine"
     if not config.oidc_user_claim:
         yield "--oidc-user-claim: must not be empty"
-
-
-def _is_safe_url(url: str) -> bool:
     try:
-        parts = urlsplit(url)
-        is_local = parts.hostname in ("localhost", "127.0.0.1", "::1")
-    except ValueError:
-        return False
-    return bool(parts.hostname) and (
-        parts.scheme == "https" or (parts.scheme == "http" and is_local)
-    )
+        issuers_of(config)
+    except InvalidIssuers as error:
+        yield from error.args
 
 
 def warnings(config: Config) -> list[str]:

@@ -14,16 +14,28 @@ from coordinator.api.checks import TEXT_BYTES_MAX, refuse_controls
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_count, invalid
 from coordinator.api.login.authentication import Authenticator, now_ms
+from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.credentials import api_key_text, new_api_secret
 from coordinator.api.login.credentials.passwords import check_password
 from coordinator.api.registry import Change, Live, Operation, chosen_id
 from coordinator.api.route import Route
 from coordinator.node.node import Node
-from coordinator.operations import login
+from coordinator.operations import login, role_rules
 from coordinator.state.permissions.commands import check_action, check_lengths, check_names
-from coordinator.state.permissions.rights import check_not_logged_out, restriction_of, roles_of
-from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, NotFound
+from coordinator.state.permissions.rights import (
+    caller_roles,
+    check_not_logged_out,
+    restriction_of,
+)
+from coordinator_sdk.errors import (
+    AlreadyExists,
+    Conflict,
+    InvalidRequest,
+    NotFound,
+    PermissionDenied,
+    Unauthenticated,
+)
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import (
     ROOT,
@@ -58,6 +70,7 @@ def operations(authenticator: Authenticator) -> dict[type[Any], Operation]:
         **_auth_operations(authenticator),
         **_user_operations(authenticator),
         **_role_operations(),
+        **role_rules.operations(),
         **_key_operations(),
     }
 
@@ -117,7 +130,7 @@ def _user_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
         ),
         auth.UserChangePassword: Change(
             _check_secret,
-            prepare_secrets=hashes,
+            prepare_secrets=partial(_prepare_password_change, authenticator),
             route=Route("PUT /users/{user}/password", "Change a password", raises=_REFUSED),
         ),
         auth.UserSetCertificates: Change(
@@ -230,7 +243,7 @@ def _check_secret(op: Any) -> None:
     Raises:
         InvalidRequest: There is a hash, or the password or secret is malformed.
     """
-    for field in ("password_hash", "secret_hash"):
+    for field in ("password_hash", "secret_hash", "verified_at"):
         if getattr(op, field, None):
             raise invalid(field, "is set by the server")
     if type(op) is auth.ApiKeyCreate:
@@ -254,6 +267,32 @@ async def _hash_password(
         op.password_hash = await authenticator.credentials.passwords.hashed(password, client, id)
     if type(op) is auth.AuthInit:
         await authenticator.credentials.keys.ensure_shared_secret()
+
+
+async def _prepare_password_change(
+    authenticator: Authenticator, connection: Connection, id: int, op: auth.UserChangePassword
+) -> None:
+    """Verify the current password, if there is one, and replace the new one by its hash.
+
+    Raises:
+        PermissionDenied: The current password is wrong.
+        Exhausted: Too many logins of the caller have failed.
+    """
+    current, op.current_password = op.current_password, ""
+    node, caller = connection.node, connection.caller
+    if current and node.machine.auth.enabled:
+        if op.user != caller.actor:
+            raise invalid("current_password", "only for a change of the caller's own password")
+        try:
+            revision = await authenticator.verify_password(op.user, current, caller.origin)
+        except Unauthenticated:
+            # The caller's credential is still valid, so it must not be asked to log in again.
+            raise PermissionDenied("current_password: is wrong", field="current_password") from None
+        try:
+            authorize(node, caller, op)
+        except PermissionDenied:
+            op.verified_at = revision  # Only then, because it needs a newer format.
+    await _hash_password(authenticator, connection, id, op)
 
 
 async def _ensure_token_keys(
@@ -352,10 +391,8 @@ def _key_list(node: Node, caller: Caller, op: auth.ApiKeyList) -> ApiKeyListResu
 def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
     """Describe a caller: its user, roles, permissions and the expiry of its token."""
     store = node.machine.auth
-    user = store.users.get(caller.actor)
-    if user is not None:
-        check_not_logged_out(user, caller.scope)
-    roles = [] if user is None else roles_of(store, user, caller.scope)
+    check_not_logged_out(store, caller.actor, caller.scope)
+    roles = caller_roles(store, caller.actor, caller.scope)
     held_roles = [store.roles[role] for role in roles if role in store.roles]
     return Identity(
         user=caller.actor,

@@ -12,7 +12,7 @@ from coordinator.api.http.errors import JSON_TYPE, answer_error
 from coordinator.api.http.routes import answer_json, documented, new_router
 from coordinator.api.login.authentication import Authenticator, now_ms
 from coordinator.api.route import Route
-from coordinator.state.permissions.rights import restriction_of
+from coordinator.state.permissions.rights import caller_roles, restriction_of
 from coordinator_sdk.errors import (
     Conflict,
     CoordinatorError,
@@ -50,8 +50,7 @@ async def serve_reauthenticate(
     connection.authenticate(authenticator, op.token)
     connection.end_unauthorized_streams()
     caller, store = connection.caller, connection.node.machine.auth
-    user = store.users.get(caller.actor)
-    roles = [] if user is None else list(user.roles)
+    roles = caller_roles(store, caller.actor, caller.scope)
     identity_result = auth.Identity(
         caller.actor,
         roles,

@@ -32,6 +32,10 @@ from .protocol.auth import (
     RoleInfo,
     RoleList,
     RoleRevoke,
+    RoleRule,
+    RoleRuleAdd,
+    RoleRuleDelete,
+    RoleRuleList,
     UserAdd,
     UserChangePassword,
     UserDelete,
@@ -62,7 +66,7 @@ class Auth(ClientPart):
     """Users, roles, permissions and API keys; `Client.auth`.
 
     Once authentication is on, these calls need the permission ``auth:admin``, except that users may
-    read their own records, and create and revoke their own API keys.
+    read their own records, change their own password, and create and revoke their own API keys.
     """
 
     # ------------------------------------------------------------- on and off
@@ -153,14 +157,27 @@ class Auth(ClientPart):
         """
         return await self._change(UserDelete(user))
 
-    async def change_password(self, user: str, password: str) -> int:
+    async def change_password(self, user: str, password: str, *, current_password: str = "") -> int:
         """Change a password. The user's tokens become invalid; its API keys stay valid.
+
+        A client that has logged in with this user's `Password` uses the new one from then on.
+
+        Args:
+            user: The user.
+            password: Its new password.
+            current_password: Lets a user change its own password without ``auth:admin``. It
+                defaults to the client's `Password`, if that is this user's.
 
         Raises:
             NotFound: There is no such user.
             InvalidRequest: The password is invalid.
+            PermissionDenied: The current password is missing or wrong.
         """
-        return await self._change(UserChangePassword(user, password))
+        prover = self._link.prover
+        current = current_password or prover.password_of(user)
+        revision = await self._change(UserChangePassword(user, password, current_password=current))
+        prover.replace_password(user, password)
+        return revision
 
     async def set_certificate_names(self, user: str, names: Sequence[str]) -> int:
         """Set the names in client certificates that identify a user, besides its own name.
@@ -300,6 +317,38 @@ class Auth(ClientPart):
     async def roles(self) -> list[str]:
         """List the names of the roles, sorted."""
         return (await self._link.call(RoleList())).roles
+
+    # ------------------------------------------------------------- role rules
+
+    async def add_role_rule(self, role: str, issuer: str, pattern: str) -> int:
+        """Give a role to the users of an external issuer whose names match a pattern.
+
+        These users need not be added. Nothing changes if the rule exists.
+
+        Args:
+            role: The role; never ``root``.
+            issuer: The issuer's name in the members' issuers file, or ``default`` for the issuer of
+                ``--oidc-issuer``.
+            pattern: A name in the issuer's tokens, such as ``system:serviceaccount:shop:*``; a
+                trailing ``*`` matches any suffix.
+
+        Raises:
+            NotFound: There is no such role.
+            InvalidRequest: The role is ``root``, or the issuer or the pattern is invalid.
+        """
+        return await self._change(RoleRuleAdd(role, issuer, pattern))
+
+    async def delete_role_rule(self, role: str, issuer: str, pattern: str) -> int:
+        """Delete exactly this rule. Open streams that are no longer permitted end within seconds.
+
+        Raises:
+            NotFound: There is no such rule.
+        """
+        return await self._change(RoleRuleDelete(role, issuer, pattern))
+
+    async def role_rules(self) -> list[RoleRule]:
+        """List the role rules, sorted."""
+        return (await self._link.call(RoleRuleList())).rules
 
     # ------------------------------------------------------------- API keys
 

@@ -176,11 +176,8 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
     """
     if key := secret_of(environment, API_KEY_VARIABLE).strip():
         return ApiKey(key)
-    if token := secret_of(environment, TOKEN_VARIABLE).strip():
-        is_given = environment.get(TOKEN_VARIABLE, "").strip()
-        path = environment.get(f"{TOKEN_VARIABLE}_FILE", "")
-        # The issuer rotates the token in the file, so read it again each time.
-        return Token(token if is_given else partial(read_secret, path))
+    if token := token_of(environment, TOKEN_VARIABLE):
+        return token
     if not (user := environment.get(USER_VARIABLE, "").strip("\r\n")):
         return None
     if password := secret_of(environment, PASSWORD_VARIABLE):
@@ -192,6 +189,21 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
             field="password",
         )
     return Password(user, password)
+
+
+def token_of(environment: Mapping[str, str], variable: str) -> Token | None:
+    """Return the token in a variable, or in the file named by ``<variable>_FILE``; None without.
+
+    The file is read again whenever a fresh token is needed, as its issuer rotates it.
+
+    Raises:
+        InvalidRequest: The file can't be read.
+    """
+    if not (token := secret_of(environment, variable).strip()):
+        return None
+    if environment.get(variable, "").strip():
+        return Token(token)
+    return Token(partial(read_secret, environment[f"{variable}_FILE"].strip()))
 
 
 def secret_of(environment: Mapping[str, str], variable: str) -> str:

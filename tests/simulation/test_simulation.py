@@ -44,6 +44,13 @@ def test_logouts_keep_every_promise():
     assert result.counts["logouts"] > 10
 
 
+def test_role_rules_keep_every_promise():
+    """Every member follows the acknowledged role rules, whatever fails meanwhile."""
+    result = simulate(1, Profile(more=("role_rules",)))
+    assert result.violations == []
+    assert result.counts["role rules"] > 10
+
+
 def test_smoke_covers_every_size():
     """The seeds of every test run have clusters of one, three and five members among them."""
     assert {size_of(seed) for seed in SMOKE_SEEDS} == {1, 3, 5}

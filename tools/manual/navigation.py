@@ -21,7 +21,8 @@ SECTIONS: Final = {
     "Operating": (
         *("operating.md", "howto/cluster.md", "howto/upgrade.md", "howto/sizing.md"),
         *("howto/deploy.md", "howto/shared-log.md", "howto/etcd.md", "howto/backups.md"),
-        *("SECURITY.md", "howto/authentication.md", "reference/permissions.md", "howto/tls.md"),
+        *("SECURITY.md", "howto/authentication.md", "howto/kubernetes-login.md"),
+        *("reference/permissions.md", "howto/tls.md"),
         *("dashboard.md", "howto/monitor.md", "howto/alerts.md", "howto/drills.md", "errors.md"),
     ),
     "Reference": ("reference", "protocol.md"),

@@ -19,21 +19,34 @@ from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.credentials import LOGIN_MS_MAX, Credentials
 from coordinator.api.login.credentials.jwt import TOKEN_BYTES_MAX
 from coordinator.api.login.credentials.limiter import LoginLimiter
-from coordinator.api.login.credentials.proof import CredentialRefused, CredentialTooLong, Proof
+from coordinator.api.login.credentials.proof import (
+    CredentialRefused,
+    CredentialTooLong,
+    IssuerUnreachable,
+    Proof,
+)
 from coordinator.api.login.credentials.token_key import InvalidKey
 from coordinator.api.login.logout_expiry import LogoutExpiry
 from coordinator.api.login.origin_check import is_this_machine
+from coordinator.api.login.root_reset import RootReset
 from coordinator.api.reading import fresh
 from coordinator.config import ConfigError
 from coordinator.metrics import by_label
 from coordinator.net.tls.names import certificate_names
 from coordinator.state.permissions.logouts import LOGOUTS_FORMAT
-from coordinator.state.permissions.records import TOKEN_SCOPE
+from coordinator.state.permissions.role_rules import RULES_FORMAT, mapped_roles, token_scope
 from coordinator.wire.command import TokenKeyAdd, TokenRevoke
-from coordinator_sdk.errors import Conflict, CoordinatorError, Exhausted, Unauthenticated
+from coordinator_sdk.errors import (
+    Conflict,
+    CoordinatorError,
+    Exhausted,
+    Unauthenticated,
+    Unavailable,
+)
 from coordinator_sdk.protocol.auth import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
+    DEFAULT_ISSUER,
     INVALID_TOKEN,
     AuthStatus,
     LoginResult,
@@ -47,6 +60,9 @@ if TYPE_CHECKING:
 
 audit = logging.getLogger("coordinator.audit")
 
+ISSUER_UNREACHABLE: Final = (
+    "this member can't read the keys of the token's issuer; its log says why. Try again"
+)
 AUTH_REQUIRED: Final = (
     "authentication is required here and not turned on yet; `coordctl auth init` on the member's "
     "own machine creates the user root and turns it on"
@@ -83,6 +99,7 @@ class Authenticator:
             raise ConfigError([str(error)]) from None
         node.on_tick.append(self.credentials.keys.tick)
         node.on_tick.append(LogoutExpiry(node, now_ms).tick)
+        node.on_tick.append(RootReset(node, now_ms).tick)
         node.on_tick.append(ApiKeyExpiry(node, now_ms).tick)
 
     def register(self, metrics: Metrics) -> None:
@@ -131,7 +148,10 @@ class Authenticator:
         if proof.token and self._replicates_logouts:
             # This member may not have applied a logout yet. With the digest, a read is checked
             # again after catching up, and a change when it is applied.
-            scope = TOKEN_SCOPE + proof.token.hex()
+            scope = token_scope(proof.token, proof.issuer)
+        if proof.issuer not in ("", DEFAULT_ISSUER) and self._node.machine.format < RULES_FORMAT:
+            # Older members would take the caller for a local user.
+            raise Unauthenticated(INVALID_TOKEN, reason=f"needs cluster format {RULES_FORMAT}")
         return Caller(
             proof.user,
             origin,
@@ -150,7 +170,7 @@ class Authenticator:
             raise Unauthenticated(INVALID_TOKEN, reason=reason) from None
         except CredentialRefused as refused:
             audit.debug("a credential was refused: %s", refused)
-            raise Unauthenticated(INVALID_TOKEN) from None
+            raise Unauthenticated(INVALID_TOKEN) from refused
 
     async def identify_linearizable(
         self,
@@ -162,14 +182,23 @@ class Authenticator:
 
         A credential that seems wrong is checked again once this member has caught up, as its user
         or key may be new.
+
+        Raises:
+            Unauthenticated: The credential is wrong, or has expired.
+            Unavailable: It may be valid, but this member can't read the keys of its issuer.
         """
         try:
             return self.identify(credential, origin, connection)
         except Unauthenticated:
             if not self._node.machine.auth.enabled:
                 raise
-            await self.learn(credential)
+        await self.learn(credential)
+        try:
             return self.identify(credential, origin, connection)
+        except Unauthenticated as error:
+            if isinstance(error.__cause__, IssuerUnreachable):
+                raise Unavailable(ISSUER_UNREACHABLE) from None
+            raise
 
     async def learn(self, credential: bytes | str) -> None:
         """Catch up on what may make a rejected credential valid: signing keys, users, API keys."""
@@ -194,6 +223,17 @@ class Authenticator:
             await self._catch_up()
         if not self._node.machine.auth.enabled:
             raise Conflict(AUTH_NOT_ENABLED)
+        revision = await self.verify_password(user, password, origin)
+        token, expires_ms = await self.credentials.issue(user, revision)
+        return LoginResult(token, user, expires_ms, revision, now_ms())
+
+    async def verify_password(self, user: str, password: str, origin: str) -> int:
+        """Verify a password, which counts as a login attempt; return the auth revision.
+
+        Raises:
+            Unauthenticated: The user or the password is wrong; the error does not say which.
+            Exhausted: Too many attempts have failed, or too many are in progress.
+        """
         try:
             attempt = self._limiter.admit(user, address_of(origin))
         except CoordinatorError:
@@ -210,8 +250,7 @@ class Authenticator:
             raise Unauthenticated(AUTH_FAILED)
         self._limiter.succeeded(attempt)
         self._record_login(user, origin, "ok")
-        token, expires_ms = await self.credentials.issue(user, revision)
-        return LoginResult(token, user, expires_ms, revision, now_ms())
+        return revision
 
     async def log_out(self, credential: str, origin: str) -> None:
         """Revoke all tokens of a login on all members, given one of them.
@@ -252,12 +291,16 @@ class Authenticator:
 
     async def _replicate_logout(self, proof: Proof) -> bool:
         """Revoke a token on all members; return False if the cluster has no place to record it."""
-        user = self._node.machine.auth.users.get(proof.user)
-        if user is None or not self._replicates_logouts:
+        if not self._replicates_logouts:
             return False
-        if proof.is_login and proof.auth_revision < user.since:
+        store = self._node.machine.auth
+        user = store.users.get(proof.user)
+        if user is None:
+            if not (proof.issuer and mapped_roles(store, proof.issuer, proof.user)):
+                return False
+        elif proof.is_login and proof.auth_revision < user.since:
             return False  # It is invalid everywhere, and must not count against the user's limit.
-        if proof.token not in user.logouts:
+        if proof.token not in (store.issuer_logouts if user is None else user.logouts):
             command = TokenRevoke(
                 proof.user, proof.token, proof.issued_ms, proof.last_expiry_ms, not proof.is_login
             )

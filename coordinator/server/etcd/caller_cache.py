@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from coordinator.state.permissions.rights import caller_roles
 from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol.auth import INVALID_TOKEN
 
@@ -44,9 +45,11 @@ class CallerLookup(NamedTuple):
         return self._existing(caller, credential)
 
     def _existing(self, caller: Caller, credential: bytes) -> Caller:
-        """Refuse the token of a deleted user, with etcd's error."""
-        if credential and caller.actor and caller.actor not in self.node.machine.auth.users:
-            raise Unauthenticated(INVALID_TOKEN)
+        """Refuse the token of a user without a record or a role rule, with etcd's error."""
+        store = self.node.machine.auth
+        if credential and caller.actor and caller.actor not in store.users:
+            if not caller_roles(store, caller.actor, caller.scope):
+                raise Unauthenticated(INVALID_TOKEN)
         return caller
 
 

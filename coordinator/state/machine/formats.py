@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
+from coordinator.state.permissions.records import allows_backups
 from coordinator.wire.command import (
     OLDEST,
     ApiKeysExpire,
@@ -22,6 +23,8 @@ from coordinator.wire.command import (
     TokenRevoke,
 )
 from coordinator_sdk.errors import UpgradeNeeded
+from coordinator_sdk.protocol.auth import DomainPermission, RoleRuleAdd, RoleRuleDelete
+from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -38,12 +41,17 @@ CORE: Final[dict[Since, int]] = {
     LogoutsExpire: 6,
     ApiKeysExpire: 6,
     TimelineBegin: 6,
+    RoleRuleAdd: 6,
+    RoleRuleDelete: 6,
+    QuotaPut: 6,
+    QuotaRemove: 6,
 }
 """The format that each command of the core needs.
 
 Domains declare it per command (`DomainCommand.since`), and commands declare it for their later
 fields (`BaseRequest.fields_since`). Anything not listed is part of the first format.
 """
+_BACKUP_PERMISSION_FORMAT: Final = 6
 
 
 def fields_since(kinds: Iterable[type[Any]]) -> dict[Since, int]:
@@ -117,6 +125,8 @@ def _uses(since: Mapping[Since, int], part: Struct) -> Iterator[tuple[int, str]]
     tag = str(kind.__struct_config__.tag or kind.__name__)
     if kind in since:
         yield since[kind], tag
+    if isinstance(part, DomainPermission) and allows_backups(part):
+        yield _BACKUP_PERMISSION_FORMAT, part.action
     fields = kind.__struct_fields__
     defaults = kind.__struct_defaults__
     for name, default in zip(fields[len(fields) - len(defaults) :], defaults, strict=True):

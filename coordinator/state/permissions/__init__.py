@@ -1,6 +1,7 @@
 """Authorization and auditing: users, roles, API keys, permission rules and the audit log. Pure.
 
 - `AuthStore` holds the replicated users, roles and API keys; `commands.apply` changes them.
+- `role_rules` give roles to the users of external issuers, which have no record.
 - `Rights` are a caller's effective permissions, computed from its roles.
 - A `Rule` says which rights a request needs; `authorize` checks it.
 - `AuditLog` keeps the author of each revision.

@@ -157,6 +157,8 @@ def _subject(command: Any) -> str:
     parts = {
         "user": getattr(command, "user", ""),
         "role": getattr(command, "role", ""),
+        "issuer": getattr(command, "issuer", ""),
+        "pattern": getattr(command, "pattern", ""),
         "key": f"{key:016x}" if isinstance(key, int) and key else "",
     }
     return ", ".join(f"{kind} {name}" for kind, name in parts.items() if name)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, get_args
 
 from coordinator.state.keyspace.check import check_id
-from coordinator.state.permissions import api_key_limits
+from coordinator.state.permissions import api_key_limits, role_rules
 from coordinator.state.permissions.records import ApiKeyRecord
 from coordinator.wire.command import OLDEST, ApiKeysExpire, LogoutsExpire, TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import InvalidRequest
@@ -41,6 +41,8 @@ Command = (
     | auth.RoleDelete
     | auth.RoleGrant
     | auth.RoleRevoke
+    | auth.RoleRuleAdd
+    | auth.RoleRuleDelete
     | auth.ApiKeyCreate
     | auth.ApiKeyRevoke
     | TokenKeyAdd
@@ -121,10 +123,16 @@ def _apply(store: AuthStore, command: Command, clock_ms: int) -> None:
             raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
         case ApiKeysExpire():
             store.expire_keys(command.keys, clock_ms)
+        case auth.RoleRuleAdd():
+            role_rules.add_rule(store, command)
+        case auth.RoleRuleDelete():
+            role_rules.delete_rule(store, command)
         case auth.ApiKeyRevoke():
             store.key_revoke(command.key)
         case TokenKeyAdd():
             store.add_token_key(command.name, command.secret)
+        case TokenRevoke(is_external=True) if command.user not in store.users:
+            role_rules.revoke_token(store, command, clock_ms)
         case TokenRevoke():
             store.revoke_token(
                 command.user,
@@ -166,7 +174,7 @@ def check_names(command: Any) -> None:
         InvalidRequest: It names the field.
     """
     check_lengths(command)
-    for field in ("password", "secret"):
+    for field in ("password", "current_password", "secret"):
         if getattr(command, field, ""):
             raise InvalidRequest(f"{field}: must have been hashed", field=field)
 
@@ -196,13 +204,12 @@ def check_action(action: str) -> None:
         raise InvalidRequest("domain.action: there is no such action", field="domain.action")
 
 
+_WITHOUT_OBJECT: Final = ("lease:use", "cluster:admin", "auth:admin", "backup:save")
 WITHOUT_NAMESPACE: Final = frozenset(
-    ("session:open", "session:read", "session:operate", "lease:use", "cluster:admin", "auth:admin")
+    ("session:open", "session:read", "session:operate", *_WITHOUT_OBJECT)
 )
 """Actions whose objects have no namespace."""
-WITHOUT_NAME: Final = frozenset(
-    ("discovery:create", "discovery:join", "lease:use", "cluster:admin", "auth:admin")
-)
+WITHOUT_NAME: Final = frozenset(("discovery:create", "discovery:join", *_WITHOUT_OBJECT))
 """Actions whose objects have no name."""
 
 

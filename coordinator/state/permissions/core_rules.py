@@ -8,13 +8,13 @@ belongs to the user who granted it, and others reach it only through its keys.
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from coordinator.state.keyspace.execute import walk
 from coordinator.state.keyspace.leases import PLAIN, SESSION, StoredLease
 from coordinator.state.keyspace.records import SYSTEM, USER
-from coordinator.state.permissions.records import KEY_SCOPE
-from coordinator.state.permissions.rights import rights_of_user, roles_of
+from coordinator.state.permissions.records import KEY_SCOPE, allows_backups
+from coordinator.state.permissions.rights import rights_of_user
 from coordinator.state.permissions.rules import (
     ISOLATION_FORMAT,
     KNOWN,
@@ -38,6 +38,9 @@ from coordinator_sdk.protocol import (
     tickets,
 )
 from coordinator_sdk.protocol.auth import ROOT
+
+if TYPE_CHECKING:
+    from coordinator.state.permissions.store import AuthStore
 
 # ---------------------------------------------------------------- keys
 
@@ -226,17 +229,41 @@ def _is_admin(requester: Requester) -> bool:
     return requester.rights.may("auth:admin")
 
 
+def is_reserved_role(store: AuthStore, name: str) -> bool:
+    """Return whether only root may hand out a role: it is root, or allows backups.
+
+    A backup holds the hash of root's password, which ``auth:admin`` must not be able to obtain.
+    """
+    role = store.roles.get(name)
+    return name == ROOT or (role is not None and any(map(allows_backups, role.domains)))
+
+
 def _may_change_user(requester: Requester, op: Any) -> bool:
-    """Only root may change a user with the role root, or grant that role."""
+    """Only root may change a user with a reserved role, or grant such a role."""
     user = requester.auth.users.get(op.user)
-    is_about_root = ROOT in (op.user, getattr(op, "role", "")) or (
-        user is not None and ROOT in user.roles
-    )
-    return requester.rights.is_root if is_about_root else _is_admin(requester)
+    roles = [getattr(op, "role", ""), *(user.roles if user is not None else ())]
+    is_reserved = op.user == ROOT or any(is_reserved_role(requester.auth, role) for role in roles)
+    return requester.rights.is_root if is_reserved else _is_admin(requester)
+
+
+def _may_change_password(requester: Requester, op: auth.UserChangePassword) -> bool:
+    """A user may change its own password with the current one, unless its credential is limited.
+
+    A member verifies ``current_password`` and replaces it by ``verified_at`` before the log.
+    """
+    if op.user == requester.actor and not requester.scope:
+        user = requester.auth.users.get(op.user)
+        if op.current_password or (user is not None and op.verified_at >= max(user.since, 1)):
+            return True
+    return _may_change_user(requester, op)
 
 
 def _may_change_role(requester: Requester, op: Any) -> bool:
-    return requester.rights.is_root if op.role == ROOT else _is_admin(requester)
+    permission = getattr(op, "domain", None)
+    is_reserved = is_reserved_role(requester.auth, op.role) or (
+        permission is not None and allows_backups(permission)
+    )
+    return requester.rights.is_root if is_reserved else _is_admin(requester)
 
 
 def _may_see_user(requester: Requester, op: Any) -> bool:
@@ -244,9 +271,7 @@ def _may_see_user(requester: Requester, op: Any) -> bool:
 
 
 def _may_see_role(requester: Requester, op: auth.RoleGet) -> bool:
-    user = requester.auth.users.get(requester.actor)
-    has_role = user is not None and op.role in roles_of(requester.auth, user, requester.scope)
-    return has_role or _is_admin(requester)
+    return op.role in requester.rights.roles or _is_admin(requester)
 
 
 def _may_create_key(requester: Requester, op: auth.ApiKeyCreate) -> bool:
@@ -273,13 +298,21 @@ def _may_do_anything(requester: Requester, op: Any) -> bool:
 
 
 def _may_blame(requester: Requester, op: audit.Blame) -> bool:
-    """The audit log is for operators; asking about a key also needs the right to read it."""
-    rights = requester.rights
+    """Whoever may read something may also see who changed it."""
     if op.domain == "auth":
         return _is_admin(requester)
-    if op.domain:
-        return rights.may("cluster:read", op.namespace, op.name)
-    return rights.may_some("cluster:read") and rights.may_read(op.key)
+    return _may_read_history(requester, op) if op.domain else requester.rights.may_read(op.key)
+
+
+def _may_read_history(requester: Requester, op: audit.Blame | audit.GrantHistory) -> bool:
+    rights, domain = requester.rights, op.domain
+    if domain == "consumers":
+        # A group may have consumed any topic in the past, whatever its patterns are now.
+        may_read = rights.may_all("topic:subscribe", op.namespace, "")
+    else:
+        action = _READ_ACTIONS.get(domain, f"{domain.removesuffix('s')}:read")
+        may_read = action in auth.ACTIONS and rights.may(action, op.namespace, op.name)
+    return may_read or rights.may("cluster:read", op.namespace, op.name)
 
 
 _READ_ACTIONS = {
@@ -323,11 +356,14 @@ _SYSTEM = "; system keys: `cluster:admin`"
 _LEASE_USE = "`lease:use`, or to write any key"
 _SHARED = "own lease, or a right to one of its keys"
 _ADMIN = allowed("auth:admin", on="")
-_ABOUT_USER = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_user)
-_ABOUT_ROLE = Rule("`auth:admin`; the role `root` if it concerns `root`", _may_change_role)
+_ADMIN_OR_ROOT = "`auth:admin`; the role `root` if it concerns `root` or `backup:save`"
+_ABOUT_USER = Rule(_ADMIN_OR_ROOT, _may_change_user)
+_ABOUT_ROLE = Rule(_ADMIN_OR_ROOT, _may_change_role)
 _ROOT_ONLY = Rule("the role `root`", _is_root)
 _CLUSTER_READ = allowed("cluster:read", on="")
 _CLUSTER_ADMIN = allowed("cluster:admin", on="")
+BACKUP = allowed("backup:save", on="")
+"""The rule of a backup, which is a download and has no request."""
 MEMBERS_ONLY = Rule("to be a member, or `cluster:admin`", _CLUSTER_ADMIN.allows)
 """The rule of commands that members propose themselves."""
 
@@ -387,16 +423,17 @@ CORE_RULES: dict[type[Any], Rule] = {
     maintenance.AlarmList: _CLUSTER_READ,
     maintenance.AlarmDisarm: _CLUSTER_ADMIN,
     maintenance.HashKeys: _CLUSTER_READ,
-    maintenance.RevisionAt: _CLUSTER_READ,
+    maintenance.RevisionAt: Rule("any permission", _may_do_anything),
     maintenance.Defragment: _CLUSTER_ADMIN,
     monitoring.ClusterFindings: Rule(_ABOUT_READABLE, _may_see_some, _hide_findings),
     monitoring.ClusterEvents: Rule(_ABOUT_READABLE, _may_see_some, _hide_events),
     monitoring.ClusterMetrics: _CLUSTER_READ,
     audit.Blame: Rule(
-        "`cluster:read`; for a key, also to read it; for users and roles, `auth:admin` instead",
+        "to read the key; for an object, to read it or `cluster:read`; for users and roles, "
+        "`auth:admin`",
         _may_blame,
     ),
-    audit.GrantHistory: allowed("cluster:read"),
+    audit.GrantHistory: Rule("to read the object, or `cluster:read`", _may_read_history),
     tickets.WaitList: listing("lock:read", "awaited"),
     search.NameSearch: Rule("any right; finds what may be listed or read", _may_do_anything),
     auth.AuthEnable: _ROOT_ONLY,
@@ -408,7 +445,11 @@ CORE_RULES: dict[type[Any], Rule] = {
     auth.WhoAmI: OPEN,
     auth.UserAdd: _ABOUT_USER,
     auth.UserDelete: _ABOUT_USER,
-    auth.UserChangePassword: _ABOUT_USER,
+    auth.UserChangePassword: Rule(
+        "to be the user, with `current_password`, not limited to a role or API key; or "
+        + _ADMIN_OR_ROOT,
+        _may_change_password,
+    ),
     auth.UserSetCertificates: _ABOUT_USER,
     auth.UserGrantRole: _ABOUT_USER,
     auth.UserRevokeRole: _ABOUT_USER,
@@ -420,6 +461,9 @@ CORE_RULES: dict[type[Any], Rule] = {
     auth.RoleRevoke: _ABOUT_ROLE,
     auth.RoleGet: Rule("to have the role; or `auth:admin`", _may_see_role),
     auth.RoleList: _ADMIN,
+    auth.RoleRuleAdd: _ABOUT_ROLE,
+    auth.RoleRuleDelete: _ABOUT_ROLE,
+    auth.RoleRuleList: _ADMIN,
     auth.ApiKeyCreate: Rule(
         "to be the user, not limited to a role or API key; or `auth:admin` (the role `root` if it "
         "concerns `root`)",

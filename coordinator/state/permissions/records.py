@@ -16,7 +16,8 @@ KEY_SCOPE: Final = "key:"
 """Scope of a caller that uses an API key: ``key:`` and the key's id in hexadecimal."""
 TOKEN_SCOPE: Final = "token:"
 """Scope of a caller that uses a token: ``token:`` and the token's digest in hexadecimal. It limits
-no permission, but ends with a logout. It is used from format 6 on, and never shown to clients."""
+no permission, but ends with a logout. For an external issuer's token, ``@`` and the issuer's name
+follow. It is used from format 6 on, and never shown to clients."""
 
 USERS_MAX: Final = 10_000
 ROLES_MAX: Final = 10_000
@@ -40,6 +41,13 @@ class LogoutRecord(Struct, array_like=True, frozen=True, gc=False):
     expires_ms: int
     revision: int
     is_external: bool = False
+
+
+class IssuerLogout(Struct, array_like=True, frozen=True, gc=False):
+    """A token that a user without a record logged out, and the Unix time at which it expires."""
+
+    user: str
+    expires_ms: int
 
 
 class UserRecord(Struct, array_like=True):
@@ -69,11 +77,12 @@ class UserRecord(Struct, array_like=True):
 
 
 class RoleRecord(Struct, array_like=True):
-    """A role with its permissions, sorted."""
+    """A role with its permissions, and the issuer and pattern of each of its rules; all sorted."""
 
     role: str
     keys: list[KeyPermission] = []
     domains: list[DomainPermission] = []
+    rules: list[tuple[str, str]] = []
 
 
 class ApiKeyRecord(Struct, array_like=True):
@@ -93,16 +102,24 @@ class AuthMeta(Struct, array_like=True):
 
     ``token_keys`` are the secrets that sign tokens unless the configuration names a key.
     ``deleted_logouts`` is the summary of the external tokens that deleted users had logged out.
+    ``issuer_logouts`` are the logouts of users without a record, by the token's digest.
     """
 
     enabled: bool = False
     revision: int = 1
     token_keys: dict[str, bytes] = {}
     deleted_logouts: LogoutRecord | None = None
+    issuer_logouts: dict[bytes, IssuerLogout] = {}
+
+
+def allows_backups(permission: DomainPermission) -> bool:
+    """Return whether a permission is ``backup:save``, or the wildcard that covers it."""
+    return permission.action.startswith("backup:")
 
 
 encode: Final = msgspec.msgpack.Encoder().encode
 encode_user: Final = record_encoder(UserRecord, 6)
+encode_role: Final = record_encoder(RoleRecord, 3)
 encode_meta: Final = record_encoder(AuthMeta, 3)
 decode_user: Final = msgspec.msgpack.Decoder(UserRecord).decode
 decode_role: Final = msgspec.msgpack.Decoder(RoleRecord).decode

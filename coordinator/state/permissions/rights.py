@@ -10,9 +10,22 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from coordinator.state.permissions.records import KEY_SCOPE, ROLE_SCOPE, TOKEN_SCOPE
+from coordinator.state.permissions.role_rules import (
+    is_taken,
+    issuer_of,
+    mapped_roles,
+    token_of,
+    token_scope,
+)
 from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import auth as texts
-from coordinator_sdk.protocol.auth import ROOT, Access, DomainPermission, KeyPermission
+from coordinator_sdk.protocol.auth import (
+    DEFAULT_ISSUER,
+    ROOT,
+    Access,
+    DomainPermission,
+    KeyPermission,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -92,11 +105,12 @@ class Rights:
 
     Attributes:
         is_root: Whether everything is allowed.
+        roles: The roles that these rights come from.
         readable: The keys that may be read.
         writable: The keys that may be written.
     """
 
-    __slots__ = ("_domains", "is_root", "readable", "writable")
+    __slots__ = ("_domains", "is_root", "readable", "roles", "writable")
 
     def __init__(
         self,
@@ -104,7 +118,9 @@ class Rights:
         domains: Iterable[DomainPermission] = (),
         *,
         is_root: bool = False,
+        roles: Iterable[str] = (),
     ) -> None:
+        self.roles = frozenset(roles)
         self.is_root = is_root
         spans = [
             (permission.access, interval_of(permission.key, permission.range_end))
@@ -184,10 +200,12 @@ def rights_of(
 
     Raises:
         Unauthenticated: It has no user, or must authenticate again.
-        PermissionDenied: There is no such user any more.
+        PermissionDenied: There is no such user any more, and no role rule for it.
     """
     if not actor:
         raise Unauthenticated(texts.USER_EMPTY)
+    if "@" in scope and issuer_of(scope):
+        return _external_rights(store, actor, auth_revision, scope)
     user = store.users.get(actor)
     if user is None:
         raise PermissionDenied(texts.PERMISSION_DENIED)
@@ -196,26 +214,50 @@ def rights_of(
     elif auth_revision < user.since:
         raise Unauthenticated(texts.OLD_REVISION)
     elif scope.startswith(TOKEN_SCOPE):
-        check_not_logged_out(user, scope)
+        check_not_logged_out(store, actor, scope)
         scope = ""  # All tokens of a user share one entry of the cache.
     rights = store.rights.get((actor, scope))
-    if rights is None:
-        if len(store.rights) >= RIGHTS_MAX:
-            store.rights.clear()
-        rights = store.rights[actor, scope] = _rights_of(store, user, scope)
+    return _compute_rights(store, actor, scope) if rights is None else rights
+
+
+def _external_rights(store: AuthStore, actor: str, auth_revision: int, scope: str) -> Rights:
+    """Return the rights of a caller that an external issuer has authenticated."""
+    issuer, user = issuer_of(scope), store.users.get(actor)
+    if is_taken(store, issuer, actor):
+        raise Unauthenticated(texts.INVALID_TOKEN)
+    if user is not None and auth_revision < user.since:
+        raise Unauthenticated(texts.OLD_REVISION)
+    check_not_logged_out(store, actor, scope)
+    rights = _issuer_rights(store, actor, issuer)
+    if user is None and not rights.roles:
+        raise PermissionDenied(texts.PERMISSION_DENIED)
     return rights
 
 
+def _issuer_rights(store: AuthStore, actor: str, issuer: str) -> Rights:
+    scope = token_scope(b"", issuer)  # All tokens of a user share one entry of the cache.
+    rights = store.rights.get((actor, scope))
+    return _compute_rights(store, actor, scope) if rights is None else rights
+
+
 def rights_of_user(store: AuthStore, name: str) -> Rights | None:
-    """Return all rights of a stored user; None for others, such as those of an external issuer."""
+    """Return all rights of a user, given only its name; None if no record or rule knows it."""
     user = store.users.get(name)
-    return None if user is None else rights_of(store, name, user.since, "", 0)
+    if user is not None:
+        return rights_of(store, name, user.since, "", 0)
+    prefix, colon, _ = name.partition(":")
+    issuers = (prefix, DEFAULT_ISSUER) if colon and prefix else (DEFAULT_ISSUER,)
+    candidates = (_issuer_rights(store, name, issuer) for issuer in issuers)
+    return next((rights for rights in candidates if rights.roles), None)
 
 
-def check_not_logged_out(user: UserRecord, scope: str) -> None:
+def check_not_logged_out(store: AuthStore, actor: str, scope: str) -> None:
     """Raise `Unauthenticated` if a scope names a token that its user has logged out."""
-    if user.logouts and scope.startswith(TOKEN_SCOPE):
-        if bytes.fromhex(scope.removeprefix(TOKEN_SCOPE)) in user.logouts:
+    user = store.users.get(actor)
+    logouts = user.logouts if user is not None else ()
+    if (logouts or store.issuer_logouts) and scope.startswith(TOKEN_SCOPE):
+        token = token_of(scope)
+        if token in logouts or token in store.issuer_logouts:
             raise Unauthenticated(texts.INVALID_TOKEN)
 
 
@@ -239,14 +281,30 @@ def _key_of(store: AuthStore, scope: str) -> ApiKeyRecord | None:
         return None
 
 
-def _rights_of(store: AuthStore, user: UserRecord, scope: str) -> Rights:
-    names = roles_of(store, user, scope)
+def _compute_rights(store: AuthStore, actor: str, scope: str) -> Rights:
+    """Merge a caller's roles into its rights, and cache them."""
+    names = caller_roles(store, actor, scope)
     roles = [store.roles[name] for name in names if name in store.roles]
-    return Rights(
+    if len(store.rights) >= RIGHTS_MAX:
+        store.rights.clear()
+    rights = store.rights[actor, scope] = Rights(
         [permission for role in roles for permission in role.keys],
         [permission for role in roles for permission in role.domains],
         is_root=ROOT in names,
+        roles=names,
     )
+    return rights
+
+
+def caller_roles(store: AuthStore, actor: str, scope: str) -> list[str]:
+    """Return the roles with which a caller acts, sorted: its user's, and those of role rules."""
+    issuer, user = issuer_of(scope), store.users.get(actor)
+    own = [] if user is None else roles_of(store, user, scope)
+    if not issuer:
+        return own
+    if is_taken(store, issuer, actor):
+        return []
+    return sorted({*own, *mapped_roles(store, issuer, actor)})
 
 
 def roles_of(store: AuthStore, user: UserRecord, scope: str) -> list[str]:

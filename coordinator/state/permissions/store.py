@@ -27,6 +27,7 @@ from coordinator.state.permissions.records import (
     USERS_MAX,
     ApiKeyRecord,
     AuthMeta,
+    IssuerLogout,
     LogoutRecord,
     RoleRecord,
     UserRecord,
@@ -36,6 +37,7 @@ from coordinator.state.permissions.records import (
     decode_user,
     encode,
     encode_meta,
+    encode_role,
     encode_user,
 )
 from coordinator.state.permissions.rights import interval_of
@@ -67,6 +69,7 @@ class AuthStore:
         token_keys: Secrets that tokens are signed with, by id, the newest last.
         deleted_logouts: The summary of the external tokens that deleted users had logged out. New
             users inherit it, because such a token would be valid for a new user of the same name.
+        issuer_logouts: The logouts of users that only role rules know, by the token's digest.
         logout_expiries: For each user with logouts, when the first of their tokens expires.
         changed: Per table of the state database, the records changed since the last `dump_changes`.
         rights: Cache of rights by user and scope; every change clears it.
@@ -80,6 +83,7 @@ class AuthStore:
         self.api_keys: dict[int, ApiKeyRecord] = {}
         self.token_keys: dict[str, bytes] = {}
         self.deleted_logouts: LogoutRecord | None = None
+        self.issuer_logouts: dict[bytes, IssuerLogout] = {}
         self.logout_expiries: dict[str, int] = {}
         self.changed: dict[str, dict[str | int, None]] = {"users": {}, "roles": {}, "api_keys": {}}
         self._effects: dict[tuple[str, str | int], None] = {}
@@ -90,7 +94,13 @@ class AuthStore:
     def meta(self) -> bytes:
         """Return the metadata that the state database keeps beside the records."""
         return encode_meta(
-            AuthMeta(self.enabled, self.revision, self.token_keys, self.deleted_logouts)
+            AuthMeta(
+                self.enabled,
+                self.revision,
+                self.token_keys,
+                self.deleted_logouts,
+                self.issuer_logouts,
+            )
         )
 
     def load(self, meta: bytes | None, tables: dict[str, dict[Any, bytes]]) -> None:
@@ -99,6 +109,7 @@ class AuthStore:
             stored = decode_meta(meta)
             self.enabled, self.revision = stored.enabled, stored.revision
             self.token_keys, self.deleted_logouts = stored.token_keys, stored.deleted_logouts
+            self.issuer_logouts = stored.issuer_logouts
         self.users = {name: decode_user(data) for name, data in tables["users"].items()}
         self.roles = {name: decode_role(data) for name, data in tables["roles"].items()}
         self.api_keys = {key: decode_key(data) for key, data in tables["api_keys"].items()}
@@ -117,7 +128,8 @@ class AuthStore:
         self._effects = {}
         tables = self._tables()
         rows = [[table, name, Raw(_encoded(tables[table].get(name)))] for table, name in effects]
-        return encode([self.revision, self.enabled, list(self.token_keys.items()), rows])
+        state = [self.revision, self.enabled, list(self.token_keys.items()), rows]
+        return encode([*state, self.issuer_logouts] if self.issuer_logouts else state)
 
     def _tables(self) -> dict[str, dict[Any, Any]]:
         return {"users": self.users, "roles": self.roles, "api_keys": self.api_keys}
@@ -382,6 +394,11 @@ class AuthStore:
                 self._touch("users", name)
                 self._note_logout_expiry(user)
 
+    def set_issuer_logouts(self, logouts: dict[bytes, IssuerLogout]) -> None:
+        """Replace the logouts of the users that only role rules know."""
+        self.issuer_logouts = logouts
+        self._commit()
+
     def _note_logout_expiry(self, user: UserRecord) -> None:
         if user.logouts:
             first_ms = min(logout.expires_ms for logout in user.logouts.values())
@@ -401,6 +418,10 @@ class AuthStore:
         if role is None:
             raise NotFound(texts.ROLE_NOT_FOUND, role=name)
         return role
+
+    def commit_role(self, name: str) -> None:
+        """Record that a role was changed in place."""
+        self._commit("roles", name)
 
     def role_add(self, name: str) -> None:
         """Add a role.
@@ -584,7 +605,9 @@ class AuthStore:
 
 
 def _encoded(record: object) -> bytes:
-    """Encode a record; a user without logouts has the same bytes as in earlier formats."""
+    """Encode a record; without logouts or rules it has the same bytes as in earlier formats."""
+    if isinstance(record, RoleRecord):
+        return encode_role(record)
     return encode_user(record) if isinstance(record, UserRecord) else encode(record)
 
 

@@ -31,6 +31,10 @@ NEVER = float("inf")
 RENEW_FROM, RENEW_SPREAD = 0.5, 0.25
 """The fraction of a token's lifetime after which it is renewed, and the jitter on that, so that
 clients that started together do not all renew at once."""
+RECHECK_SECONDS_MIN, RECHECK_SECONDS_MAX = 0.25, 60.0
+"""Bounds on the pause before a token function that returned the old token is called again."""
+GRACE_SECONDS = 3.0
+"""How long a member keeps the streams of a connection whose token has expired."""
 
 _ADVICE: dict[type[Any], str] = {
     type(None): "authentication is on: pass auth=Password(...), Token(...) or ApiKey(...)",
@@ -98,6 +102,10 @@ class Prover:
         self.is_anonymous = False
         token = result.token if isinstance(result, LoginResult) else _token_of(proof)
         if token == self._token:
+            if at >= self._renew_at:
+                # The issuer has not rotated it yet: a kubelet waits for 80 % of its lifetime.
+                pause = min((self._expires_at - at) / 4, RECHECK_SECONDS_MAX)
+                self._renew_at = at + max(pause, RECHECK_SECONDS_MIN)
             return  # Its expiry is known already.
         self._token, lifetime = token, NEVER
         if result.expires_ms:
@@ -122,9 +130,26 @@ class Prover:
             return True
         return False
 
+    def password_of(self, user: str) -> str:
+        """Return the password with which the client logs in as a user; empty if it does not."""
+        auth = self._auth
+        return auth.password if isinstance(auth, Password) and auth.user == user else ""
+
+    def replace_password(self, user: str, password: str) -> None:
+        """Log in with a new password from now on, if the client logs in as that user."""
+        if self.password_of(user):
+            self._auth = Password(user, password)
+            self._token, self._renew_at = "", 0.0
+
     def postpone(self, at: float, error: CoordinatorError) -> None:
-        """Schedule the next renewal for ``at``, or for never if the credential was rejected."""
-        self._renew_at = NEVER if isinstance(error, Unauthenticated) else at
+        """Schedule the next renewal for ``at``, or for never if the credential was rejected.
+
+        A token function may yet return a valid token, so it is tried while that can save streams.
+        """
+        may_recover = (
+            isinstance(self._auth, Token) and at < self._expires_at + GRACE_SECONDS < NEVER
+        )
+        self._renew_at = NEVER if isinstance(error, Unauthenticated) and not may_recover else at
 
     def is_due(self, at: float) -> bool:
         """Whether it is time to renew the token."""

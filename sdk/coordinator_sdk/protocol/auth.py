@@ -9,6 +9,7 @@ The error texts are etcd's, because etcd's clients compare them.
 from __future__ import annotations
 
 from enum import IntEnum
+from typing import ClassVar
 
 from msgspec import Struct
 from msgspec.structs import fields as fields_of
@@ -18,6 +19,10 @@ from .requests import ChangeRequest, RepeatableRequest, tagged_requests
 
 ROOT = "root"
 """The user and the role that may do everything."""
+DEFAULT_ISSUER = "default"
+"""The name by which role rules refer to the issuer of the flag ``--oidc-issuer``."""
+ISSUER_NAME = r"[a-z0-9][a-z0-9_-]{0,62}"
+ISSUER_NAME_RULE = "1 to 63 lowercase letters, digits, dashes and underscores"
 
 ROOT_USER_MISSING = "etcdserver: root user does not exist"
 ROOT_ROLE_MISSING = "etcdserver: root user does not have root role"
@@ -65,13 +70,17 @@ ACTIONS = (
     "session:read",
     "session:operate",
     "lease:use",
+    "quota:read",
     "cluster:read",
     "cluster:admin",
     "auth:admin",
+    "backup:save",
 )
 """The permissions other than those on keys. ``lock:*`` stands for all that start with ``lock:``."""
 
-_SECRETS = frozenset(("password", "password_hash", "secret", "secret_hash", "token"))
+_SECRETS = frozenset(
+    ("password", "current_password", "password_hash", "secret", "secret_hash", "token")
+)
 
 
 class _RedactedRepr:
@@ -251,11 +260,23 @@ class UserDelete(ChangeRequest[AuthResult], tag="users.delete"):
 
 
 class UserChangePassword(_RedactedRepr, ChangeRequest[AuthResult], tag="users.change_password"):
-    """Change a password, which invalidates earlier tokens. ``password_hash``: see `UserAdd`."""
+    """Change a password, which invalidates earlier tokens.
+
+    Attributes:
+        user: The user.
+        password: Its new password.
+        password_hash: Filled in by the member.
+        current_password: The caller's password, with which it may change its own.
+        verified_at: Filled in by the member: the auth revision at which that password was right.
+    """
+
+    fields_since: ClassVar = {"current_password": 6, "verified_at": 6}
 
     user: str
     password: str = ""
     password_hash: str = ""
+    current_password: str = ""
+    verified_at: int = 0
 
 
 class UserSetCertificates(ChangeRequest[AuthResult], tag="users.set_certificates"):
@@ -357,6 +378,49 @@ class RoleListResult(Struct, array_like=True):
     """Answer to `RoleList`: the names, sorted."""
 
     roles: list[str]
+
+
+# ---------------------------------------------------------------- role rules
+
+
+class RoleRuleAdd(ChangeRequest[AuthResult], tag="role_rules.add"):
+    """Give a role to the users of an external issuer whose names match a pattern.
+
+    Attributes:
+        role: The role; never `root`.
+        issuer: The issuer's name in the members' issuers file, or ``default``.
+        pattern: A name in the issuer's tokens; a trailing ``*`` matches any suffix.
+    """
+
+    role: str
+    issuer: str
+    pattern: str
+
+
+class RoleRuleDelete(ChangeRequest[AuthResult], tag="role_rules.delete"):
+    """Delete exactly this role rule."""
+
+    role: str
+    issuer: str
+    pattern: str
+
+
+class RoleRuleList(RepeatableRequest["RoleRuleListResult"], tag="role_rules.list"):
+    """List the role rules."""
+
+
+class RoleRule(Struct, array_like=True):
+    """A rule that gives a role to the users of an issuer whose names match a pattern."""
+
+    role: str
+    issuer: str
+    pattern: str
+
+
+class RoleRuleListResult(Struct, array_like=True):
+    """Answer to `RoleRuleList`, sorted."""
+
+    rules: list[RoleRule]
 
 
 # ---------------------------------------------------------------- API keys

@@ -13,9 +13,9 @@ import pytest
 
 from coordinator.api.login.credentials import jwt, shared_secrets
 from coordinator.api.login.credentials.credentials import Credentials
-from coordinator.api.login.credentials.key_ring import RETRY_MS
 from coordinator.api.login.credentials.keys import private_key
 from coordinator.api.login.credentials.proof import CredentialRefused
+from coordinator.api.login.credentials.reloader import RETRY_MS
 from coordinator.api.login.credentials.token_key import InvalidKey
 from coordinator.config import ConfigError, resolve
 from coordinator.config.tokens import SIMPLE, parse_token_setting
@@ -162,13 +162,13 @@ async def test_key_rotation_leaves_no_gap(tmp_path: Path) -> None:
     written(tmp_path, "old.pem", private_pem(rsa_key("second")))
     first.now_ms += 60_000
     first.credentials.keys.tick()
-    assert first.credentials.keys._refreshing is not None
-    await first.credentials.keys._refreshing
+    assert first.credentials.keys._files.running is not None
+    await first.credentials.keys._files.running
     assert first.refuses(text)
     written(tmp_path, "old.pem", b"half a k")
     first.now_ms += 60_000
     first.credentials.keys.tick()
-    await first.credentials.keys._refreshing
+    await first.credentials.keys._files.running
     assert first.user(await first.token()) == "ana"
 
 
@@ -254,6 +254,11 @@ def outside(tmp_path: Path, *names: str, **flags: str) -> MemberCredentials:
     return MemberCredentials(None, **(issuer | flags))
 
 
+def reloader(member: MemberCredentials) -> Any:
+    """Return what reloads the keys of the outside issuer."""
+    return member.credentials.keys.external.by_name["default"].reloader
+
+
 def their(member: MemberCredentials, name: str = "first", **changes: Any) -> str:
     """Make a token of the outside issuer."""
     public = private_key(private_pem(rsa_key(name)), "RS256").public
@@ -310,8 +315,8 @@ async def test_rotated_keys_of_an_issuer_are_followed(tmp_path: Path) -> None:
     outside(tmp_path, "second")
     member.now_ms += 60_000
     member.credentials.keys.tick()
-    assert member.credentials.keys._refreshing is not None
-    await member.credentials.keys._refreshing
+    assert reloader(member).running is not None
+    await reloader(member).running
     assert member.refuses(text)
     assert member.user(their(member, "second")) == "7"
 
@@ -325,13 +330,13 @@ async def test_an_unknown_key_id_triggers_a_rate_limited_reload(
     text = their(member, "second")
     outside(tmp_path, "first", "second")
     looks = []
-    load = member.credentials.keys._load
+    load = reloader(member)._load
 
-    def counted() -> None:
+    def counted() -> Any:
         looks.append(1)
-        load()
+        return load()
 
-    monkeypatch.setattr(member.credentials.keys, "_load", counted)
+    monkeypatch.setattr(reloader(member), "_load", counted)
     assert member.refuses(text)
     await member.credentials.keys.wait_for_key(text)
     assert member.user(text) == "7"
@@ -347,11 +352,11 @@ async def test_an_unknown_key_id_triggers_a_rate_limited_reload(
         assert len(looks) == before + 1
     member.now_ms += 31_536_000_000
     member.credentials.keys.tick()
-    assert member.credentials.keys._refreshing is not None
-    await member.credentials.keys._refreshing
+    assert reloader(member).running is not None
+    await reloader(member).running
     member.now_ms -= 31_536_000_000
     member.credentials.keys.tick()
-    assert member.credentials.keys._refreshing is not None
+    assert reloader(member).running is not None
 
 
 async def test_an_unknown_key_id_during_a_reload_reloads_again(
@@ -362,15 +367,16 @@ async def test_an_unknown_key_id_during_a_reload_reloads_again(
     member = outside(tmp_path, "first")
     text = their(member, "second")
     read, go_on = threading.Event(), threading.Event()
-    load = member.credentials.keys._load
+    load = reloader(member)._load
 
-    def slow() -> None:
-        load()
+    def slow() -> Any:
+        keys = load()
         read.set()
         go_on.wait(10)
+        return keys
 
-    monkeypatch.setattr(member.credentials.keys, "_load", slow)
-    member.credentials.keys._refresh()
+    monkeypatch.setattr(reloader(member), "_load", slow)
+    reloader(member)._start()
     await asyncio.to_thread(read.wait, 10)
     outside(tmp_path, "first", "second")
     assert member.refuses(text)
@@ -383,12 +389,12 @@ async def test_keys_are_fetched_off_the_hot_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Keys are fetched in the background; while that fails, the previous ones stay in use."""
-    from coordinator.api.login.credentials import key_ring as room
+    from coordinator.api.login.credentials import external_issuers as room
 
     key = private_key(private_pem(rsa_key("first")), "RS256")
     answers: list[Any] = [InvalidKey("down"), {key.kid: key}, InvalidKey("down")]
 
-    def fetch(url: str) -> Any:
+    def fetch(url: str, *files: str) -> Any:
         assert url == "https://id/keys"
         answer = answers.pop(0)
         if isinstance(answer, Exception):
@@ -401,8 +407,8 @@ async def test_keys_are_fetched_off_the_hot_path(
     )
     for is_refused in (True, False, False):
         member.credentials.keys.tick()
-        assert member.credentials.keys._refreshing is not None
-        await member.credentials.keys._refreshing
+        assert reloader(member).running is not None
+        await reloader(member).running
         assert member.refuses(their(member)) is is_refused
         member.now_ms += 60_000
 

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import pytest_asyncio
 
-from coordinator.api.login.credentials import key_ring
+from coordinator.api.login.credentials import reloader
 from coordinator.api.login.credentials.jwt import TOKEN_BYTES_MAX
 from coordinator.api.login.credentials.keys import private_key
 from coordinator_sdk.protocol import auth
@@ -116,8 +116,9 @@ async def test_a_new_signing_key_is_accepted_at_once(
 ) -> None:
     """The first token signed with a new key is accepted; made-up key ids trigger only an occasional
     request to the issuer."""
-    monkeypatch.setattr(key_ring, "RETRY_MS", 3_600_000)  # A while.
-    house.member.serving.authenticator.credentials.keys._retry_ms = 0
+    monkeypatch.setattr(reloader, "RETRY_MS", 3_600_000)  # A while.
+    keys = house.member.serving.authenticator.credentials.keys
+    keys.external.by_name["default"].reloader._retry_ms = 0
     text = issuer.token("second", {"kid": issuer.publish("second")})
     before = len(issuer.asked)
     assert (await house.ask("PUT", "/v1/kv/app/b", b"1", token=text)).status == 200
@@ -132,7 +133,8 @@ async def test_every_protocol_waits_for_a_new_signing_key(
     house: Guarded, issuer: Issuer, face: str
 ) -> None:
     """The first call with a new key succeeds over any protocol."""
-    house.member.serving.authenticator.credentials.keys._retry_ms = 0
+    keys = house.member.serving.authenticator.credentials.keys
+    keys.external.by_name["default"].reloader._retry_ms = 0
     text = issuer.token(face, {"kid": issuer.publish(face)})
     if face == "WebSocket":
         bearer = {"Authorization": f"Bearer {text}"}

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.leases import Lease, Leases
     from coordinator_sdk.limits import Budget, RateLimits, Used
     from coordinator_sdk.locks import Lock, Locks, LockSet, Semaphore
+    from coordinator_sdk.quotas import Quotas
     from coordinator_sdk.schedules import ScheduledRun, Schedules
     from coordinator_sdk.semaphores import Semaphores
     from coordinator_sdk.services import Registration, Services, ServiceWatch
@@ -716,6 +717,13 @@ async def use_schedules(schedules: Schedules) -> None:
     show(await schedules.run("a"))
 
 
+async def use_quotas(quotas: Quotas) -> None:
+    show(await quotas.set(namespace="a", prefix="a/", max_bytes=1, max_objects=1))
+    show(await quotas.remove(namespace="a", prefix=""))
+    show((await quotas.usage("a")).kinds)
+    show((await quotas.list(namespace="a")).prefixes)
+
+
 async def use_latches(latches: Latches) -> None:
     show(await latches.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(await latches.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
@@ -763,6 +771,9 @@ async def use_auth(auth: Auth) -> None:
     show(await auth.allow_keys("a", "a", key=b"a", prefix=b"a", range_end=b"a"))
     show(await auth.change_password("a", "a"))
     show(await auth.create_key("a", role="a", ttl=1.5, label="a"))
+    show(await auth.add_role_rule("a", "a", "a"))
+    show(await auth.role_rules())
+    show(await auth.delete_role_rule("a", "kubernetes", "a*"))
     show(await auth.delete_role("a"))
     show(await auth.delete_user("a"))
     show(await auth.disable())

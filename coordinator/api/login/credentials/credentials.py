@@ -26,7 +26,7 @@ from coordinator.api.login.credentials.revoked_tokens import RevokedTokens, is_l
 from coordinator.api.login.credentials.simple_tokens import SimpleTokens
 from coordinator.config.tokens import SIMPLE, parse_token_setting
 from coordinator.state.permissions.records import KEY_SCOPE
-from coordinator_sdk.protocol.auth import ROOT
+from coordinator.state.permissions.role_rules import is_taken
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -115,6 +115,8 @@ class Credentials:
         user = self._auth().users.get(proof.user)
         if user is not None and is_logged_out(user, proof):
             return True
+        if proof.token in self._auth().issuer_logouts:
+            return True
         return self._revoked.holds(proof.user, proof.token)
 
     def revocable(self, credential: str) -> Proof | None:
@@ -162,6 +164,8 @@ class Credentials:
                 self._proofs.clear()
             self._proofs[cache_key] = proof
         if proof.auth_revision == EXTERNAL_REVISION:
+            if is_taken(auth, proof.issuer, proof.user):
+                raise CredentialRefused("its user's name belongs to a local user")
             return replace(proof, auth_revision=auth.revision)
         return proof
 
@@ -179,21 +183,20 @@ class Credentials:
 
     def _verify_jwt(self, token: str, now_ms: int) -> Proof:
         kid = jwt.kid_of(token)
-        if not self.keys.has(kid):
-            self.keys.reload_for_unknown_key()
-            raise CredentialRefused("signed with a key that is not known")
         digest = token_digest(token.rpartition(".")[0].encode())
-        if kid in self.keys.external and kid not in self.keys.own():
-            claims = jwt.verify(token, self._external_issuer(), now_ms / 1000)
-            user = self._config.oidc_user_prefix + claims.subject
-            if user == ROOT:
-                raise CredentialRefused("an external issuer's token can't be for root")
+        if kid not in self.keys.own():
+            try:
+                issuer, user, claims = self.keys.external.verify(token, now_ms)
+            except CredentialRefused:
+                self.keys.reload_for_unknown_key()
+                raise
             return Proof(
                 user,
                 EXTERNAL_REVISION,
                 expires_ms=claims.expires_ms,
                 token=digest,
                 issued_ms=claims.issued_ms,
+                issuer=issuer,
             )
         claims = jwt.verify(token, self._issuer(), now_ms / 1000)
         if claims.revision > self._auth().revision + REVISIONS_AHEAD_MAX:
@@ -290,12 +293,6 @@ class Credentials:
     def _issuer(self) -> jwt.Issuer:
         audience = self._config.jwt_audience or f"{self._cluster():016x}"
         return jwt.Issuer(self._config.jwt_issuer, audience, self.keys.own())
-
-    def _external_issuer(self) -> jwt.Issuer:
-        config = self._config
-        return jwt.Issuer(
-            config.oidc_issuer, config.oidc_audience, self.keys.external, config.oidc_user_claim
-        )
 
 
 def new_api_secret() -> str:

@@ -117,6 +117,23 @@ def kid_of(token: str) -> str:
     return _header_of(token).kid
 
 
+def issuer_and_audiences(token: str) -> tuple[object, list[object]]:
+    """Return the claims ``iss`` and ``aud`` without verifying the token, to select its keys.
+
+    Raises:
+        CredentialRefused: The token or its claims are malformed.
+    """
+    from jose.utils import base64url_decode
+
+    _header_of(token)
+    try:
+        claims = _claims.decode(base64url_decode(token.split(".")[1].encode()))
+    except (ValueError, RecursionError):
+        raise CredentialRefused("its claims are not a JSON object") from None
+    audience = claims.get("aud")
+    return claims.get("iss"), audience if isinstance(audience, list) else [audience]
+
+
 def _header_of(token: str) -> _TokenHeader:
     from jose.utils import base64url_decode
 

@@ -1,7 +1,7 @@
 """Holds the keys that sign and verify tokens, and reloads those that may change.
 
-They come from the files of ``--auth-token`` or from a secret that all members share. Tokens of an
-external issuer are verified with the keys that it publishes.
+They come from the files of ``--auth-token`` or from a secret that all members share. Tokens of
+external issuers are verified with the keys that these publish.
 """
 
 from __future__ import annotations
@@ -10,13 +10,15 @@ import asyncio
 import contextlib
 import logging
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
+from coordinator.api.login.credentials.external_issuers import ExternalIssuers
 from coordinator.api.login.credentials.jwt import kid_of, looks_like_jwt
-from coordinator.api.login.credentials.oidc import FETCH_SECONDS, fetch_key_set, load_key_set
 from coordinator.api.login.credentials.proof import CredentialRefused
+from coordinator.api.login.credentials.reloader import Reloader
 from coordinator.api.login.credentials.shared_secrets import choose_secret, is_due, new_secret
 from coordinator.api.login.credentials.token_key import InvalidKey, TokenKey
+from coordinator.config.issuers import InvalidIssuers, issuers_of
 from coordinator_sdk.errors import Conflict, Unavailable
 from coordinator_sdk.trust import pem_of
 
@@ -28,11 +30,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("coordinator.credentials")
 
-REFRESH_MS: Final = 60_000
-"""Interval at which key files and URLs are reloaded."""
-RETRY_MS: Final = 5_000
-"""The interval after a failure, and between reloads caused by an unknown key id."""
-
 
 class KeyRing:
     """The keys that sign and verify tokens.
@@ -43,10 +40,10 @@ class KeyRing:
         secrets: Returns the secrets that the members share, by name.
         clock_ms: Returns Unix time.
         share: Replicates a secret to all members, given its name and value.
-        on_refresh: Called after each reload of files and URLs.
+        on_refresh: Called after a reload of files or URLs that may have changed keys.
 
     Attributes:
-        external: The keys of the external issuer, by name.
+        external: The external issuers, with their keys.
 
     Raises:
         InvalidKey: A key that the settings name can't be used.
@@ -61,22 +58,21 @@ class KeyRing:
         share: Callable[[str, bytes], Awaitable[None]],
         on_refresh: Callable[[], None],
     ) -> None:
-        self._config = config
         self._setting = setting
         self._secrets = secrets
         self._clock_ms = clock_ms
         self._share = share
         self._on_refresh = on_refresh
-        self.external: dict[str, TokenKey] = {}
-        self._from_files: dict[str, TokenKey] = {}
-        self._signing: TokenKey | None = None
         self._shared: dict[str, TokenKey] = {}
-        self._refresh_at_ms = 0 if config.oidc_jwks_url else clock_ms() + REFRESH_MS
-        self._retry_ms = 0
-        self._refreshes_again = False
-        self._refreshing: asyncio.Task[None] | None = None
         self._sharing: asyncio.Task[None] | None = None
-        self._load()
+        self._from_files, self._signing = load_keys(setting)
+        self._files = Reloader(
+            "the keys of tokens", lambda: load_keys(setting), self._use, clock_ms, is_loaded=True
+        )
+        try:
+            self.external = ExternalIssuers(issuers_of(config), clock_ms, on_refresh)
+        except InvalidIssuers as error:
+            raise InvalidKey("\n".join(error.args)) from None
 
     # ------------------------------------------------------------ the keys
 
@@ -94,10 +90,6 @@ class KeyRing:
     def has_new_secrets(self) -> bool:
         """Return whether the shared secrets have changed since the last call of `own`."""
         return list(self._secrets()) != list(self._shared)
-
-    def has(self, kid: str) -> bool:
-        """Return whether there is a key of this name."""
-        return kid in self.external or kid in self.own()
 
     def public_keys(self) -> dict[str, Any]:
         """Return the public keys that tokens are verified with, as a JSON Web Key Set."""
@@ -154,79 +146,36 @@ class KeyRing:
     # ------------------------------------------------------------ reloading
 
     def tick(self) -> None:
-        """Start a reload of the keys if one is due; never blocks."""
-        if _is_over(self._clock_ms(), self._refresh_at_ms, REFRESH_MS):
-            self._refresh()
+        """Start the reloads of keys that are due; never blocks."""
+        if not self._setting.is_shared:
+            self._files.tick()
+        self.external.tick()
 
     def reload_for_unknown_key(self) -> None:
-        """Reload the keys because a token names an unknown one, which may be new.
-
-        At most once per `RETRY_MS`, so that made-up key ids can't cause constant reloads.
-        """
-        now_ms = self._clock_ms()
-        if _is_over(now_ms, self._retry_ms, RETRY_MS):
-            self._retry_ms = now_ms + RETRY_MS
-            # A reload in progress may have started before the key was published.
-            self._refreshes_again = self._refreshing is not None
-            self._refresh()
+        """Reload this cluster's key files because a token names an unknown key."""
+        if not self._setting.is_shared:
+            self._files.reload_for_unknown_key()
 
     async def wait_for_key(self, credential: str) -> None:
-        """Wait for a reload in progress, if a token names a key that is not known yet."""
-        for _ in range(2):  # A second reload may follow; see `reload_for_unknown_key`.
-            refreshing = self._refreshing
-            if refreshing is None or not looks_like_jwt(credential):
-                return
-            with contextlib.suppress(CredentialRefused):
-                if self.has(kid_of(credential)):
-                    return
-                await asyncio.wait((refreshing,), timeout=FETCH_SECONDS)
-
-    def _refresh(self) -> None:
-        if self._refreshing is not None:
+        """Wait for a reload of the keys of a token's issuer, if its key is not known yet."""
+        if not looks_like_jwt(credential):
             return
-        if self._setting.is_shared and not self._config.oidc_issuer:
-            self._refresh_at_ms = self._clock_ms() + REFRESH_MS
-            return
-        self._refreshing = asyncio.get_running_loop().create_task(self._load_and_fetch())
+        with contextlib.suppress(CredentialRefused):
+            kid = kid_of(credential)
+            if kid not in self.own():
+                await self.external.wait_for_key(credential, kid)
+                await self._files.wait(lambda: kid in self.own())
 
-    async def _load_and_fetch(self) -> None:
-        pause_ms = REFRESH_MS
-        try:
-            await asyncio.to_thread(self._load)
-            url = self._config.oidc_jwks_url
-            if url:
-                self.external = await asyncio.to_thread(fetch_key_set, url)
-        except InvalidKey as error:
-            # Keep the previous keys, so that a half-written file locks nobody out.
-            logger.warning("could not read the keys of tokens, keeping the old ones: %s", error)
-            pause_ms = RETRY_MS
-        finally:
-            self._on_refresh()
-            self._refresh_at_ms = self._clock_ms() + pause_ms
-            self._refreshing = None
-            if self._refreshes_again:
-                self._refreshes_again = False
-                self._refresh()
-
-    def _load(self) -> None:
-        self._from_files, self._signing = load_keys(self._setting)
-        file = self._config.oidc_jwks_file
-        if file:
-            try:
-                self.external = load_key_set(file)
-            except InvalidKey as error:
-                raise InvalidKey(f"--oidc-jwks-file {file}: {error}") from None
+    def _use(self, keys: tuple[dict[str, TokenKey], TokenKey | None]) -> None:
+        self._from_files, self._signing = keys
+        self._on_refresh()
 
     def close(self) -> None:
         """Cancel the background tasks."""
-        for task in (self._refreshing, self._sharing):
-            if task is not None:
-                task.cancel()
-
-
-def _is_over(now_ms: int, until_ms: int, pause_ms: int) -> bool:
-    """Return whether a pause is over; also True if the clock was set back since it began."""
-    return not now_ms < until_ms <= now_ms + pause_ms
+        self._files.close()
+        self.external.close()
+        if self._sharing is not None:
+            self._sharing.cancel()
 
 
 def load_keys(setting: TokenSetting) -> tuple[dict[str, TokenKey], TokenKey | None]:

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import http.client
+import ssl
+import time
+import urllib.error
 import urllib.request
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 import msgspec
 
 from coordinator import __version__
 from coordinator.api.login.credentials.token_key import InvalidKey, TokenKey
-from coordinator_sdk.files import text_of
+from coordinator_sdk.files import read_secret, text_of
 from coordinator_sdk.trust import dialling_context
 
 SET_BYTES_MAX: Final = 262_144
@@ -72,19 +77,67 @@ class _RefuseRedirects(urllib.request.HTTPRedirectHandler):
         """Return no new request, so that the redirect becomes an error."""
 
 
-def fetch_key_set(url: str) -> dict[str, TokenKey]:
-    """Fetch a JSON Web Key Set. Blocks, and does not follow redirects.
+def fetch_key_set(url: str, token_file: str = "", ca_file: str = "") -> dict[str, TokenKey]:
+    """Fetch a JSON Web Key Set. Blocks.
+
+    The token goes to ``url`` and nowhere else: redirects are not followed, and a request without
+    TLS uses no proxy. Both files are read each time, as they may be replaced.
+
+    Args:
+        url: Its URL.
+        token_file: The file with a bearer token to send; empty for none.
+        ca_file: The CAs to trust; empty for the system's.
 
     Raises:
-        InvalidKey: It can't be fetched or used.
+        InvalidKey: It can't be fetched or used. The message quotes neither token nor answer.
     """
-    https_handler = urllib.request.HTTPSHandler(context=dialling_context())
-    opener = urllib.request.build_opener(_RefuseRedirects, https_handler)
+    # Some issuers' firewalls reject urllib's default User-Agent.
+    headers = _HEADERS | _authorization(token_file)
     try:
-        # Some issuers' firewalls reject urllib's default User-Agent.
-        request = urllib.request.Request(url, headers=_HEADERS)
-        with opener.open(request, timeout=FETCH_SECONDS) as answer:
-            data = answer.read(SET_BYTES_MAX + 1)
+        context = dialling_context(ca_file or None)
     except (OSError, ValueError) as error:
-        raise InvalidKey(f"it could not be fetched: {type(error).__name__}") from None
+        raise InvalidKey(f"ca-file {ca_file}: {_describe(error)}") from None
+    proxies = urllib.request.ProxyHandler(None if urlsplit(url).scheme == "https" else {})
+    https_handler = urllib.request.HTTPSHandler(context=context)
+    opener = urllib.request.build_opener(_RefuseRedirects, proxies, https_handler)
+    try:
+        request = urllib.request.Request(url, headers=headers)
+        with opener.open(request, timeout=FETCH_SECONDS) as answer:
+            data = _read_body(answer)
+    except urllib.error.HTTPError as error:
+        error.close()
+        raise InvalidKey(f"they could not be fetched: HTTP status {error.code}") from None
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        raise InvalidKey(f"they could not be fetched: {_describe(error)}") from None
     return read_key_set(data)
+
+
+def _authorization(token_file: str) -> dict[str, str]:
+    if not token_file:
+        return {}
+    try:
+        token = read_secret(token_file).strip()
+    except (OSError, ValueError) as error:
+        raise InvalidKey(f"token-file {token_file}: {_describe(error)}") from None
+    if not (token.isascii() and token.isprintable()):
+        raise InvalidKey(f"token-file {token_file}: it must hold one line of ASCII")
+    return {"Authorization": f"Bearer {token}"}
+
+
+def _read_body(answer: http.client.HTTPResponse) -> bytes:
+    """Read a body of limited size in limited time, however slowly it arrives."""
+    data, deadline = b"", time.monotonic() + FETCH_SECONDS
+    while len(data) <= SET_BYTES_MAX and (chunk := answer.read1(SET_BYTES_MAX + 1 - len(data))):
+        if time.monotonic() > deadline:
+            raise TimeoutError
+        data += chunk
+    return data
+
+
+def _describe(error: BaseException) -> str:
+    """Describe an error without its message, which may quote a secret."""
+    if isinstance(error, urllib.error.URLError) and isinstance(error.reason, OSError):
+        error = error.reason
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"the certificate is not trusted: {error.verify_message}"
+    return getattr(error, "strerror", None) or type(error).__name__

@@ -37,6 +37,7 @@ class Proof:
         is_sliding: Whether each use extends the token's lifetime.
         renewable_to_ms: Unix time by which all tokens of the same login expire; 0 for a credential
             that is never exchanged for another.
+        issuer: The name of the token's external issuer; empty for other credentials.
     """
 
     user: str
@@ -50,6 +51,7 @@ class Proof:
     accepted_revision: int = 0
     is_sliding: bool = False
     renewable_to_ms: int = 0
+    issuer: str = ""
 
     @property
     def last_expiry_ms(self) -> int:
@@ -59,6 +61,10 @@ class Proof:
 
 class CredentialRefused(Exception):
     """A credential is not valid; the message says why, for the log, and never quotes it."""
+
+
+class IssuerUnreachable(CredentialRefused):
+    """A token may be valid, but its key is not known, and its issuer's keys can't be read."""
 
 
 class CredentialTooLong(CredentialRefused):
