@@ -197,7 +197,11 @@ def split_target(kind: str, target: str) -> tuple[str, int]:
     Raises:
         ValueError: The target is malformed.
     """
-    url = urlsplit(target if kind == HTTP else f"//{target}")
+    try:
+        url = urlsplit(target if kind == HTTP else f"//{target}")
+        url.port  # noqa: B018 - raises if the port is malformed
+    except ValueError:  # Its message may quote a part of a password.
+        raise ValueError("the host or the port is malformed") from None
     if kind == HTTP:
         if url.scheme not in ("http", "https") or not url.hostname:
             raise ValueError("expected a URL that begins with http:// or https://")

@@ -372,6 +372,8 @@ class Connection(Responder):
                 continue
             try:
                 authorize(self.node, self.caller, request)
+            except PermissionDenied as refusal:
+                self.fail(id, reason or refusal)
             except CoordinatorError:
                 self.fail(id, reason or PermissionDenied(PERMISSION_DENIED))
         return len(streams)

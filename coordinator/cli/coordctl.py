@@ -28,6 +28,8 @@ from coordinator.cli.cluster import (
     member,
     mirror,
     monitoring,
+    namespace,
+    quota,
     snapshot,
     top,
     upgrade,
@@ -62,7 +64,7 @@ SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
         *(doctor, monitoring, top, endpoint, member, drain, snapshot, upgrade, maintenance),
         *(check, mirror),
     ),
-    "access control and audit": (auth, user, role, role_rule, api_key, certs, blame),
+    "teams, access control and audit": (namespace, quota, auth, user, role, role_rule, api_key, certs, blame),
 }
 """The commands, in the order of the help."""
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator_sdk import InvalidRequest, Unauthenticated
+from coordinator_sdk import InvalidRequest, PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol.auth import AUTH_FAILED, INVALID_TOKEN
 
 if TYPE_CHECKING:
@@ -15,6 +15,9 @@ BAD_CONNECTION = 2
 BAD_INPUT = 3
 UNSUPPORTED = 4
 BAD_ARGUMENTS = 128
+
+REFUSALS = (Unauthenticated, PermissionDenied)
+"""Errors about the caller, which say nothing about the health of the cluster."""
 
 _FLAGS = {"tls.ca": "--cacert", "tls.cert": "--cert", "tls.key": "--key"}
 SDK_ADVICE = (
@@ -98,3 +101,8 @@ def hint(error: Exception) -> str:
             "COORDCTL_TOKEN or COORDCTL_API_KEY in the environment"
         )
     return ""
+
+
+def message_with_hint(error: Exception) -> str:
+    """Return the message of an error, followed by its hint if it has one."""
+    return "; ".join(filter(None, (message_of(error), hint(error))))

@@ -15,6 +15,7 @@ import time
 from typing import TYPE_CHECKING, NamedTuple
 
 from coordinator import __version__
+from coordinator.cli import terminal
 from coordinator.cli.serve import serve
 from coordinator.cli.server.etcd_file import read_file
 from coordinator.config import ConfigError, resolve
@@ -249,7 +250,7 @@ def _log(level: str, package: str, text: str) -> None:
     """Write a log line in the format of etcd 3.4."""
     now = time.time()
     at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(now))
-    print(f"{at}.{int(now % 1 * 1e6):06d} {level} | {package}: {text}", file=sys.stderr, flush=True)
+    terminal.print_error(f"{at}.{int(now % 1 * 1e6):06d} {level} | {package}: {text}")
 
 
 def _announce(config: Config, node: Node) -> None:
@@ -291,7 +292,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = list(sys.argv[1:] if argv is None else argv)
     words = {word.lstrip("-") for word in arguments if word.startswith("-")}
     if words & {"version", "h", "help"}:
-        print(_version() if "version" in words else _usage())
+        terminal.print_line(_version() if "version" in words else _usage())
         return 0
     try:
         translation = translate(arguments, os.environ)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import argparse
 import shutil
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
+
+from coordinator.cli.terminal import safe_message
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -68,6 +70,10 @@ class HelpfulParser(argparse.ArgumentParser):
         self.examples = examples
         self.sections: dict[str, str] = {}
         self.words: dict[str, HelpfulParser] = {}
+
+    def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
+        """Exit after an error, whose message may quote the command line."""
+        super().exit(status, message and safe_message(message))
 
     def complete(self) -> Self:
         """Add the flags that are built lazily, and return the parser."""

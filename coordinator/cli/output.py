@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
+from coordinator.cli import terminal
 from coordinator_sdk.protocol.kv import (
     DeleteResult,
     Event,
@@ -30,19 +31,18 @@ Response = PutResult | RangeResult | DeleteResult | TxnResult
 
 
 def write(data: bytes) -> None:
-    """Write bytes to standard output, and flush."""
-    sys.stdout.buffer.write(data)
-    sys.stdout.buffer.flush()
+    """Write raw data to standard output, and flush; a pipe gets the exact bytes."""
+    terminal.write(data)
 
 
 def say(*lines: str) -> None:
-    """Print lines of text, and flush."""
-    write("".join(f"{line}\n" for line in lines).encode("utf-8", "backslashreplace"))
+    """Print lines of text with control characters escaped, and flush."""
+    write(terminal.escape_controls("".join(f"{line}\n" for line in lines)).encode())
 
 
 def notify(line: str) -> None:
     """Print a message for people to standard error."""
-    print(line, file=sys.stderr, flush=True)
+    terminal.print_error(line)
 
 
 def read_input(what: str) -> bytes:

@@ -14,9 +14,9 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from coordinator import __version__
-from coordinator.cli import completion
+from coordinator.cli import completion, terminal
 from coordinator.cli.help import HelpfulParser
-from coordinator.cli.server import agent, import_etcd, log_lines
+from coordinator.cli.server import agent, import_etcd, log_lines, reset_root
 from coordinator.cli.server.open_files import fit_connections
 from coordinator.cli.server.settings import add_settings
 from coordinator.cli.server.systemd import Systemd, reporting_startup
@@ -119,6 +119,14 @@ def build_parser() -> HelpfulParser:
         examples=("coordinator import-etcd --from http://10.0.0.9:2379 etcd.db",),
     )
     import_etcd.add_arguments(importer)
+    reset = commands.add_parser(
+        "reset-root-password",
+        help="replace a lost root password, through a member's data directory",
+        description="Ask the member that runs in a data directory to give root a new password on "
+        "all members. It needs no login, but write access to that directory.",
+        examples=("coordinator reset-root-password --data-dir /var/lib/coordinator",),
+    )
+    reset_root.add_arguments(reset)
     complete = commands.add_parser(
         "completion",
         help="print a shell completion script",
@@ -150,10 +158,14 @@ def main(argv: Sequence[str] | None = None) -> int:
         if arguments.command == "migrate":
             return _migrate(arguments.data_dir)
         if arguments.command == "completion":
-            print(completion.script(arguments.shell, build_parser()), end="")
+            terminal.print_line(
+                completion.script(arguments.shell, build_parser()).removesuffix("\n")
+            )
             return 0
         if arguments.command == "import-etcd":
             return import_etcd.run(arguments)
+        if arguments.command == "reset-root-password":
+            return reset_root.run(arguments)
         if arguments.command == "agent":
             return _run_agent(arguments)
         config = settings_of(arguments, os.environ)
@@ -162,7 +174,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return serve(config)
     except ConfigError as error:
         for problem in error.problems:
-            print(f"{PROGRAM}: {problem}", file=sys.stderr)
+            terminal.print_error(f"{PROGRAM}: {problem}")
         return 2
     except BrokenPipeError:
         # The reader closed the pipe: discard all further output, including the flush at exit.
@@ -175,8 +187,7 @@ def _show(config: Config, with_origin: bool) -> int:
     width = max(map(len, flags))
     for flag, setting in flags.items():
         line = f"{flag:{width}}  {display_value(config, flag)}"
-        print(f"{line}  # {config.origins[setting.name]}" if with_origin else line)
-    sys.stdout.flush()
+        terminal.print_line(f"{line}  # {config.origins[setting.name]}" if with_origin else line)
     return 0
 
 
@@ -198,18 +209,18 @@ def _migrate(data_dir: str) -> int:
     from coordinator.storage.migrate import upgrade
 
     if not Path(data_dir).is_dir():
-        print(f"{PROGRAM}: --data-dir {data_dir}: no such directory", file=sys.stderr)
+        terminal.print_error(f"{PROGRAM}: --data-dir {data_dir}: no such directory")
         return 2
     try:
         with contextlib.closing(DataDirectory.open(data_dir)) as directory:
             if directory.identity is None:
-                print(f"{data_dir} holds no member yet: there is nothing to migrate")
+                terminal.print_line(f"{data_dir} holds no member yet: there is nothing to migrate")
                 return 0
             upgrade(directory.state_path)
     except StorageError as error:
-        print(f"{PROGRAM}: {error}", file=sys.stderr)
+        terminal.print_error(f"{PROGRAM}: {error}")
         return 1
-    print(f"{data_dir} has the schema of {PROGRAM} {__version__}")
+    terminal.print_line(f"{data_dir} has the schema of {PROGRAM} {__version__}")
     return 0
 
 
@@ -248,10 +259,10 @@ def serve(config: Config, announce: Callable[[Config, Node], None] | None = None
         with asyncio.Runner(loop_factory=_loop_factory()) as runner:
             return runner.run(_run(config, announce or _announce))
     except MemberRemoved as error:
-        print(f"{PROGRAM}: {error}", file=sys.stderr)
+        terminal.print_error(f"{PROGRAM}: {error}")
         return 0  # A supervisor should not restart a removed member.
     except (*expected, StorageError) as error:
-        print(f"{PROGRAM}: {error}", file=sys.stderr)
+        terminal.print_error(f"{PROGRAM}: {error}")
         return 2 if isinstance(error, ConfigError) else 1
 
 

@@ -12,7 +12,7 @@ from starlette.responses import StreamingResponse
 
 from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.routes import ALWAYS, documented, new_router, standing
-from coordinator.api.login.authorization import require_root
+from coordinator.api.login.authorization import authorize_backup
 from coordinator.api.reading import fresh
 from coordinator.storage.errors import DiskFull, StorageClosed, StorageError
 from coordinator.storage.identity import backup_path
@@ -53,7 +53,7 @@ async def snapshot(request: Request) -> Response:
     It contains every change acknowledged before the request; a member that can't ensure that
     refuses. One backup is made at a time.
     """
-    require_root(request.app.state.node, await caller_of(request))
+    authorize_backup(request.app.state.node, await caller_of(request))
     backups: Backups = request.app.state.backups
     status, file = await backups.make()
     headers = {

@@ -20,6 +20,7 @@ from typing import Any, Final
 
 import msgspec
 
+from coordinator.state.permissions import records as auth_records
 from coordinator.storage import schema, tables
 from coordinator.storage.engine import connect_immutable, sqlite_errors, translate_sqlite
 from coordinator.storage.errors import ArchiveDamaged, SchemaTooNew, StateDamaged, StorageFailed
@@ -109,9 +110,24 @@ def _begin_file(part: Path) -> None:
         create_private_file(part)
 
 
+def _without_token_keys(part: Path) -> dict[str, object]:
+    """Return the facts that replace the secrets with which tokens are signed.
+
+    Whoever has those can forge root's token, and a restore discards them anyway.
+    """
+    stored = select_meta(part).get("auth")
+    if stored is None:
+        return {}
+    auth = auth_records.decode_meta(stored)
+    auth.token_keys = {}
+    return {"auth": auth_records.encode_meta(auth)}
+
+
 def _add_facts(part: Path, facts: Mapping[str, object]) -> None:
+    facts = {**facts, **_without_token_keys(part)}
     with sqlite_errors(f"writing {part}"):
         with closing(sqlite3.connect(part, isolation_level=None)) as connection:
+            connection.execute("PRAGMA secure_delete = ON")  # Overwrites the replaced facts.
             connection.execute("BEGIN")
             encoded = {name: encode_meta(fact) for name, fact in facts.items()}
             tables.set_facts(connection, encoded)

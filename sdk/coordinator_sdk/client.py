@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from ._base.arguments import check_seconds, to_seconds
 from ._base.unused_warnings import warn_if_unused
+from ._base.urls import mask_url
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import Journal
@@ -45,6 +46,8 @@ if TYPE_CHECKING:
     from .latches import Latches
     from .limits import RateLimits
     from .locks import Locks
+    from .namespaces import Namespaces
+    from .quotas import Quotas
     from .schedules import Schedules
     from .semaphores import Semaphores
     from .services import Services
@@ -68,13 +71,18 @@ def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
     for entry in given:
         if not isinstance(entry, str):
             raise InvalidRequest(
-                f"endpoint: expected a URL, got {entry!r}; pass several as separate arguments",
+                f"endpoint: expected a URL, got {mask_url(repr(entry))}; "
+                "pass several as separate arguments",
                 field="endpoint",
             )
     urls = [url for entry in given for url in entry.split(",") if url.strip()]
     if not urls:
         urls = [url for url in os.environ.get(ENDPOINTS_VARIABLE, "").split(",") if url.strip()]
     try:
+        # A comma in a password splits its URL; report the credentials, not the piece before them.
+        for url in urls:
+            if "@" in url:
+                parse_endpoint(url)
         return [parse_endpoint(url) for url in urls or [DEFAULT_ENDPOINT]]
     except ValueError as error:
         raise InvalidRequest(f"endpoint: {error}", field="endpoint") from None
@@ -103,6 +111,8 @@ class Client:
         jobs: Work that only one of many processes does, once.
         groups: Members with ranks, which wait for each other at barriers; latches.
         latches: Inspect latches and their arrivals.
+        namespaces: Add a namespace for a team, list the namespaces, and remove one.
+        quotas: Limit what namespaces and key prefixes store, and read their usage.
         topics: Durable publish and subscribe.
         config: Typed configuration documents that can change while programs run.
         discovery: Tokens by which the members of a new cluster find each other.
@@ -123,6 +133,8 @@ class Client:
     jobs: Jobs = lazy_part(".jobs", "Jobs")
     groups: Groups = lazy_part(".groups", "Groups")
     latches: Latches = lazy_part(".latches", "Latches")
+    namespaces: Namespaces = lazy_part(".namespaces", "Namespaces")
+    quotas: Quotas = lazy_part(".quotas", "Quotas")
     topics: Topics = lazy_part(".topics", "Topics")
     discovery: Discovery = lazy_part(".discovery", "Discovery")
     limits: RateLimits = lazy_part(".limits", "RateLimits")

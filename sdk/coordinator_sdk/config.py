@@ -426,6 +426,9 @@ class Configuration(ClientPart):
             is_other = latest is None or latest.error or version.value != latest.value
             if is_other and not version.error:
                 return version
+        if latest is None:
+            # Before 0.6.0 this needs `cluster:read`: report that, not an empty history.
+            await self._client().cluster.blame(keys_of(self._namespace, name).document, limit=1)
         raise NotFound(f"config {name!r} has no other document in its history")
 
     async def _blame(self, name: str, limit: int) -> Sequence[BlameLine]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, quote, urlsplit
 
 from ._base.arguments import to_str_list
+from ._base.urls import mask_url
 from ._parts.part import ClientPart
 from .errors import InvalidRequest
 from .protocol.discovery import PATH, DiscoveryGet, DiscoveryInfo, DiscoveryNew, DiscoveryRegister
@@ -37,7 +38,7 @@ def split_url(url: str) -> tuple[str, str, str]:
     token = parts.path.removeprefix(PATH)
     if not parts.netloc or not parts.path.startswith(PATH) or not token or "/" in token:
         raise InvalidRequest(
-            f"url: {url!r} is not written as http://HOST:PORT{PATH}TOKEN", field="url"
+            f"url: {mask_url(url)!r} is not written as http://HOST:PORT{PATH}TOKEN", field="url"
         )
     namespace = parse_qs(parts.query).get("namespace", [""])[0]
     return f"{parts.scheme}://{parts.netloc}", namespace, token

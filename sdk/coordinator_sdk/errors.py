@@ -179,7 +179,7 @@ class Unauthenticated(NotApplied, code="unauthenticated", http=401):
 
 
 class PermissionDenied(NotApplied, code="permission_denied", http=403):
-    """The caller lacks the permission for this request."""
+    """The caller lacks a permission; the message and ``details["missing"]`` name it."""
 
 
 class NotFound(NotApplied, code="not_found", http=404):
@@ -255,7 +255,7 @@ class Exhausted(NotApplied, code="exhausted", http=429):
 
 
 class NoSpace(Exhausted, code="no_space", http=507):
-    """The storage quota is used up."""
+    """A quota is used up: the cluster's, a namespace's or a key prefix's; see ``details``."""
 
 
 class TopicFull(Exhausted, code="topic_full", http=507):

@@ -72,7 +72,8 @@ def test_users_and_roles_are_as_with_etcdctl() -> None:
     with running(options=CHEAP) as server:
         for case in cases:
             code, out, err = run_at(server.url, *case["args"], stdin=case.get("stdin", ""))
-            got = (code, without_header(out), err)
+            # Unlike etcdctl, coordctl goes on to name a missing permission.
+            got = (code, without_header(out), re.sub(r"(?<=permission denied): needs .*", "", err))
             want = tuple(case.get(name, "") or "" for name in ("exit", "stdout", "stderr"))
             if got != (want[0] or 0, *want[1:]):
                 wrong.append((case["args"], want, got))
@@ -138,7 +139,8 @@ def test_actions_are_granted_by_namespace_and_name(guarded: CoordinatorProcess) 
     held = run_at(guarded.url, *worker, "lock", "jobs/a", "--", "echo", "held")
     assert held == (0, "held\n", "")
     refused = run_at(guarded.url, *worker, "lock", "other", "--", "echo", "held")
-    assert refused == (1, "", "Error: etcdserver: permission denied\n")
+    needs = "needs lock:acquire on 'other' in namespace 'default'"
+    assert refused == (1, "", f"Error: etcdserver: permission denied: {needs}\n")
     gone = run("role", "revoke-permission", "jobs", "lock:acquire", "default", "jobs/*")
     assert gone[1] == ("Permission lock:acquire on jobs/* in default is revoked from role jobs\n")
     assert run_at(guarded.url, *worker, "lock", "jobs/a", "--", "echo")[0] == 1

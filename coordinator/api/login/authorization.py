@@ -10,8 +10,10 @@ import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.state.permissions import authorize as access
+from coordinator.state.permissions.core_rules import BACKUP
+from coordinator.state.permissions.refusals import refusal_of
 from coordinator.state.permissions.rules import Requester
-from coordinator_sdk.protocol.auth import AuthDisable
+from coordinator_sdk.protocol.auth import AuthStatus
 
 if TYPE_CHECKING:
     from coordinator.api.login.caller import Caller
@@ -38,14 +40,18 @@ def authorize(node: Node, caller: Caller, request: Any) -> Requester | None:
     return access.authorize(machine, caller, request, clock_ms)
 
 
-def require_root(node: Node, caller: Caller) -> None:
-    """Check that a caller is root, for requests such as a backup.
+def authorize_backup(node: Node, caller: Caller) -> None:
+    """Check that a caller may download a backup.
 
     Raises:
         Unauthenticated: The caller has to log in.
-        PermissionDenied: The caller is not root.
+        PermissionDenied: The caller has no permission.
     """
-    authorize(node, caller, AuthDisable())  # Stands for any request that only root may make.
+    # Any user may ask for `AuthStatus`, so this only finds the caller's rights.
+    requester = authorize(node, caller, AuthStatus())
+    assert BACKUP.allows is not None
+    if requester is not None and not BACKUP.allows(requester, None):
+        raise refusal_of(BACKUP, requester, None)
 
 
 def redacted(node: Node, caller: Caller, request: Any, result: ResultT) -> ResultT:

@@ -13,7 +13,7 @@ from coordinator import __version__
 from coordinator.cli import output, tables
 from coordinator.cli.cluster import endpoint
 from coordinator.cli.cluster.monitoring import moment
-from coordinator.cli.errors import ERROR
+from coordinator.cli.errors import ERROR, REFUSALS, hint, message_of
 from coordinator.config.engines import system_of
 from coordinator_sdk import CoordinatorError, Leaderless
 from coordinator_sdk.errors import UnknownOperation
@@ -133,9 +133,14 @@ def add(command_set: CommandSet) -> None:
 async def doctor(context: Context) -> int:
     """Check every member, and print what is wrong and how to fix it."""
     context.arguments(0, 0, "doctor takes no argument")
-    urls, members, advice = await _urls(context)
-    reports = await asyncio.gather(*(ask_member(context, url) for url in urls))
-    findings = [*advice, *run_checks(list(reports), members, time.time())]
+    try:
+        urls, members, advice = await _urls(context)
+        reports = await asyncio.gather(*(ask_member(context, url) for url in urls))
+    except REFUSALS as error:
+        remedy = hint(error) or "use a credential that has the permission cluster:read"
+        findings = [Finding("fail", "access", f"nothing was checked: {message_of(error)}", remedy)]
+    else:
+        findings = [*advice, *run_checks(list(reports), members, time.time())]
     if context.is_json:
         output.say_json([vars(finding) for finding in findings])
     else:
@@ -149,6 +154,8 @@ async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Fin
     try:
         async with context.client() as client:
             members = await client.cluster.members()
+    except REFUSALS:
+        raise
     except CoordinatorError as error:
         finding = Finding("fail", "members", str(error), "check --endpoints, or start a member")
         return context.endpoints, [], [finding]
@@ -182,6 +189,8 @@ async def ask_member(context: Context, url: str) -> MemberReport:
             if "CORRUPT" in report.status.alarms:
                 raised = await client.cluster.alarms()
                 report.corrupt = [alarm for alarm in raised if alarm.alarm == "CORRUPT"]
+    except REFUSALS:
+        raise
     except CoordinatorError as error:
         report.error = str(error)
     else:
@@ -240,7 +249,7 @@ def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
     yield from _check_disk(report)
     for alarm in status.alarms:
         advice = (
-            "delete keys, free space, or raise --quota-backend-bytes; the alarm then clears itself"
+            "free the space that the check `no space` names; the alarm then clears itself"
             if alarm == "NOSPACE"
             else "it is rebuilt from the others automatically; if this persists, see its log and "
             "docs/operating.md, Members that differ"
@@ -252,7 +261,7 @@ def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
         yield Finding("fail", f"{name} alarm", detail, advice)
     share = status.bytes_used / max(status.bytes_quota, 1)
     space = f"{share:.0%} of the quota of {endpoint.size(status.bytes_quota)}"
-    advice = "compact, or raise --quota-backend-bytes"
+    advice = "compact, delete what /v1/cluster/largest names, or raise --quota-backend-bytes"
     yield warn_if(share > QUOTA_SHARE, f"{name} space", space, advice)
     behind = status.index - status.applied_index
     if behind > LAG_ENTRIES:

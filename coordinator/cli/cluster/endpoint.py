@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import re
 import time
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.cli import fields, output, tables
-from coordinator.cli.errors import ERROR, message_of
+from coordinator.cli.errors import ERROR, REFUSALS, message_of, message_with_hint
 from coordinator.cli.values import integer
-from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
+from coordinator_sdk import TLS, ConnectFailed, CoordinatorError, NoSpace, PermissionDenied
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -139,20 +140,43 @@ def _why_not_ready(context: Context, endpoint: str) -> str:
 # ---------------------------------------------------------------- health
 
 
-async def _read(client: Client) -> float:
+async def _check_health(context: Context, client: Client) -> float:
+    """Return the duration of a linearizable read.
+
+    Raises:
+        NoSpace: The member refuses writes.
+    """
     begun = time.monotonic()
     try:
         await client.kv.get(HEALTH_KEY)
     except PermissionDenied:
         pass  # A refusal also proves that the member answers.
-    return time.monotonic() - begun
+    took = time.monotonic() - begun
+    if await asyncio.to_thread(_lacks_space, context, client.endpoint):
+        raise NoSpace("Active Alarm(s): NOSPACE")  # The text of etcdctl.
+    return took
+
+
+def _lacks_space(context: Context, endpoint: str) -> bool:
+    """Ask ``/health`` for the alarm NOSPACE, which needs no permission there."""
+    from urllib.error import HTTPError
+
+    try:
+        _http_get(context, f"{endpoint}/health", context.command_timeout)
+    except HTTPError as error:
+        with error:
+            return b"NOSPACE" in error.read()
+    except OSError as error:
+        raise ConnectFailed(f"its alarms could not be read: {error}") from None
+    return False
 
 
 async def health(context: Context) -> int:
     """Check each endpoint by a linearizable read."""
     context.arguments(0, 0, "endpoint health takes no argument")
     begun = time.monotonic()
-    answers = await ask_each(context, await endpoints_of(context), _read)
+    answers = await ask_each(context, await endpoints_of(context), partial(_check_health, context))
+    refusals = {endpoint: error for endpoint, error in answers if isinstance(error, REFUSALS)}
     results = []
     for endpoint, took in answers:
         reason = message_of(took) if isinstance(took, CoordinatorError) else ""
@@ -162,6 +186,9 @@ async def health(context: Context) -> int:
         output.say_json([_health_json(*result) for result in results])
     elif context.write_out == "simple":
         for endpoint, reason, spent in results:
+            if endpoint in refusals:
+                output.notify(f"{endpoint} answers, but was not checked: {reason}")
+                continue
             output.notify(
                 f"{endpoint} is unhealthy: failed to commit proposal: {reason}"
                 if reason
@@ -177,10 +204,11 @@ async def health(context: Context) -> int:
             for endpoint, reason, spent in results
         ]
         tables.show(context, HEALTH_TITLES, rows, None)
-    if any(reason for _, reason, _ in results):
+    if any(reason for endpoint, reason, _ in results if endpoint not in refusals):
         output.notify("Error: unhealthy cluster")
-        return ERROR
-    return 0
+    elif refusals:
+        output.notify(f"Error: {message_with_hint(next(iter(refusals.values())))}")
+    return ERROR if any(reason for _, reason, _ in results) else 0
 
 
 def _health_json(endpoint: str, reason: str, took: str) -> dict[str, Any]:
@@ -216,7 +244,7 @@ def _answered(outcomes: list[tuple[str, T | CoordinatorError]], failed: str) -> 
     answers = []
     for endpoint, answer in outcomes:
         if isinstance(answer, CoordinatorError):
-            output.notify(f"{failed} {endpoint} ({answer})")
+            output.notify(f"{failed} {endpoint} ({message_with_hint(answer)})")
         else:
             answers.append((endpoint, answer))
     return answers

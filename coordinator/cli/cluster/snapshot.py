@@ -12,7 +12,7 @@ import tempfile
 from functools import partial
 from typing import TYPE_CHECKING
 
-from coordinator.cli import fields, output, tables
+from coordinator.cli import fields, output, tables, terminal
 from coordinator.cli.cluster import endpoint
 from coordinator.cli.errors import ERROR, CommandError, UsageError
 from coordinator.cli.server.settings import add_log_settings, log_config
@@ -91,6 +91,8 @@ async def save(context: Context) -> None:
     """Save a backup of the whole cluster state."""
     [path] = context.arguments(1, 1, "snapshot save needs one argument, the file")
     target = STANDARD_OUTPUT if path == "-" else path
+    if _is_standard_output(target) and terminal.is_terminal():
+        raise CommandError("a backup is not written to a terminal: name a file, or use a pipe")
     # Messages must not mix with the backup on standard output.
     say = output.notify if _is_standard_output(target) else output.say
     async with context.client() as client:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.cli import output, tables
 from coordinator.cli.cluster import endpoint
-from coordinator.cli.errors import UsageError
+from coordinator.cli.errors import REFUSALS, UsageError
 from coordinator.cli.values import integer, seconds
 from coordinator_sdk import CoordinatorError
 
@@ -81,9 +81,11 @@ def _is_live(context: Context) -> bool:
 async def _poll(clients: Mapping[str, Client], timeout: float) -> dict[str, StatusSample]:
     async def ask(client: Client) -> StatusSample:
         try:
+            await client.connect()
             async with asyncio.timeout(timeout):
-                await client.connect()
                 return time.monotonic(), await client.cluster.status()
+        except REFUSALS:
+            raise
         except (CoordinatorError, TimeoutError):
             return time.monotonic(), None
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -13,6 +12,7 @@ from coordinator import __version__
 from coordinator.cli import output
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import seconds
+from coordinator_sdk import PermissionDenied
 from coordinator_sdk.errors import CoordinatorError
 
 if TYPE_CHECKING:
@@ -135,10 +135,13 @@ class _Upgrade:
         """Fetch the status of a member; None if it does not answer."""
         if not member.client_urls:
             return None
-        with suppress(CoordinatorError):
+        try:
             async with self._context.client(member.client_urls[0]) as client:
                 return await client.cluster.status()
-        return None
+        except PermissionDenied:
+            raise
+        except CoordinatorError:
+            return None
 
     async def _statuses(self) -> dict[int, ClusterStatusResult | None]:
         answers = await asyncio.gather(*map(self._status, self._members))
@@ -233,6 +236,8 @@ class _Upgrade:
                 async with self._context.client() as client:
                     await client.cluster.move_leader(successor.member)
                 return
+            except PermissionDenied:
+                raise
             except CoordinatorError as error:
                 if time.monotonic() >= deadline:
                     raise CommandError(f"leadership could not be moved: {error}; {AGAIN}") from None

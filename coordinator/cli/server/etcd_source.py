@@ -10,6 +10,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from coordinator_sdk import TLS
+from coordinator_sdk._base.urls import mask_url
 from coordinator_sdk.protocol.auth import Access, KeyPermission
 from coordinator_sdk.protocol.kv import KeyValue, LeaseInfo
 
@@ -70,7 +71,7 @@ class Source:
 
     def __init__(self, url: str, cacert: str = "", cert: str = "", key: str = "") -> None:
         parts = urlsplit(url)
-        self._url = url
+        self._url = mask_url(url)
         self._token = ""
         self._prefix = ""
         host, port = parts.hostname or "", parts.port or 2379

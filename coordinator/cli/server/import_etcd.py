@@ -14,9 +14,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
+from coordinator.cli import terminal
 from coordinator.cli.server.etcd_source import Contents, Source, SourceError
 from coordinator.config import ConfigError, resolve
 from coordinator.state.machine.restore import REVISIONS_SKIPPED
+from coordinator_sdk._base.urls import mask_url
 from coordinator_sdk.credentials import secret_of
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth
@@ -57,8 +59,8 @@ def run(arguments: argparse.Namespace) -> int:
         The exit status.
     """
     path = Path(arguments.file).absolute()
-    if urlsplit(arguments.source).scheme not in ("http", "https"):
-        return _fail(f"--from {arguments.source}: must be an http or https URL")
+    if not _is_http_url(arguments.source):
+        return _fail(f"--from {mask_url(arguments.source)}: must be an http or https URL")
     if path.exists():
         return _fail(f"{path}: exists already; a backup never overwrites a file")
     if not path.parent.is_dir():
@@ -88,8 +90,16 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
+def _is_http_url(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+        return parts.scheme in ("http", "https") and parts.port != 0
+    except ValueError:  # Its message may quote a part of a password.
+        return False
+
+
 def _fail(text: str) -> int:
-    print(f"coordinator import-etcd: {text}", file=sys.stderr)
+    terminal.print_error(f"coordinator import-etcd: {text}")
     return 1
 
 
@@ -100,19 +110,21 @@ def _ask_password(name: str) -> str:
 
 
 def _print_summary(contents: Contents, backup: BackupStatus, path: Path) -> None:
-    print(
+    terminal.print_line(
         f"{len(contents.keys)} keys and {len(contents.leases)} leases of revision "
         f"{contents.revision}, {len(contents.users)} users and {len(contents.roles)} roles: "
         f"{path}, {backup.size_bytes} bytes"
     )
     for warning in contents.warnings:
-        print(f"note: {warning}")
+        terminal.print_line(f"note: {warning}")
     if contents.users:
-        print(
+        terminal.print_line(
             "note: etcd hides passwords: the users have none yet, and authentication is off; "
             "set them with `coordctl user passwd NAME`, then `coordctl auth enable`"
         )
-    print(f"next: coordctl snapshot restore {path} --data-dir DIR, then start a member there")
+    terminal.print_line(
+        f"next: coordctl snapshot restore {path} --data-dir DIR, then start a member there"
+    )
 
 
 # ---------------------------------------------------------------- writing

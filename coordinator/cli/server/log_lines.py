@@ -8,6 +8,8 @@ import sys
 import time
 
 from coordinator.api.trace import TRACE, ids
+from coordinator.cli.terminal import safe_message
+from coordinator_sdk._base.urls import mask_passwords
 
 JSON = "json"
 _STANDARD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime"}
@@ -39,7 +41,7 @@ class LineFormatter(logging.Formatter):
         line = f"{_time_of(record)} {record.levelname:7} {record.name}: {text}"
         if record.exc_info:
             line = f"{line}\n{self.formatException(record.exc_info)}"
-        return line
+        return safe_message(line)
 
 
 class JsonFormatter(logging.Formatter):
@@ -51,7 +53,7 @@ class JsonFormatter(logging.Formatter):
             "time": _time_of(record),
             "level": record.levelname.lower(),
             "logger": record.name,
-            "message": record.getMessage(),
+            "message": mask_passwords(record.getMessage()),
         }
         if parent := TRACE.get():
             entry["trace_id"], entry["span_id"] = ids(parent)
@@ -59,5 +61,5 @@ class JsonFormatter(logging.Formatter):
             name: value for name, value in vars(record).items() if name not in _STANDARD_ATTRIBUTES
         }
         if record.exc_info:
-            entry["exception"] = self.formatException(record.exc_info)
+            entry["exception"] = mask_passwords(self.formatException(record.exc_info))
         return json.dumps(entry, default=str)

@@ -18,6 +18,7 @@ import msgspec
 from coordinator.config import ConfigError
 from coordinator.node.membership.initial_cluster import InitialCluster, member_id, peer_url
 from coordinator.node.membership.srv import advertised_peer_urls, discover_srv
+from coordinator_sdk._base.urls import mask_url
 from coordinator_sdk.protocol.discovery import PATH
 from coordinator_sdk.reaching import connect
 from coordinator_sdk.trust import dialling_context, readable_pem
@@ -116,7 +117,9 @@ def parse_discovery_url(url: str) -> DiscoveryToken:
         or not token
         or "/" in token
     ):
-        raise ConfigError([f"--discovery {url}: must be written as http://HOST:PORT{PATH}TOKEN"])
+        raise ConfigError(
+            [f"--discovery {mask_url(url)}: must be written as http://HOST:PORT{PATH}TOKEN"]
+        )
     namespace = parse_qs(parts.query).get("namespace", ["default"])[0]
     return DiscoveryToken((f"{parts.scheme}://{parts.netloc}",), token, namespace)
 

@@ -148,6 +148,11 @@ def _status_of(error: BaseException) -> StatusError:
     if error.message == auth.OLD_REVISION:
         # A password change invalidates etcd's tokens; this error makes its clients log in again.
         return etcd_error(auth.INVALID_TOKEN)
+    if isinstance(error, errors.NoSpace) and error.details.get("limit") in ("namespace", "prefix"):
+        # etcd's text would tell operators and their tools that the whole cluster is full.
+        return StatusError(Code.RESOURCE_EXHAUSTED, error.message)
+    if error.message.startswith(auth.PERMISSION_DENIED):
+        return etcd_error(auth.PERMISSION_DENIED)  # Without the name of the permission.
     code_of_text = _CODE_OF_TEXT.get(error.message)
     if code_of_text is not None:
         return StatusError(code_of_text, error.message)

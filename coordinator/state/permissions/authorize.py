@@ -5,9 +5,10 @@ Call these functions only while authentication is enabled.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
+from coordinator.state.permissions.refusals import refusal_of
 from coordinator.state.permissions.rights import restriction_of, rights_of
 from coordinator.state.permissions.rules import Requester
 from coordinator_sdk.errors import PermissionDenied
@@ -19,6 +20,9 @@ if TYPE_CHECKING:
     from coordinator.state.keyspace.keyspace import Keyspace
     from coordinator.state.permissions.rules import Rule
     from coordinator.state.permissions.store import AuthStore
+
+_NAMING_FORMAT: Final = 6
+"""The refusal of a command is stored for retries, so its text changes only with a format."""
 
 
 class State(Protocol):
@@ -72,10 +76,13 @@ def authorize_command(state: State, command: Command) -> None:
     """
     if command.cause or (type(command.body) in INTERNAL_COMMANDS and not command.origin):
         return  # Proposed by a member itself.
-    authorize(state, command, command.body, state.clock_ms)
+    is_named = state.format >= _NAMING_FORMAT
+    authorize(state, command, command.body, state.clock_ms, names_permission=is_named)
 
 
-def authorize(state: State, sender: Sender, request: Any, clock_ms: int) -> Requester | None:
+def authorize(
+    state: State, sender: Sender, request: Any, clock_ms: int, *, names_permission: bool = True
+) -> Requester | None:
     """Reject a command or query that its sender may not send, by the current state.
 
     Returns:
@@ -94,5 +101,7 @@ def authorize(state: State, sender: Sender, request: Any, clock_ms: int) -> Requ
     scope = restriction_of(sender.scope)
     requester = Requester(sender.actor, scope, rights, state.auth, state.keyspace, state.format)
     if not rule.allows(requester, request):
-        raise PermissionDenied(PERMISSION_DENIED)  # Reveals nothing about what exists.
+        if names_permission:
+            raise refusal_of(rule, requester, request)
+        raise PermissionDenied(PERMISSION_DENIED)
     return requester

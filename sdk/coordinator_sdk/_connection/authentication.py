@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 import random
 import sys
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 from .._version import __version__
 from ..errors import CoordinatorError, Unauthenticated
+from ..protocol.auth import Login
 from ..protocol.codec import MSGPACK
 from .calls import BEAT, PendingCall, note_failure
 from .clock import now
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from ..protocol.cluster import HelloResult
+    from .connect_timeouts import ConnectTimeouts
     from .conversation import Conversation
     from .endpoints import RetryPolicy
     from .identity import Proof, Prover
@@ -58,7 +61,9 @@ class Authentication:
         conversation.reauth.is_wanted = prover.is_wanted
         conversation.reauth.advised = prover.advised
 
-    async def introduce(self, socket: WebSocket, proof: Proof | None) -> HelloResult:
+    async def introduce(
+        self, socket: WebSocket, proof: Proof | None, timeouts: ConnectTimeouts
+    ) -> HelloResult:
         """Send the proof and the greeting on a new connection; return the greeting's answer.
 
         Raises:
@@ -74,7 +79,9 @@ class Authentication:
             floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
             socket.send(MSGPACK.encode_requests(floor, batch))
             try:
-                if proof is None or await self._await_proof(proof, answer, sent_at):
+                with timeouts.login() if isinstance(proof, Login) else nullcontext():
+                    is_done = proof is None or await self._await_proof(proof, answer, sent_at)
+                if is_done:
                     return await greeting
             finally:
                 answer.cancel()

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
-from ..errors import CoordinatorError, NotApplied
+from ..errors import CoordinatorError, NotApplied, PermissionDenied
 
 if TYPE_CHECKING:
     import asyncio
@@ -195,7 +195,8 @@ class RenewalSink(Sink):
         self._renewals.answered(self._leases, result.ttls_ms, self.call.sent_at)
 
     def set_exception(self, exception: BaseException, /) -> None:
-        self._renewals.failed(self._leases, self._now())
+        refusal = exception.message if isinstance(exception, PermissionDenied) else ""
+        self._renewals.failed(self._leases, self._now(), refusal)
 
 
 def note_failure(future: asyncio.Future[Any]) -> None:

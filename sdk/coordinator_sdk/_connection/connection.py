@@ -10,7 +10,7 @@ import asyncio
 import random
 from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
 
-from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthenticated
+from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthenticated, Unavailable
 from ..protocol.cluster import ClusterMembers, HelloResult, Ping
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from ..protocol.kv import LeaseKeepAlive
@@ -25,6 +25,7 @@ from .calls import (
     decode_nothing,
 )
 from .clock import now
+from .connect_timeouts import ConnectTimeouts
 from .conversation import Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
 from .events import Journal, Outage
@@ -90,6 +91,7 @@ class ClusterConnection(LoopBound):
         self._rotation = Rotation(endpoints)
         self.policy = policy
         self._connect_timeout = connect_timeout or CONNECT_SECONDS
+        self._timeouts = ConnectTimeouts()
         self.waits_for_cluster: bool = connect_timeout > 0
         self.trust = trust
         self.prover = prover
@@ -398,11 +400,14 @@ class ClusterConnection(LoopBound):
             return
         self._outage.is_awaited = True
         try:
-            async with asyncio.timeout(self._connect_timeout):
+            async with self._timeouts.after(self._connect_timeout):
                 await asyncio.shield(ready)
         except TimeoutError:
             urls = [endpoint.url for endpoint in self._rotation.given]
-            raise connect_error(urls, self._outage.last_errors) from self.conversation.last_error
+            last_errors = dict(self._outage.last_errors)
+            if self._timeouts.is_logging_in:
+                last_errors[self.endpoint.url] = Unavailable("it is still verifying the password")
+            raise connect_error(urls, last_errors) from self.conversation.last_error
         finally:
             self._outage.is_awaited = False
 
@@ -526,10 +531,10 @@ class ClusterConnection(LoopBound):
 
         socket = WebSocket(endpoint, self._on_message, on_lost, self.wake)
         try:
-            async with asyncio.timeout(limit):
+            async with self._timeouts.after(limit):
                 await socket.dial(context, name)
                 self._socket, self._heard_at = socket, now()
-                result = await self._authentication.introduce(socket, proof)
+                result = await self._authentication.introduce(socket, proof, self._timeouts)
         except BaseException as error:
             socket.abort(ConnectionLost("the connection was not established"))
             if isinstance(error, TimeoutError):

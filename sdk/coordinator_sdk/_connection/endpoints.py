@@ -10,6 +10,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+from .._base.urls import mask_url
 from .calls import Sink
 
 if TYPE_CHECKING:
@@ -61,15 +62,16 @@ def parse_endpoint(url: str) -> Endpoint:
     text = url.strip()
     if "://" not in text:
         text = "http://" + text
-    parts = urlsplit(text)
-    if parts.username is not None or parts.password is not None:
+    if "@" in text:  # Before parsing, whose errors may quote a part of a password.
         raise ValueError("an endpoint must not contain credentials: pass auth= to the client")
+    parts = urlsplit(text)
     try:
         secure, host, port = _SECURE[parts.scheme], parts.hostname, parts.port
     except (KeyError, ValueError):
         host = None
     if not host or parts.path not in ("", "/") or parts.query or parts.fragment:
-        raise ValueError(f"not an endpoint: {url!r}; a valid one looks like {DEFAULT_ENDPOINT}")
+        shown = mask_url(url)
+        raise ValueError(f"not an endpoint: {shown!r}; a valid one looks like {DEFAULT_ENDPOINT}")
     scheme = "https" if secure else "http"
     endpoint = Endpoint("", host, port or DEFAULT_PORT, secure)
     return Endpoint(f"{scheme}://{endpoint.authority}", endpoint.host, endpoint.port, secure)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, Protocol, runtime_checkable
 
-from ..errors import InvalidRequest
+from ..errors import InvalidRequest, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -219,6 +219,8 @@ class Outage:
         self._report_loss()
         self._report_refusals()
         is_long = at - self._since >= UNREACHABLE_SECONDS
+        if isinstance(error, Unauthenticated | PermissionDenied):
+            return  # The member can be reached.
         if is_long and not self._is_unreachable and self.last_errors.keys() >= set(urls):
             self._is_unreachable = self._report_connect = True
             answers = [f"{url}: {_text_of(self.last_errors[url])}" for url in urls]

@@ -37,9 +37,10 @@ class Renewal:
         deadline: When it stops being trusted.
         state: ``connected``, ``suspended`` (no connection, still trusted) or ``lost``.
         reason: Why it was lost.
+        refusal: The error of the last renewal, if it lacked a permission.
     """
 
-    __slots__ = ("deadline", "lease", "next_at", "on_change", "reason", "state", "ttl")
+    __slots__ = ("deadline", "lease", "next_at", "on_change", "reason", "refusal", "state", "ttl")
 
     def __init__(
         self, lease: int, ttl: float, sent_at: float, on_change: Callable[[Renewal], None]
@@ -50,6 +51,7 @@ class Renewal:
         self.next_at: float = sent_at + ttl / 3
         self.state: str = CONNECTED
         self.reason: str = ""
+        self.refusal: str = ""
         self.on_change: Callable[[Renewal], None] = on_change
 
     def lose(self, reason: str) -> None:
@@ -61,7 +63,8 @@ class Renewal:
     def trusted(self, now: float) -> bool:
         """Whether the lease is certainly alive; marks it as lost if its deadline has passed."""
         if self.state != LOST and now >= self.deadline:
-            self.lose(f"no renewal was acknowledged within the TTL of {self.ttl:g} s")
+            silence = f"no renewal was acknowledged within the TTL of {self.ttl:g} s"
+            self.lose(f"its renewal was refused: {self.refusal}" if self.refusal else silence)
         return self.state != LOST
 
     def _set_state(self, state: str) -> None:
@@ -139,16 +142,20 @@ class LeaseRenewals:
             if ttl_ms <= 0:
                 self._drop(renewal, "it has expired or was ended")
                 continue
-            renewal.ttl = ttl_ms / 1000
+            renewal.ttl, renewal.refusal = ttl_ms / 1000, ""
             deadline = sent_at + renewal.ttl - margin(renewal.ttl)
             renewal.deadline = max(renewal.deadline, deadline)
 
-    def failed(self, leases: Iterable[int], now: float) -> None:
-        """Schedule an early retry of a batch that was refused or lost."""
-        self.is_failing = True
+    def failed(self, leases: Iterable[int], now: float, refusal: str = "") -> None:
+        """Schedule an early retry of a batch that was refused or lost.
+
+        ``refusal`` names a missing permission, if that was the cause; no other member would help.
+        """
+        self.is_failing = not refusal
         for lease in leases:
             renewal = self._by_lease.get(lease)
             if renewal is not None:
+                renewal.refusal = refusal
                 renewal.next_at = now + min(renewal.ttl / 10, RETRY_SECONDS_MAX)
 
     def suspend(self) -> None:

@@ -19,7 +19,7 @@ import grpc.aio
 
 from .._base.arguments import to_str_list
 from .._connection.clock import now
-from ..errors import ClientClosed, CoordinatorError, NoInstance
+from ..errors import ClientClosed, CoordinatorError, NoInstance, PermissionDenied
 from ..picker import host_of
 from .registration import check_service
 
@@ -217,7 +217,7 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
         except ClientClosed:
             raise
         except CoordinatorError as error:
-            raise _not_reached(error.message) from error
+            raise _not_reached(error.message, _lookup_code(error)) from error
 
     async def _connect_next(self, route: _Route) -> tuple[Pick, grpc.aio.Channel]:
         """Choose an instance, and wait until there is a connection to it.
@@ -316,6 +316,12 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
 
     async def __aexit__(self, *exc: object) -> None:
         await self.close()
+
+
+def _lookup_code(error: CoordinatorError) -> grpc.StatusCode:
+    """Return the status of a call whose service could not be looked up."""
+    is_denied = isinstance(error, PermissionDenied)
+    return grpc.StatusCode.PERMISSION_DENIED if is_denied else grpc.StatusCode.UNAVAILABLE
 
 
 def _not_reached(
@@ -482,7 +488,7 @@ class SyncServiceChannel(_BaseChannel["sync.Cache"], grpc.Channel):
         except ClientClosed:
             raise
         except CoordinatorError as error:
-            raise NotReached(error.message) from error
+            raise NotReached(error.message, _lookup_code(error)) from error
 
     def _connect_next(self, route: _Route, deadline: float) -> tuple[Pick, grpc.Channel]:
         """Choose an instance, and wait until there is a connection to it.

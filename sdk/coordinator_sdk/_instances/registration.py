@@ -156,6 +156,7 @@ class Registration(WarnsIfUnused):
         self._sent: StatusReport | None = None
         """The report that the cluster has; None if that is unknown."""
         self._sent_revision = 0
+        self._last_denial = ("", "")
         self._resend_task: asyncio.Task[None] | None = None
         self._imposed: tuple[str, str] | None = None
         """A drain that an operator set before format 6, and its reason. The cluster stores it as
@@ -343,8 +344,15 @@ class Registration(WarnsIfUnused):
                 if self._sent != self._own_report():
                     await self._send_report()
         except CoordinatorError as error:
+            self._warn_if_denied("can't report its status", error)
             return isinstance(error, ClientClosed)
         return True
+
+    def _warn_if_denied(self, consequence: str, error: CoordinatorError) -> None:
+        """Log a missing permission once, however often the request is retried."""
+        if isinstance(error, PermissionDenied) and self._last_denial != (consequence, str(error)):
+            self._last_denial = consequence, str(error)
+            _log.warning("%s %s: %s", self._label, consequence, error)
 
     def _resend_soon(self) -> None:
         if self._resend_task is None or self._resend_task.done():
@@ -465,7 +473,8 @@ class Registration(WarnsIfUnused):
             except NotHeld as error:
                 if self.state == LOST:
                     self._set_gone(REPLACED, str(error))
-            except CoordinatorError:
+            except CoordinatorError as error:
+                self._warn_if_denied("can't register again", error)
                 attempt += 1
                 await asyncio.sleep(self._link.policy.pause(attempt, random.random))
             else:

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from .._base.arguments import Duration, check_ttl, to_str_dict, to_str_list
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
-from ..errors import CoordinatorError, InvalidRequest
+from ..errors import CoordinatorError, InvalidRequest, PermissionDenied
 from ..protocol.services import (
     CRITICAL,
     DRAINING,
@@ -290,7 +290,7 @@ class ServedPort:
             return
         try:
             await registration._describe(fields)
-        except InvalidRequest as error:
+        except (InvalidRequest, PermissionDenied) as error:
             _log.error("%s keeps its former description: %s", self, error)
         except CoordinatorError:
             return  # The next round tries again.

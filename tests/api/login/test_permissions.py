@@ -88,7 +88,10 @@ async def test_every_operation_requires_authorization(member: Running, kind: typ
         return  # For every user; an empty transaction touches nothing.
     with pytest.raises(PermissionDenied) as refused:
         await ask(member, "nothing", body_of(kind))
-    assert (refused.value.message, refused.value.details) == (auth.PERMISSION_DENIED, {})
+    assert refused.value.message.startswith(f"{auth.PERMISSION_DENIED}: needs ")
+    for permission in refused.value.details["missing"]:
+        assert permission["action"] in (*auth.ACTIONS, "read", "write")
+        assert permission["action"] in refused.value.message
 
 
 async def test_anonymous_callers_may_use_the_open_operations(member: Running) -> None:

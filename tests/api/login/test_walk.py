@@ -7,6 +7,7 @@ The table `OPEN` lists what is served without a credential; everything else retu
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -37,6 +38,8 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 FOR_EVERY_USER = {("GET", "/v1/auth/status"), ("POST", "/v1/kv/txn"), ("POST", "/v1/auth/renew")}
 """Routes that any user may use; an empty transaction touches nothing, a cookie is one's own."""
+
+NAMED = re.compile(f"{PERMISSION_DENIED}: needs .")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -77,12 +80,14 @@ async def test_only_the_listed_routes_are_open(house: Guarded, walk: Walk) -> No
 
 
 async def test_a_role_without_rights_is_denied_everywhere(house: Guarded, walk: Walk) -> None:
-    """A user whose roles allow nothing is denied by every route, with the same message."""
+    """A user whose roles allow nothing is denied by every route, and told what it needs."""
     token = await house.token("nothing")
     wrong = []
     for route in guarded_routes(walk):
         status, message = await asked(house, route, token)
-        if (status, message) != (403, PERMISSION_DENIED) and route[:2] not in FOR_EVERY_USER:
+        if (status, NAMED.match(message) is not None) != (403, True) and route[
+            :2
+        ] not in FOR_EVERY_USER:
             wrong.append((*route, status, message))
     assert wrong == []
 
@@ -163,7 +168,8 @@ async def test_a_role_without_rights_is_denied_every_operation(house: Guarded) -
             if tag in ("auth.status", "kv.txn"):
                 continue
             assert isinstance(refused, Failure), tag
-            assert (refused.code, refused.message) == ("permission_denied", PERMISSION_DENIED), tag
+            assert refused.code == "permission_denied", tag
+            assert NAMED.match(refused.message), (tag, refused.message)
 
 
 async def test_an_expired_token_is_denied_every_operation(house: Guarded) -> None:

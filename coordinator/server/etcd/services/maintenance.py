@@ -8,7 +8,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.login.authorization import require_root
+from coordinator.api.login.authorization import authorize_backup
 from coordinator.net.grpc.classes import encoded
 from coordinator.operations.alarms import hash_at, raised_alarms, set_alarm
 from coordinator.operations.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
@@ -140,7 +140,7 @@ class MaintenanceService(EtcdService):
         call.reply(self.headers.now() + encoded(answer))
 
     def _snapshot(self, call: Call, m: Message) -> None:
-        require_root(self.node, call.caller)
+        authorize_backup(self.node, call.caller)
         call.spawn(0, self._send_backup(call))
 
     async def _send_backup(self, call: Call) -> None:

@@ -4,8 +4,10 @@
   import { session } from "../state/session.svelte";
   import { span } from "../lib/format";
   import { ticking } from "../state/ticking.svelte";
+  import ChangePassword from "./ChangePassword.svelte";
 
   let { isOpen, close }: { isOpen: boolean; close: () => void } = $props();
+  let isChangingPassword = $state(false);
 </script>
 
 <svelte:window onkeydown={(event) => isOpen && event.key === "Escape" && close()} />
@@ -38,12 +40,14 @@
         {session.roles.join(", ") || "no role"}
         {#if session.expiresMs}· for {span(session.expiresMs - ticking.now)}{/if}
       </span>
+      <button type="button" class="small" onclick={() => (isChangingPassword = true)}>My password</button>
       <button type="button" class="small" onclick={() => session.logout()}>Log out</button>
     {:else if session.isKnown && !session.isOn}
       <span class="small dim">Authentication is off: whoever reaches this page may do anything.</span>
     {/if}
   </div>
 </nav>
+{#if isChangingPassword}<ChangePassword close={() => (isChangingPassword = false)} />{/if}
 
 <style>
   nav {

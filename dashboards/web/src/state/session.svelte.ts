@@ -98,6 +98,13 @@ class Session {
     }
   }
 
+  /** Change the user's own password. That ends this login, so log in again with the new one. */
+  async changePassword(current: string, password: string): Promise<void> {
+    const user = this.user;
+    await cluster.client.call("users.change_password", { user, password, current_password: current });
+    await this.login(user, password);
+  }
+
   async logout(): Promise<void> {
     await logOut();
     location.reload();

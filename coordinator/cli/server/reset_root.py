@@ -1,0 +1,102 @@
+"""The command ``coordinator reset-root-password``: the way back from a lost root password."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import pwd
+import secrets
+import time
+from pathlib import Path
+from typing import Final
+
+from coordinator.cli import terminal
+from coordinator.cli.errors import CommandError
+from coordinator.cli.values import seconds
+from coordinator_sdk.errors import InvalidRequest
+
+POLL_SECONDS: Final = 0.05
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of the command."""
+    parser.add_argument(
+        "--data-dir",
+        default=os.environ.get("COORDINATOR_DATA_DIR") or "default.coordinator",
+        metavar="DIR",
+        help="the data directory of a running member",
+    )
+    parser.add_argument(
+        "--interactive",
+        action=argparse.BooleanOptionalAction,
+        default=True,
+        help="prompt for the password twice; otherwise read one line of standard input",
+    )
+    parser.add_argument(
+        "--timeout", type=seconds, default=30.0, help="how long to wait for the member"
+    )
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the command.
+
+    Returns:
+        The exit status.
+    """
+    from coordinator.api.login.credentials import passwords
+    from coordinator.cli.access.user import new_password
+
+    folder = Path(arguments.data_dir)
+    try:
+        if "state.db" not in os.listdir(folder):
+            raise CommandError(f"--data-dir {folder}: is not the data directory of a member")
+        password = new_password("root", arguments.interactive)
+        passwords.check_password(password)
+        salt = secrets.token_bytes(passwords.SALT_BYTES)
+        reset(folder, passwords.hash_password(password, salt), arguments.timeout)
+    except (CommandError, InvalidRequest, OSError) as error:
+        terminal.print_error(f"coordinator reset-root-password: {error}")
+        return 1
+    terminal.print_line("root has the new password on all members; its earlier tokens are invalid")
+    return 0
+
+
+def reset(folder: Path, password_hash: str, timeout: float) -> None:
+    """Have the member that runs in a data directory change root's password, and wait for it.
+
+    Raises:
+        CommandError: The member refused, or did not answer in time.
+        OSError: The directory cannot be written.
+    """
+    from coordinator.storage import root_reset_files as files
+
+    expires_ms = round((time.time() + timeout) * 1000)
+    request = files.ResetRequest(secrets.token_hex(16), password_hash, expires_ms, _own_name())
+    deadline = time.monotonic() + timeout
+    files.write_request(folder, request)
+    try:
+        while (result := files.take_result(folder, request.id)) is None:
+            if time.monotonic() >= deadline:
+                break
+            time.sleep(POLL_SECONDS)
+    finally:
+        is_withdrawn = files.withdraw_request(folder)
+    if result is None and is_withdrawn:
+        raise CommandError(
+            f"no member took the request within {timeout:g} s, so the password is unchanged: "
+            f"start the member of {folder}, with release 0.6.0 or later"
+        )
+    if result is None:
+        raise CommandError(
+            f"the member did not answer within {timeout:g} s, so the password may have changed: "
+            "check that the cluster has a leader, and repeat the command"
+        )
+    if result.error:
+        raise CommandError(result.error)
+
+
+def _own_name() -> str:
+    try:
+        return pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        return f"uid {os.getuid()}"

@@ -1,0 +1,26 @@
+<!-- Lets the logged-in user change their own password. -->
+<script lang="ts">
+  import { session } from "../state/session.svelte";
+  import Confirm from "../ui/Confirm.svelte";
+  import Field from "../ui/Field.svelte";
+
+  let { close }: { close: () => void } = $props();
+
+  let current = $state("");
+  let password = $state("");
+  let repeated = $state("");
+</script>
+
+<Confirm
+  title="Change your password"
+  verb="Change the password"
+  isDanger={false}
+  isReady={Boolean(current && password) && password === repeated}
+  act={() => session.changePassword(current, password)}
+  {close}
+>
+  <p>This ends your other logins. Your API keys stay valid.</p>
+  <Field type="password" autocomplete="current-password" bind:value={current}>Current password</Field>
+  <Field type="password" autocomplete="new-password" bind:value={password}>New password</Field>
+  <Field type="password" autocomplete="new-password" bind:value={repeated}>Repeat it</Field>
+</Confirm>
