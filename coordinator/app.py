@@ -28,6 +28,7 @@ from coordinator.api.registry import Operation
 from coordinator.api.totals.follower import TallyFollower
 from coordinator.api.totals.metrics import register as register_totals
 from coordinator.api.totals.sessions import SessionTally
+from coordinator.api.totals.usage import register as register_usage
 from coordinator.metrics import Metrics
 from coordinator.operations import (
     alarms,
@@ -42,6 +43,8 @@ from coordinator.operations import (
     login,
     maintenance,
     monitoring,
+    namespaces,
+    quotas,
     search,
     sessions,
     slow_requests,
@@ -104,6 +107,8 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
             **grant_history.operations(),
             **search.operations(domains),
             **waits.operations(),
+            **namespaces.operations(node),
+            **quotas.operations(),
             **slow_requests.operations(lambda: dispatcher.times),
             **monitoring.operations(monitor),
         },
@@ -123,6 +128,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     etcd.register(metrics)
     tallies = [SessionTally(), *(make() for domain in domains for make in domain.tallies)]
     register_totals(metrics, node, tallies)
+    register_usage(metrics, node)
     app = _Application(
         title="Coordinator",
         version=__version__,

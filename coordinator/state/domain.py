@@ -206,6 +206,7 @@ class DomainCommand:
         is_session_bound: Whether what it adds ends with the session that it names. It is then
             bounded by the share of that session's user. A command that is neither this nor
             consuming may use the reserve above the quota; see `coordinator.state.growth`.
+        frees_space: Whether it starts a deletion, so that no bound on growth may refuse it.
     """
 
     apply: Callable[[DomainTxn, Any], Any]
@@ -214,6 +215,7 @@ class DomainCommand:
     since: int = OLDEST
     plain: Callable[[PlainView], PlainWriter] | None = None
     is_session_bound: bool = False
+    frees_space: bool = False
 
 
 @dataclass(frozen=True)

@@ -35,6 +35,8 @@ from . import latches as _latches
 from . import leases as _leases
 from . import limits as _limits
 from . import locks as _locks
+from . import namespaces as _namespaces
+from . import quotas as _quotas
 from . import schedules as _schedules
 from . import semaphores as _semaphores
 from . import services as _services
@@ -730,6 +732,16 @@ class RateLimits(SyncWrapper[_limits.RateLimits], covers=_limits.RateLimits):
     rate = creating(_limits.RateLimits.rate, Budget)
 
 
+@documented_like(_namespaces.Namespaces)
+class Namespaces(SyncWrapper[_namespaces.Namespaces], covers=_namespaces.Namespaces):
+    """See `coordinator_sdk.namespaces.Namespaces`."""
+
+
+@documented_like(_quotas.Quotas)
+class Quotas(SyncWrapper[_quotas.Quotas], covers=_quotas.Quotas):
+    """See `coordinator_sdk.quotas.Quotas`."""
+
+
 @documented_like(_cluster.Cluster)
 class Cluster(SyncWrapper[_cluster.Cluster], covers=_cluster.Cluster):
     """See `coordinator_sdk.cluster.Cluster`."""
@@ -779,6 +791,8 @@ class Client(SyncWrapper[_client.Client]):
         self.jobs = Jobs(portal, inner.jobs, lambda: portal.client.jobs)
         self.groups = Groups(portal, inner.groups, lambda: portal.client.groups)
         self.latches = Latches(portal, inner.latches, lambda: portal.client.latches)
+        self.namespaces = Namespaces(portal, inner.namespaces, lambda: portal.client.namespaces)
+        self.quotas = Quotas(portal, inner.quotas, lambda: portal.client.quotas)
         self.cluster = Cluster(portal, inner.cluster, lambda: portal.client.cluster)
         self.auth = Auth(portal, inner.auth, lambda: portal.client.auth)
 

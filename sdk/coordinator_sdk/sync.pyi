@@ -34,6 +34,7 @@ from .protocol.auth import (
     AuthStatusResult,
     Identity,
     RoleInfo,
+    RoleRule,
     UserInfo,
 )
 from .protocol.cluster import ClusterStatusResult, LeaderMoveResult, MemberChangeResult, MemberInfo
@@ -68,7 +69,9 @@ from .protocol.limits import LimitInfo, LimitResult
 from .protocol.locks import LockInfo, LockReleaseResult
 from .protocol.maintenance import Alarm, HashKeysResult, RevisionAtResult
 from .protocol.monitoring import ClusterEventsResult, ClusterFinding
+from .protocol.namespaces import NamespaceAddResult, NamespaceInfo
 from .protocol.publishing import PlannedMessage, TopicPublishManyResult
+from .protocol.quotas import Usage, UsageListResult
 from .protocol.schedules import ScheduleInfo, ScheduleResult
 from .protocol.search import SearchResult
 from .protocol.semaphores import SemaphoreInfo, SemaphoreResult
@@ -3753,6 +3756,110 @@ class RateLimits:
             InvalidRequest: The rate is invalid.
         """
 
+class Namespaces:
+    """The namespaces of the cluster; `Client.namespaces`."""
+    def add(
+        self,
+        name: str,
+        *,
+        prefix: str = "",
+        max_bytes: int | None = None,
+        max_objects: int | None = None,
+    ) -> NamespaceAddResult:
+        """Set a namespace up for a team: create its roles, key prefix and quota, in one step.
+
+        Calling it again changes only what is given, and creates the roles that are missing.
+
+        Args:
+            name: The namespace.
+            prefix: The prefix of its keys; by default its name and a slash.
+            max_bytes: Its quota in bytes; 0 for no limit.
+            max_objects: Its quota in objects; 0 for no limit.
+
+        Raises:
+            AlreadyExists: One of its role names is taken by a role that was not created for it.
+            Conflict: The prefix overlaps another namespace's, or the former one still has keys.
+            NotFound: The namespace is being removed.
+        """
+    def get(self, name: str = "") -> NamespaceInfo:
+        """Read a namespace with its usage and quota; by default the client's.
+
+        Raises:
+            NotFound: It has no records, quota or roles, or the caller may not see it.
+        """
+    def list(self, prefix: str = "") -> builtins.list[NamespaceInfo]:
+        """List the namespaces that the caller may see, with their usage and quota, by name."""
+    def remove(self, name: str, *, wait: bool = True) -> bool:
+        """Remove a namespace with all its records, its keys, its quota and its roles.
+
+        Once the cluster has accepted the request, it completes the removal even if the caller ends.
+
+        Args:
+            name: The namespace.
+            wait: Whether to return only when everything is gone.
+
+        Returns:
+            Whether there was anything to remove.
+
+        Raises:
+            Conflict: Keys under its prefix belong to another namespace.
+        """
+
+class Quotas:
+    """Quotas and usage; `Client.quotas`."""
+    def list(self, *, namespace: str = "") -> UsageListResult:
+        """List the usage of the namespaces and key prefixes that the caller may see.
+
+        Args:
+            namespace: Only this namespace and its prefixes; by default all.
+        """
+    def remove(self, *, namespace: str = "", prefix: str = "") -> bool:
+        """Remove a quota; nothing stored is deleted.
+
+        Args:
+            namespace: The namespace; the client's if there is no ``prefix`` either.
+            prefix: The key prefix, which then belongs to no namespace any more.
+
+        Returns:
+            Whether there was a quota.
+
+        Raises:
+            InvalidRequest: Both a namespace and a prefix are given.
+        """
+    def set(
+        self,
+        *,
+        namespace: str = "",
+        prefix: str = "",
+        max_bytes: int | None = None,
+        max_objects: int | None = None,
+    ) -> bool:
+        """Set the quota of a namespace or of a key prefix; what is omitted stays unchanged.
+
+        Args:
+            namespace: The namespace; the client's if there is no ``prefix`` either. Together with
+                ``prefix``, the namespace against whose quota those keys count as well.
+            prefix: The key prefix.
+            max_bytes: The limit in bytes; 0 for none.
+            max_objects: The limit on the number of objects; 0 for none.
+
+        Returns:
+            Whether anything changed.
+
+        Raises:
+            Exhausted: There are too many quotas.
+            UpgradeNeeded: A member is too old for quotas.
+        """
+    def usage(self, namespace: str = "") -> Usage:
+        """Read what a namespace stores, and its quota.
+
+        Args:
+            namespace: The namespace; by default the client's.
+
+        Raises:
+            PermissionDenied: The caller has neither ``quota:read`` there nor ``cluster:read``.
+        """
+
 class Cluster:
     """The cluster; `Client.cluster`."""
     def add_member(
@@ -3789,7 +3896,7 @@ class Cluster:
         *,
         domain: str = "",
         name: str = "",
-        namespace: str = "default",
+        namespace: str | None = None,
         limit: int = 0,
         before: int = 0,
     ) -> BlameResult:
@@ -3800,7 +3907,7 @@ class Cluster:
             domain: ``locks``, ``services``, ``topics``, ``elections``, ``discovery``, or ``auth``
                 for users, roles and API keys.
             name: The name within that domain; for ``auth``, of a user, a role or an API key.
-            namespace: Its namespace.
+            namespace: Its namespace; the client's by default.
             limit: Maximum number of changes; 0 for as many as fit in one answer.
             before: Only changes below this revision; 0 for all.
 
@@ -3853,7 +3960,13 @@ class Cluster:
             The findings, worst first; empty if the connected member knows of no problem.
         """
     def grants(
-        self, domain: str, name: str, *, namespace: str = "default", limit: int = 0, before: int = 0
+        self,
+        domain: str,
+        name: str,
+        *,
+        namespace: str | None = None,
+        limit: int = 0,
+        before: int = 0,
     ) -> GrantHistoryResult:
         """Find out who held a lock or another grant, for how long, and how each grant ended.
 
@@ -3861,7 +3974,7 @@ class Cluster:
             domain: ``locks``, ``semaphores``, ``elections``, ``groups``, ``jobs`` or
                 ``schedules``.
             name: The name in that domain.
-            namespace: Its namespace.
+            namespace: Its namespace; the client's by default.
             limit: Maximum number of grants; 0 for as many as fit in one answer.
             before: Only grants with a fencing token below this one; 0 for all.
 
@@ -3951,12 +4064,12 @@ class Cluster:
             The revision (0 if the history does not reach back that far), its time, and the
             connected member's current time.
         """
-    def search(self, text: str, *, namespace: str = "default", limit: int = 20) -> SearchResult:
+    def search(self, text: str, *, namespace: str | None = None, limit: int = 20) -> SearchResult:
         """Search the names of services, locks, topics, sessions, keys and everything else.
 
         Args:
             text: A part of the name; case-insensitive.
-            namespace: The namespace to search for services, locks and the like.
+            namespace: Where to search for services, locks and the like; the client's by default.
             limit: Maximum number of names.
 
         Returns:
@@ -4007,11 +4120,11 @@ class Cluster:
             NotFound: There is no such member.
             AlreadyExists: Another member has one of the URLs.
         """
-    def waits(self, *, namespace: str = "default", limit: int = 50) -> WaitListResult:
+    def waits(self, *, namespace: str | None = None, limit: int = 50) -> WaitListResult:
         """Report who waits for whom, across all locks and semaphores.
 
         Args:
-            namespace: The namespace to report on.
+            namespace: The namespace to report on; the client's by default.
             limit: Maximum number of locks and semaphores.
 
         Returns:
@@ -4025,13 +4138,29 @@ class Auth:
     """Users, roles, permissions and API keys; `Client.auth`.
 
     Once authentication is on, these calls need the permission ``auth:admin``, except that users may
-    read their own records, and create and revoke their own API keys.
+    read their own records, change their own password, and create and revoke their own API keys.
     """
     def add_role(self, role: str) -> int:
         """Add a role without any permissions.
 
         Raises:
             AlreadyExists: The role already exists.
+        """
+    def add_role_rule(self, role: str, issuer: str, pattern: str) -> int:
+        """Give a role to the users of an external issuer whose names match a pattern.
+
+        These users need not be added. Nothing changes if the rule exists.
+
+        Args:
+            role: The role; never ``root``.
+            issuer: The issuer's name in the members' issuers file, or ``default`` for the issuer of
+                ``--oidc-issuer``.
+            pattern: A name in the issuer's tokens, such as ``system:serviceaccount:shop:*``; a
+                trailing ``*`` matches any suffix.
+
+        Raises:
+            NotFound: There is no such role.
+            InvalidRequest: The role is ``root``, or the issuer or the pattern is invalid.
         """
     def add_user(
         self,
@@ -4089,12 +4218,21 @@ class Auth:
             NotFound: There is no such role.
             InvalidRequest: The access or the keys are invalid.
         """
-    def change_password(self, user: str, password: str) -> int:
+    def change_password(self, user: str, password: str, *, current_password: str = "") -> int:
         """Change a password. The user's tokens become invalid; its API keys stay valid.
+
+        A client that has logged in with this user's `Password` uses the new one from then on.
+
+        Args:
+            user: The user.
+            password: Its new password.
+            current_password: Lets a user change its own password without ``auth:admin``. It
+                defaults to the client's `Password`, if that is this user's.
 
         Raises:
             NotFound: There is no such user.
             InvalidRequest: The password is invalid.
+            PermissionDenied: The current password is missing or wrong.
         """
     def create_key(
         self, user: str, *, role: str = "", ttl: Duration | None = None, label: str = ""
@@ -4119,6 +4257,12 @@ class Auth:
 
         Raises:
             NotFound: There is no such role.
+        """
+    def delete_role_rule(self, role: str, issuer: str, pattern: str) -> int:
+        """Delete exactly this rule. Open streams that are no longer permitted end within seconds.
+
+        Raises:
+            NotFound: There is no such rule.
         """
     def delete_user(self, user: str) -> int:
         """Delete a user and its API keys. What it has open, such as streams, ends within seconds.
@@ -4200,6 +4344,8 @@ class Auth:
         Raises:
             NotFound: There is no such role.
         """
+    def role_rules(self) -> list[RoleRule]:
+        """List the role rules, sorted."""
     def roles(self) -> list[str]:
         """List the names of the roles, sorted."""
     def set_certificate_names(self, user: str, names: Sequence[str]) -> int:
@@ -4274,6 +4420,10 @@ class Client:
     """Members with ranks, which wait for each other at barriers; latches."""
     latches: Latches
     """Inspect latches and their arrivals."""
+    namespaces: Namespaces
+    """Add a namespace for a team, list the namespaces, and remove one."""
+    quotas: Quotas
+    """Limit what namespaces and key prefixes store, and read their usage."""
     cluster: Cluster
     """Members and their state."""
     auth: Auth

@@ -22,6 +22,8 @@ def body_of(kind: type[Any]) -> Any:
         "discovery.get": {"token": "0" * 32},
         "discovery.register": {"token": "0" * 32, "peer_urls": ["http://h:1"]},
         "schedules.set": {"every": "1s"},
+        "quotas.set": {"namespace": "x"},
+        "quotas.remove": {"namespace": "x"},
         "topics.publish_many": {"messages": [MessageDraft("x", b"x")]},
         "members.add": {"peer_urls": ["http://h:1"]},
         "members.update": {"peer_urls": ["http://h:1"]},

@@ -34,6 +34,7 @@ from coordinator_sdk.protocol.sessions import SessionOpen
 from tests.replica.raw import raw_of
 from tests.storage.memory import MemoryFiles, open_memory_log
 from tests.storage.memory_state import MemoryDatabase, MemoryStateStore
+from tests.support.usage import counters
 
 MEMBER = 7
 TICK_MS = 100
@@ -281,6 +282,7 @@ def state_of(machine: Machine) -> dict[str, Any]:
         "configuration": machine.conf_state,
         "alarms": list(machine.alarms),
         "quota": machine.quota_bytes,
+        "usage": counters(machine),
         "auth": (
             machine.auth.meta(),
             sorted(machine.auth.users.items()),

@@ -369,10 +369,10 @@ class _FieldLayout:
             return Argument(name, Argument.KEYWORD_ONLY, annotation=annotation)
         annotation = Annotated[kind, Query(description=description)]
         default: Any = Argument.empty
-        if name == "namespace":
-            default = DEFAULT_NAMESPACE
-        elif parameter.default is not None:
+        if parameter.default is not None:
             default = parameter.default()
+        elif name == "namespace":
+            default = DEFAULT_NAMESPACE
         return Argument(name, Argument.KEYWORD_ONLY, annotation=annotation, default=default)
 
     def _body(self, descriptions: Mapping[str, str], example: Mapping[str, Any] | None) -> Argument:

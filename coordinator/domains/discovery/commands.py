@@ -8,6 +8,7 @@ from coordinator.domains.discovery import model
 from coordinator.domains.discovery.model import MemberRecord, TokenRecord
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.permissions.rules import allowed
+from coordinator.state.quotas.kinds import Accounting, objects, parts
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, Conflict, Exhausted
 from coordinator_sdk.protocol.discovery import (
@@ -148,4 +149,5 @@ DOMAIN = Domain(
     },
     on_timer=on_timer,
     on_return=on_return,
+    accounting=Accounting(kinds={"token": objects("discovery"), "member": parts("discovery")}),
 )

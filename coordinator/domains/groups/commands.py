@@ -9,6 +9,7 @@ from __future__ import annotations
 from coordinator.domains.groups.membership import MEMBERS
 from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.quotas.kinds import Accounting
 from coordinator_sdk.protocol.groups import (
     GroupArrive,
     GroupFollow,
@@ -40,4 +41,5 @@ DOMAIN = Domain(
     },
     on_lease_end=MEMBERS.on_lease_end,
     on_timer=MEMBERS.on_timer,
+    accounting=Accounting(kinds=dict.fromkeys(("group", "count", "standby", "rank", "reserve"))),
 )

@@ -9,6 +9,7 @@ from coordinator.domains.jobs.model import RUNNERS, RunRecord
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.quotas.kinds import Accounting, objects
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound
 from coordinator_sdk.protocol.jobs import (
@@ -42,11 +43,14 @@ def apply_start(txn: DomainTxn, command: JobStart) -> JobStartResult:
 
     Raises:
         SessionNotFound: The session has ended.
+        NoSpace: The namespace has no room for the outcome.
     """
     namespace, name, session = command.namespace, command.name, command.session
     job = model.job_view(txn, namespace, name)
     if job.state == DONE:
         return JobStartResult(0, job)
+    if job.runner is None and (refusal := txn.quota_refusal(namespace)):
+        raise refusal
     ticket = f"{session:x}.{command.owner}"
     claim = _Claim(namespace, name, session, command.owner, ticket)
     token = RUNNERS.acquire(txn, claim, reason=command.work).token
@@ -159,4 +163,5 @@ DOMAIN = Domain(
     },
     on_timer=on_timer,
     on_return=on_return,
+    accounting=Accounting(kinds={"job": objects("jobs")}),
 )

@@ -11,6 +11,7 @@ from coordinator.domains.latches import model
 from coordinator.domains.latches.model import Arrival, LatchRecord
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.quotas.kinds import Accounting, objects, overhead, parts, size_with
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.latches import (
     COUNT_MAX,
@@ -94,6 +95,11 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
         txn.set_timer(record.key, expire_after_ms or OPENING_KEPT_MS)
 
 
+def _latch_bytes(record: KeyValue) -> int:
+    """Count a latch, unless it was reset and only its record is left."""
+    return size_with(record, len(record.value)) if model.decode_latch(record.value).count else 0
+
+
 DOMAIN = Domain(
     model.DOMAIN,
     commands={
@@ -110,4 +116,12 @@ DOMAIN = Domain(
     on_timer=on_timer,
     on_return=on_return,
     timer_work={"latch": COUNT_MAX},
+    accounting=Accounting(
+        kinds={
+            "latch": objects("latches", _latch_bytes),
+            "arrival": parts("latches"),
+            "count": overhead("latches"),
+        },
+        essential=(LatchReset,),
+    ),
 )

@@ -335,6 +335,8 @@ class OpenSchedule:
         excess = len(ended) + 1 - record.keep
         if self.txn.quota_refusal(self.namespace, USAGE_KIND):  # Past runs yield to new ones.
             excess = max(excess, FORGOTTEN_MAX)
+        elif growth.is_quota_used(self.txn):
+            excess = max(excess, 1 + len(self._passed_ms))
         for old in ended[: max(0, excess)]:
             if old.planned_ms not in self._passed_ms:
                 self.txn.delete(model.run_key(self.namespace, self.name, old.planned_ms))

@@ -66,6 +66,7 @@ async def load_machine(
     except Internal as error:
         raise StateDamaged(f"the state database is damaged: {error}; {REMEDY}") from error
     machine.load_meta(meta)
+    await _run(machine.usage.count_steps(), pause)
     async for records in store.load_records("timers", count):
         for key, data in records:
             machine.timers.load(key, data)

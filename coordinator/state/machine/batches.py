@@ -8,6 +8,7 @@ ends the batch and goes through `Machine.apply`.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from itertools import count, repeat
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,6 +18,7 @@ from coordinator.state.keyspace.batches import write_batch
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.state.machine.applied import AppliedBatch
 from coordinator.state.machine.hash_chain import link_header
+from coordinator.state.machine.namespaces import removal
 from coordinator.state.machine.requests import RECORDS_PER_CLIENT, StoredOutcome
 from coordinator.wire.command import UnknownCommand
 from coordinator.wire.raft import Entry, EntryType
@@ -112,10 +114,13 @@ def apply_batch(
         machine.advance_clock(envelope.clock_ms)
     space, begin = plain
     write = begin(BeforeBatch(machine, machine.keyspace.stores[space]))
-    writes = _accept(machine, envelope, outcomes, write, entries[start:end])
+    if machine.removing:
+        write = removal.unless_frozen(machine, write)
+    writes = _accept(machine, envelope, outcomes, space, write, entries[start:end])
     if not writes:
         return None
     batch = write_batch(machine.keyspace, space, writes, machine.clock_ms)
+    machine.usage.charge_batch(batch.changes)
     last = entries[start + len(writes) - 1]
     machine.changes.versions += batch.rows
     revision = machine.keyspace.revision + 1 - len(writes)
@@ -133,6 +138,7 @@ def _accept(
     machine: Machine,
     first: Envelope[Any],
     outcomes: ClientOutcomes | None,
+    space: int,
     write: PlainWriter,
     entries: list[Entry],
 ) -> list[PlainWrite]:
@@ -142,7 +148,8 @@ def _accept(
     kind, has_tiny_results = type(first.body), type(first.body) is Put
     refusal_of = machine.authorize if machine.auth.enabled else None
     revision, format = keyspace.revision, machine.format
-    room = min(machine.quota_bytes - keyspace.bytes_used, BATCH_BYTES)
+    room = budget = min(machine.quota_bytes - keyspace.bytes_used, BATCH_BYTES)
+    quota_bounds, checked = machine.usage.bounds[space], set[int]()
     records = {} if outcomes is None else outcomes.records
     floor = 0 if outcomes is None else outcomes.floor
     writes: list[PlainWrite] = []
@@ -173,8 +180,17 @@ def _accept(
         written = write(body, revision + 1)
         if written is None:
             break
-        revision += 1
         key, value, result, deleted = written
+        if bisect_right(quota_bounds, key) not in checked:
+            # The whole batch stays below the tightest quota, so that none of it can be refused.
+            left, is_uniform = machine.usage.room_for(space, key)
+            if is_uniform:
+                checked.add(bisect_right(quota_bounds, key))
+            if left < budget:
+                room, budget = room - budget + left, left
+                if room <= 0:
+                    break
+        revision += 1
         if outcomes is not None:
             if envelope.floor > floor:
                 if uncounted_bytes:

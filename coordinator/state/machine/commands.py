@@ -15,6 +15,8 @@ from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.members import Member
 from coordinator.state.machine.skipping import SKIP_FORMAT
 from coordinator.state.permissions import commands as access_commands
+from coordinator.state.quotas import commands as quota_commands
+from coordinator.state.quotas.records import range_of
 from coordinator.state.sessions.commands import apply_close, apply_open
 from coordinator.wire.command import (
     AlarmSet,
@@ -47,6 +49,7 @@ from coordinator_sdk.protocol.kv import (
     Txn,
     TxnResult,
 )
+from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 
 if TYPE_CHECKING:
@@ -247,12 +250,7 @@ def apply_access_command(
     bounds.check_access_command(txn, command)
     former = machine.auth.revision
     result = access_commands.apply(machine.auth, command, meta.clock_ms, meta.actor, txn.format)
-    machine.extend_chain_with_auth()
-    revision = machine.auth.revision
-    if revision != former:
-        machine.audit_log.note_auth(
-            former, revision, command, meta.actor, meta.origin, meta.clock_ms
-        )
+    txn.note_auth_change(former, command, meta.actor, meta.origin)
     return result
 
 
@@ -277,12 +275,29 @@ CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
     TimelineBegin: apply_timeline_begin,
     QuotaSet: apply_quota_set,
     AlarmSet: apply_alarm_set,
+    QuotaPut: quota_commands.apply_put,
+    QuotaRemove: quota_commands.apply_remove,
     **dict.fromkeys(access_commands.COMMANDS, apply_access_command),
 }
 """Command type → function that applies it."""
 
+COUNTS_PREFIX: dict[type[Any], Callable[[Any], QuotaPut | QuotaRemove]] = {
+    QuotaPut: lambda body: body,
+    QuotaRemove: lambda body: body,
+}
+"""Commands that change no user key, but perhaps the quota of a prefix → that change."""
+
+ESSENTIAL: tuple[type[Any], ...] = (
+    LeaseRevoke,
+    SessionClose,
+    LeaseExpire,
+    LeaseContinue,
+    TimerFire,
+)
+"""Commands that run hooks or timers, and that no quota of a namespace or prefix refuses."""
+
 MAY_BE_LARGE: frozenset[type[Any]] = frozenset(
-    (Delete, Txn, LeaseRevoke, LeaseExpire, SessionClose)
+    (Delete, Txn, LeaseRevoke, LeaseExpire, SessionClose, *COUNTS_PREFIX)
 )
 """Commands for which `is_large` can be true."""
 
@@ -311,6 +326,8 @@ def is_large(machine: Machine, body: Any) -> bool:
         return _lease_is_large(machine, body.lease)
     if kind is SessionClose:
         return _lease_is_large(machine, body.session)
+    if kind in COUNTS_PREFIX and (prefix := COUNTS_PREFIX[kind](body).prefix):
+        return machine.keyspace.stores[USER].count(*range_of(prefix)) >= LARGE
     return False
 
 
@@ -350,8 +367,11 @@ def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
         if kind is Txn:
             _check_txn(txn, body)
         result = yield from execute.steps(txn.keys, body)
-        yield from txn.keys.prepare_rows_steps()
+        yield from txn.prepare_steps()
         return result
+    if kind in COUNTS_PREFIX:
+        yield from txn.machine.usage.prepare_steps(txn.ledger, COUNTS_PREFIX[kind](body))
+        return txn.perform(body)
     if kind is LeaseExpire and not _is_due(txn, body):
         return None
     lease = body.session if kind is SessionClose else body.lease
@@ -359,7 +379,7 @@ def apply_large(txn: EntryTxn, body: Any) -> Generator[None, None, Any]:
         return CORE[kind](txn, body)  # raises: not a lease of this kind
     first = len(txn.keys.events)
     yield from txn.keys.revoke_lease_steps(lease)
-    yield from txn.keys.prepare_rows_steps()
+    yield from txn.prepare_steps()
     ended = txn.lease_ended(lease, first)
     if kind is LeaseExpire:
         txn.machine.leases_expired += 1

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.state.keyspace.check import check_id
 from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.machine.namespaces import removal
 from coordinator.state.machine.timers import TimerRecord
 from coordinator.state.permissions.rights import rights_of
 from coordinator.wire import systemkey
@@ -256,7 +257,19 @@ class EntryTxn:
 
     def perform(self, command: Any) -> Any:
         """Apply another command as a part of this entry."""
-        return self.machine.applies[type(command)](self, command)
+        machine = self.machine
+        if machine.removing and (refusal := removal.refusal(machine, command)) is not None:
+            raise refusal
+        return machine.applies[type(command)](self, command)
+
+    def note_auth_change(self, former: int, command: Any, actor: str, origin: str) -> None:
+        """Hash and audit the changes of users, roles and API keys since an auth revision."""
+        machine = self.machine
+        machine.extend_chain_with_auth()
+        revision = machine.auth.revision
+        if revision != former:
+            clock_ms = self.meta.clock_ms
+            machine.audit_log.note_auth(former, revision, command, actor, origin, clock_ms)
 
     def sender_and_time(self) -> tuple[str, str, int]:
         """Return the entry's actor, origin and clock."""

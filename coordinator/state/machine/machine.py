@@ -28,6 +28,8 @@ from coordinator.state.machine.batches import plain_puts
 from coordinator.state.machine.clock import ClockJump
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.hash_chain import HashChain, link_header
+from coordinator.state.machine.namespaces import removal
+from coordinator.state.machine.namespaces.commands import NAMESPACES
 from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
 from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
 from coordinator.state.machine.timers import LeaseListener, TimerRecord, TimerTable
@@ -102,6 +104,7 @@ class Machine:
     """
 
     def __init__(self, domains: Sequence[Domain], keyspace: Keyspace | None = None) -> None:
+        domains = (*domains, NAMESPACES)
         self.domains = {domain.name: domain for domain in domains}
         self.applies: dict[type[Any], Any] = dict(commands.CORE)
         self.consuming: frozenset[type[Any]] = frozenset(commands.CONSUMING)
@@ -138,6 +141,8 @@ class Machine:
         self.alarms: dict[tuple[int, str], None] = {}
         self.hooks: deque[KeyValue] = deque()
         """Records of ended leases whose ``on_lease_end`` has not run yet."""
+        self.removing = removal.stored_removals(self)
+        """The namespaces that are being removed; derived from their records."""
         self.lease_listener: LeaseListener | None = None
         self.on_fault: Callable[[Any, Exception], None] | None = None
         """Called with the command and the exception when applying hits a bug."""
@@ -289,6 +294,8 @@ class Machine:
                 return self._finish(entry, None, earlier)
         if self.auth.enabled and (refused := self.authorize(envelope)) is not None:
             return self._finish(entry, envelope, refused)
+        if self.removing and (frozen := removal.refusal(self, envelope.body)) is not None:
+            return self._finish(entry, envelope, self.refusal(frozen))
         meta = Meta(
             entry.index,
             entry.term,
@@ -570,6 +577,8 @@ class Machine:
             domain = self.domains.get(str(systemkey.unpack(record.key)[1]))
             if domain is None or domain.on_lease_end is None:
                 continue
+            if removal.is_frozen_key(self, record.key):
+                continue
             if budget:
                 budget -= 1
                 try:
@@ -587,7 +596,7 @@ class Machine:
         else:
             self.timers.cancel(key)
         domain = self.domains.get(record.domain)
-        if domain is not None and domain.on_timer is not None:
+        if domain and domain.on_timer and not removal.is_frozen_key(self, key):
             try:
                 domain.on_timer(txn, key)
             except Exception as error:

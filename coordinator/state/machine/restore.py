@@ -25,6 +25,7 @@ from coordinator.state.keyspace.leases import SESSION
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine import formats
 from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.namespaces.removal import is_frozen_key
 from coordinator.wire import systemkey
 from coordinator.wire.command import FIRST_TIMELINE, FORMAT, TimelineBegin
 from coordinator.wire.raft import ConfState, Entry
@@ -93,6 +94,7 @@ def reset_for_restore(
         txn.keys.revoke_lease(session)
     _run_lease_hooks(machine, txn)
     _start_timers(machine, txn, changed)
+    txn.charge(may_refuse=False)
     machine._finish(entry, None, None, txn.commit())
     # The audit log is dropped with the history. All old tokens become invalid, even those signed
     # with a configured key.
@@ -109,7 +111,7 @@ def _run_lease_hooks(machine: Machine, txn: EntryTxn) -> None:
     records = [event.prev_kv for space, event in txn.keys.events if space == SYSTEM]
     for record in (*machine.hooks, *(record for record in records if record is not None)):
         domain = machine.domains.get(str(systemkey.unpack(record.key)[1]))
-        if domain is not None and domain.on_lease_end is not None:
+        if domain and domain.on_lease_end and not is_frozen_key(machine, record.key):
             domain.on_lease_end(txn, record)
     machine.hooks.clear()
 
@@ -118,7 +120,7 @@ def _start_timers(machine: Machine, txn: EntryTxn, changed: Sequence[bytes]) -> 
     """Let the domains restart the timers of records that were rewound."""
     for key in changed:
         domain = machine.domains.get(str(systemkey.unpack(key)[1]))
-        if domain is None or domain.on_return is None:
+        if domain is None or domain.on_return is None or is_frozen_key(machine, key):
             continue
         record = txn.get(key)
         if record is not None:

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         OwnParts,
         Question,
         Questions,
+        Quotas,
         RateLimits,
         ReceivedMessage,
         Registration,
@@ -734,6 +735,13 @@ def use_schedules(schedules: Schedules) -> None:
     show(schedules.run("a"))
 
 
+def use_quotas(quotas: Quotas) -> None:
+    show(quotas.set(namespace="a", prefix="a/", max_bytes=1, max_objects=1))
+    show(quotas.remove(namespace="a", prefix=""))
+    show((quotas.usage("a")).kinds)
+    show((quotas.list(namespace="a")).prefixes)
+
+
 def use_latches(latches: Latches) -> None:
     show(latches.get("a", revision=1, serializable=True, max_staleness=1.5))
     show(latches.list(prefix="a", revision=1, serializable=True, max_staleness=1.5))
@@ -781,6 +789,9 @@ def use_auth(auth: Auth) -> None:
     show(auth.allow_keys("a", "a", key=b"a", prefix=b"a", range_end=b"a"))
     show(auth.change_password("a", "a"))
     show(auth.create_key("a", role="a", ttl=1.5, label="a"))
+    show(auth.add_role_rule("a", "a", "a"))
+    show(auth.role_rules())
+    show(auth.delete_role_rule("a", "kubernetes", "a*"))
     show(auth.delete_role("a"))
     show(auth.delete_user("a"))
     show(auth.disable())

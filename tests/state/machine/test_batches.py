@@ -34,6 +34,7 @@ from coordinator_sdk.protocol.kv import (
     PutResult,
     Txn,
 )
+from coordinator_sdk.protocol.quotas import QuotaPut
 from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,
@@ -42,6 +43,7 @@ from coordinator_sdk.protocol.topics import (
     TopicPublishResult,
 )
 from tests.support.stepped import state_of
+from tests.support.usage import counters, recount
 
 CLIENTS = (5, 6)
 LEASE = 9
@@ -218,6 +220,36 @@ def test_batches_give_the_same_result_as_the_general_path(format: int, has_users
         assert sum(sizes) == machine.keyspace.written_bytes - changes.written_bytes
     assert min(applied_in_batches[PutResult], applied_in_batches[TopicPublishResult]) > 150
     assert pushed_out > 20
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_batches_are_counted_and_refused_like_single_entries(seed: int):
+    """A batch ends before a quota could refuse any of it, whichever owners its keys have."""
+    log = Log(seed, has_users=False)
+    quotas = [
+        QuotaPut("default", max_bytes=12_000 * (1 + seed % 2), max_objects=40 + 20 * seed),
+        QuotaPut("default", "a"),
+        QuotaPut(prefix="1", max_objects=4),
+        QuotaPut(prefix="b", max_bytes=500),
+    ]
+    for position, quota in enumerate(quotas, 6):
+        log.add(quota)
+        former = log.entries[position]
+        log.entries[position] = Entry(former.term, former.index, data=log.entries.pop().data)
+    judge, machine = machine_of(FORMAT), machine_of(FORMAT)
+    entries, batched, refused = log.entries, 0, 0
+    while (position := machine.index - 1) < len(entries):
+        if batch := apply_batch(machine, entries, position, len(entries)):
+            batched += len(batch.results)
+        else:
+            applied = machine.apply(entries[position])
+            refused += "has used up" in repr(applied)
+        for entry in entries[position : machine.index - 1]:
+            judge.apply(entry)
+        assert (machine.chain, counters(machine)) == (judge.chain, counters(judge))
+    assert counters(machine) == recount(machine)
+    assert batched
+    assert refused
 
 
 def test_batches_contain_nothing_for_the_event_log():

@@ -43,6 +43,8 @@ FIRST_DEAD_QUOTA_SHARE: Final = 2
 """Replaces it for the only letter of a group."""
 DEAD_OVERHEAD_BYTES: Final = 200
 """What a dead letter counts beside its message and reason."""
+BURY_RETRY_MS: Final = 5000
+"""How often a group that has stopped at the quota of its namespace looks for room."""
 BURIED_PER_ENTRY: Final = 100
 """Most letters that are dropped for one new letter, and most that one entry takes from overflow."""
 GAPS_MAX: Final = 100
@@ -421,9 +423,14 @@ class OpenGroup:
             self.miss(item)
             return True
         size = len(message.value) + len(item.reason) + DEAD_OVERHEAD_BYTES
+        # A replayed letter has been counted all along.
+        is_over_quota = not item.is_kept and txn.quota_refusal(self.namespace) is not None
+        if record.hold and is_over_quota:
+            txn.set_timer(self.key("bury"), BURY_RETRY_MS)
+            return False
         if record.hold and not self._has_room(record.dead, record.dead_bytes + size):
             return False
-        if self._make_room(size):
+        if not is_over_quota and self._make_room(size):
             dead = DeadRecord(item, txn.meta.clock_ms, message.value, size)
             txn.put(self.new_key("dead"), records.encode(dead))
             record.dead += 1

@@ -1,0 +1,129 @@
+"""The usage of one namespace or key prefix, and its limits. Pure."""
+
+from __future__ import annotations
+
+import sys
+from typing import Final
+
+from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator.state.quotas.owners import KEYS
+from coordinator.state.quotas.records import NAMESPACE, PREFIX, QuotaRecord
+from coordinator_sdk.errors import NoSpace
+from coordinator_sdk.protocol.quotas import KindUsage, Usage
+
+ALLOWANCE_BYTES_MIN: Final = 1 << 20
+"""Each kind may have as much overhead as the quota has bytes, but at least this much."""
+UNLIMITED: Final = sys.maxsize
+
+
+class Counter:
+    """An amount of stored data, or a change of it, with the limits that apply to it."""
+
+    __slots__ = ("byte_limit", "bytes", "object_limit", "objects", "overhead_bytes")
+
+    def __init__(self) -> None:
+        self.bytes = self.objects = self.overhead_bytes = 0
+        self.byte_limit = self.object_limit = UNLIMITED
+
+    def __bool__(self) -> bool:
+        return bool(self.bytes or self.objects or self.overhead_bytes)
+
+    def add(self, other: Counter, sign: int = 1) -> None:
+        """Add an amount; with the sign -1, subtract it."""
+        self.bytes += sign * other.bytes
+        self.objects += sign * other.objects
+        self.overhead_bytes += sign * other.overhead_bytes
+
+
+class Account(Counter):
+    """The usage of a namespace or a key prefix.
+
+    Attributes:
+        scope: `NAMESPACE` or `PREFIX`.
+        name: The namespace or the prefix.
+        quota: None if none is set.
+        kinds: The usage of a namespace by the title of its kind. A prefix has only keys.
+    """
+
+    __slots__ = ("kinds", "name", "quota", "scope")
+
+    def __init__(self, scope: str, name: str) -> None:
+        super().__init__()
+        self.scope, self.name = scope, name
+        self.quota: QuotaRecord | None = None
+        self.kinds: dict[str, Counter] = {}
+
+    def set_quota(self, quota: QuotaRecord | None) -> None:
+        """Set or remove the quota."""
+        self.quota, limits = quota, quota or QuotaRecord()
+        self.byte_limit = limits.max_bytes if limits.max_bytes > 0 else UNLIMITED
+        self.object_limit = limits.max_objects if limits.max_objects > 0 else UNLIMITED
+
+    def of_kind(self, title: str) -> Counter:
+        """Return the counter of a kind."""
+        counter = self.kinds.get(title)
+        if counter is None:
+            counter = self.kinds[title] = Counter()
+        return counter
+
+    @property
+    def is_full(self) -> bool:
+        """Whether a limit is reached."""
+        return self.bytes >= self.byte_limit or self.objects >= self.object_limit
+
+    @property
+    def room_bytes(self) -> int:
+        """A size of new records below which neither limit can be reached."""
+        # No record is smaller than OVERHEAD_BYTES.
+        return min(
+            self.byte_limit - self.bytes, (self.object_limit - self.objects) * OVERHEAD_BYTES
+        )
+
+    @property
+    def allowance_bytes(self) -> int:
+        """The limit on the overhead of each kind."""
+        return max(self.byte_limit, ALLOWANCE_BYTES_MIN)
+
+    def overhead_of(self, title: str) -> int:
+        """Return the overhead of a kind, in bytes."""
+        counter = self.kinds.get(title)
+        return 0 if counter is None else counter.overhead_bytes
+
+    def _by_kind(self) -> list[tuple[str, Counter]]:
+        kinds: dict[str, Counter] = {KEYS.title: self} if self.scope == PREFIX else self.kinds
+        return [(title, counter) for title, counter in kinds.items() if counter]
+
+    def view(self) -> Usage:
+        """Return the API's view."""
+        quota = self.quota or QuotaRecord()
+        kinds = [
+            KindUsage(title, counter.bytes, counter.objects, counter.overhead_bytes)
+            for title, counter in self._by_kind()
+        ]
+        kinds.sort(key=lambda kind: (-kind.bytes, -kind.overhead_bytes, kind.kind))
+        names = (quota.namespace, self.name) if self.scope == PREFIX else (self.name, "")
+        amounts = self.bytes, self.objects, self.overhead_bytes
+        limits = quota.max_bytes, quota.max_objects
+        return Usage(*names, *amounts, *limits, self.quota is not None, kinds)
+
+    def refusal(self, unit: str) -> NoSpace:
+        """Return the error for the limit on ``bytes`` or ``objects``.
+
+        It has no figures of the usage, which the caller may not be allowed to read.
+        """
+        limit = self.byte_limit if unit == "bytes" else self.object_limit
+        sizes = [(getattr(counter, unit), title) for title, counter in self._by_kind()]
+        _, kind = max(sizes, default=(0, "this request"))
+        text = f"has used up its quota of {limit} {unit}; most of it is taken by {kind}"
+        return self._error(text, kind, {f"max_{unit}": limit})
+
+    def overhead_refusal(self, kind: str) -> NoSpace:
+        """Return the error for the allowance of a kind."""
+        limit = self.allowance_bytes
+        text = f"has used up the {limit} bytes that its quota allows for the overhead of {kind}"
+        return self._error(text, kind, {"max_overhead_bytes": limit})
+
+    def _error(self, text: str, kind: str, limit: dict[str, int]) -> NoSpace:
+        owner = "namespace" if self.scope == NAMESPACE else "key prefix"
+        details = {"limit": self.scope, self.scope: self.name, "kind": kind, **limit}
+        return NoSpace(f"{owner} {self.name!r} {text}", **details)

@@ -1,0 +1,76 @@
+"""How the records of a domain count against the quota of their namespace. Pure.
+
+A record's bytes are *counted*, or they are *overhead*. Counted is what users create, and only
+commands that may be refused can add to it. Overhead is what the cluster keeps in order to work with
+that, such as deliveries and statuses. It has an allowance of its own, so that the work goes on when
+the quota is used up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+
+from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator_sdk.protocol.kv import KeyValue
+
+Measure = Callable[[KeyValue], int]
+"""Returns the counted bytes of a record; the rest of it is overhead."""
+
+
+class RecordKind(NamedTuple):
+    """How one kind of record counts.
+
+    Attributes:
+        title: What users call the things that it belongs to, in the plural.
+        is_counted: False if all of it is overhead.
+        is_object: Whether it counts as an object, if it has counted bytes.
+        measure: For a record that is not counted with its plain size.
+        namespace_at: The position of the namespace in its key.
+    """
+
+    title: str
+    is_counted: bool
+    is_object: bool
+    measure: Measure | None = None
+    namespace_at: int = 0
+
+
+def objects(title: str, measure: Measure | None = None) -> RecordKind:
+    """Declare records that are one object each."""
+    return RecordKind(title, True, True, measure)
+
+
+def parts(title: str, namespace_at: int = 0) -> RecordKind:
+    """Declare records that add counted bytes to an object."""
+    return RecordKind(title, True, False, None, namespace_at)
+
+
+def overhead(title: str, namespace_at: int = 0) -> RecordKind:
+    """Declare records that the cluster keeps in order to work with objects."""
+    return RecordKind(title, False, False, None, namespace_at)
+
+
+def size_with(record: KeyValue, value_bytes: int) -> int:
+    """Return the size that a record would have with a value of this length."""
+    return len(record.key) + value_bytes + OVERHEAD_BYTES
+
+
+GRANT_RECORDS: Final = ("holder", "waiter", "ticket", "owner", "blocked", "set")
+"""The records of grants, which are exempt in every domain."""
+
+
+@dataclass(frozen=True)
+class Accounting:
+    """How a domain is subject to the quotas of namespaces.
+
+    Attributes:
+        kinds: Its records, by the third part of their keys; None for exempt ones. Those that are
+            not listed count as objects, under the name of the domain.
+        essential: Its commands that no quota refuses. They must not add counted bytes or objects
+            without asking `DomainTxn.quota_refusal`. That holds for timers and hooks too.
+    """
+
+    kinds: Mapping[str, RecordKind | None] = field(default_factory=dict)
+    essential: Collection[type[Any]] = ()

@@ -1,0 +1,249 @@
+"""What a namespace can still do at its quota, and what can't take it further."""
+
+from typing import Any
+
+import pytest
+
+from coordinator.api.reading import NowView
+from coordinator.domains.schedules import model as schedules
+from coordinator.domains.topics.consumers.open_group import BURY_RETRY_MS
+from coordinator.domains.topics.consumers.records import group_record
+from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
+from coordinator.state.quotas.accounts import ALLOWANCE_BYTES_MIN, Account
+from coordinator.wire.command import FORMAT
+from coordinator_sdk.errors import NoSpace
+from coordinator_sdk.protocol.consumers import (
+    ConsumerGroupRemove,
+    ConsumerGroupSet,
+    DeadLetterReplay,
+    GivenBack,
+    MessageComplete,
+    MessageSettle,
+    MessageTake,
+)
+from coordinator_sdk.protocol.discovery import DiscoveryNew
+from coordinator_sdk.protocol.jobs import JobFinish, JobStart
+from coordinator_sdk.protocol.kv import Put
+from coordinator_sdk.protocol.latches import LatchArrive
+from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
+from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
+from coordinator_sdk.protocol.quotas import QuotaPut
+from coordinator_sdk.protocol.schedules import (
+    ScheduleFinish,
+    ScheduleJoin,
+    ScheduleRun,
+    ScheduleSet,
+)
+from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
+from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegister, ServiceSetStatus
+from coordinator_sdk.protocol.sessions import SessionClose
+from coordinator_sdk.protocol.topics import (
+    EARLIEST,
+    Retention,
+    TopicCreate,
+    TopicDelete,
+    TopicPublish,
+)
+from tests.support.stepped import SteppedMember
+from tests.support.usage import counters, recount
+
+NS, SESSION = "shop", 5
+
+
+class Team(SteppedMember):
+    """A member with a session, and a topic with three messages."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.machine.format = FORMAT
+        self.open_session(SESSION, 3_600_000)
+        for _ in range(3):
+            self.execute(TopicPublish(NS, "orders", b"x" * 1000))
+
+    @property
+    def account(self) -> Account:
+        assert counters(self.machine) == recount(self.machine)
+        return self.machine.usage.namespaces[NS]
+
+    def fill(self) -> int:
+        """Lower the quota far below the usage, which is returned."""
+        self.execute(QuotaPut(NS, max_bytes=1, max_objects=1))
+        return self.account.bytes
+
+    def join(self, name: str, **settings: Any) -> None:
+        self.execute(ConsumerGroupSet(NS, name, "orders", EARLIEST, **settings))
+
+    def take(self, name: str, limit: int = 10, session: int = SESSION) -> Any:
+        return self.execute(MessageTake(NS, name, session, limit))
+
+    def reject_all(self, name: str) -> None:
+        taken = self.take(name)
+        back = [GivenBack(each.number, reason="bad", is_dead=True) for each in taken.deliveries]
+        self.execute(MessageSettle(NS, name, SESSION, taken.token, back=back))
+
+    def group(self, name: str) -> Any:
+        return group_record(NowView(self.machine.keyspace), NS, name)
+
+    def use_up_allowance(self, kind: str) -> None:
+        """Pretend that other objects of this kind have a lot of overhead."""
+        self.machine.usage.namespaces[NS].of_kind(kind).overhead_bytes += ALLOWANCE_BYTES_MIN
+
+
+@pytest.fixture
+def team() -> Team:
+    return Team()
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        TopicPublish(NS, "orders", b""),
+        TopicPublish(NS, "orders", b"", delay_ms=1000),
+        TopicPublishMany(NS, [MessageDraft("orders", b"")]),
+        TopicCreate(NS, "new"),
+        ConsumerGroupSet(NS, "new", "orders"),
+        ConsumerGroupSet(NS, "workers", headers={"kind": "new"}),
+        ScheduleSet(NS, "nightly", "1s"),
+        ServiceRegister(NS, "api", SESSION, "a"),
+        ServiceRegister(NS, "api", 0, "a", permanent=True),
+        LatchArrive(NS, "start", "me", 2),
+        JobStart(NS, "migrate", SESSION, "me"),
+        DiscoveryNew(NS, 3, token="0" * 32),
+        Put(b"config/shop/flags", b"{}"),
+    ],
+    ids=lambda body: type(body).__name__,
+)
+def test_every_kind_of_growth_is_refused(team: Team, body: Any):
+    """The error names the namespace, the limit and the largest kind, but no usage."""
+    team.join("workers")
+    team.fill()
+    error = team.refusal(body)
+    assert isinstance(error, NoSpace)
+    assert error.message == (
+        "namespace 'shop' has used up its quota of 1 bytes; most of it is taken by messages"
+    )
+    assert error.details == {
+        "limit": "namespace",
+        "namespace": NS,
+        "max_bytes": 1,
+        "kind": "messages",
+    }
+    team.execute(TopicPublish("other", "orders", b"x"))
+
+
+def test_grants_statuses_and_deletions_go_on(team: Team):
+    """None of them adds to what is counted."""
+    team.join("workers")
+    team.execute(ServiceRegister(NS, "api", SESSION, "a"))
+    used = team.fill()
+    held = team.execute(LockAcquire(NS, "x", SESSION, "me", "t1"))
+    team.execute(LockRelease(NS, "x", SESSION, "me", held.token))
+    team.execute(SemaphoreAcquire(NS, "x", SESSION, "me", "t2", limit=2))
+    team.execute(ServiceSetStatus(NS, "api", "a", "maintenance", reason="x" * 1000))
+    team.execute(ServiceRegister(NS, "api", SESSION, "a"))
+    assert team.account.bytes == used
+    team.execute(ServiceDeregister(NS, "api", "a"))
+    team.execute(ConsumerGroupRemove(NS, "workers"))
+    team.execute(TopicDelete(NS, "orders"))
+    team.execute(SessionClose(SESSION))
+    assert (team.account.bytes, team.account.objects) == (0, 0)
+    team.execute(TopicPublish(NS, "orders", b"again"))
+
+
+def test_the_backlog_can_be_consumed(team: Team):
+    """Only an acknowledgement that also stores something is refused, as a whole."""
+    team.join("workers", hold=True)
+    used = team.fill()
+    taken = team.take("workers")
+    assert len(taken.deliveries) == 3
+    claim = NS, "workers", SESSION, taken.token
+    storing = MessageComplete(*claim, 0, publishes=[TopicPublish(NS, "orders", b"")])
+    assert isinstance(team.refusal(storing), NoSpace)
+    team.execute(MessageComplete(*claim, 0))
+    team.execute(MessageSettle(*claim, done=[1, 2]))
+    assert team.account.bytes == used
+
+
+def test_a_topic_at_its_retention_limit_takes_messages(team: Team):
+    """A publish passes if it pushes out as much as it adds."""
+    team.execute(TopicCreate(NS, "orders", Retention(0, 3, 0)))
+    team.fill()
+    team.execute(TopicPublish(NS, "orders", b"x" * 900))
+    assert isinstance(team.refusal(TopicPublish(NS, "orders", b"x" * 1100)), NoSpace)
+
+
+def test_dead_letters_stop_at_the_quota(team: Team):
+    """Within one entry too; the rest are counted as dropped. A replayed letter is never lost."""
+    team.join("workers")
+    team.execute(QuotaPut(NS, max_bytes=team.account.bytes + 1))
+    team.reject_all("workers")
+    assert (team.group("workers").dead, team.group("workers").dropped) == (1, 2)
+    used = team.fill()
+    team.execute(DeadLetterReplay(NS, "workers"))
+    assert team.account.bytes == used
+    team.reject_all("workers")
+    assert (team.group("workers").dead, team.account.bytes) == (1, used)
+
+
+def test_a_holding_group_waits_for_room(team: Team):
+    """It drops nothing, and goes on by itself once the quota allows it."""
+    team.join("workers", hold=True)
+    used = team.fill()
+    team.reject_all("workers")
+    team.advance(BURY_RETRY_MS + 500)
+    assert (team.group("workers").overflow, team.account.bytes) == (3, used)
+    team.execute(QuotaPut(NS, max_bytes=0, max_objects=0))
+    team.advance(BURY_RETRY_MS + 500)
+    assert (team.group("workers").overflow, team.group("workers").dead) == (0, 3)
+
+
+@pytest.mark.parametrize("id", ["", "i", "i" * 256])
+def test_a_planned_message_is_published_and_adds_nothing(team: Team, id: str):
+    """It was counted with its full size when it was accepted."""
+    team.execute(TopicPublish(NS, "orders", b"x", {"a": "b"}, id=id, delay_ms=1000))
+    used, objects = team.fill(), team.account.objects
+    team.execute(PlannedMessagesPublish(team.wall_ms + 2000), cause="planned")
+    assert team.account.kinds["messages"].objects == 4
+    assert (team.account.bytes <= used, team.account.objects) == (True, objects)
+
+
+def test_an_outcome_counts(team: Team):
+    """A job that began below the quota can't store its outcome beyond it."""
+    token = team.execute(JobStart(NS, "migrate", SESSION, "me")).token
+    team.fill()
+    finish = JobFinish(NS, "migrate", SESSION, "me", token, outcome=b"1")
+    assert isinstance(team.refusal(finish), NoSpace)
+
+
+def test_schedules_run_and_their_history_yields(team: Team):
+    """Runs are overhead; beyond its allowance, a new run replaces the past ones."""
+    team.execute(ScheduleSet(NS, "nightly", "1d"))
+    used = team.fill()
+
+    def run(ticket: str) -> int:
+        team.execute(ScheduleRun(NS, "nightly"))
+        token = team.execute(ScheduleJoin(NS, "nightly", SESSION, "me", ticket)).token
+        team.execute(ScheduleFinish(NS, "nightly", SESSION, "me", token))
+        return NowView(team.machine.keyspace).count(*schedules.runs(NS, "nightly"))
+
+    assert [run("a"), run("b"), run("c")] == [1, 2, 3]
+    assert team.account.bytes == used
+    team.use_up_allowance("schedules")
+    assert run("d") == 1
+
+
+def test_groups_beyond_their_allowance_take_one_batch_at_a_time(team: Team):
+    """So deliveries can't pile up, but the backlog drains. Nothing may add an index."""
+    team.join("workers")
+    team.execute(QuotaPut(NS, max_bytes=100_000))
+    team.use_up_allowance("consumer groups")
+    other = team.open_session(6)
+    taken = team.take("workers", 1)
+    assert (len(taken.deliveries), team.take("workers", 1, other).deliveries) == (1, [])
+    team.execute(MessageSettle(NS, "workers", SESSION, taken.token, done=[0]))
+    assert len(team.take("workers", 5, other).deliveries) == 2
+    for body in (
+        ConsumerGroupSet(NS, "new", ">"),
+        MessageTake(NS, "workers", SESSION, 1, pattern=">"),
+    ):
+        assert team.refusal(body).details["max_overhead_bytes"] == ALLOWANCE_BYTES_MIN
