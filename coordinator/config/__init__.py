@@ -403,7 +403,7 @@ def resolve(flags: Mapping[str, str], environment: Mapping[str, str]) -> Config:
 
 def _without_passwords(problem: str, passwords: list[str]) -> str:
     """Mask known passwords, also in the pieces that a comma in one has made of its URL."""
-    for piece in (piece for password in passwords for piece in names(password)):
+    for piece in (piece for password in passwords for piece in (password, *names(password))):
         problem = re.sub(rf"(?<=[: ]){re.escape(piece)}(?=[:@])", MASK, problem)
     return problem
 

@@ -269,3 +269,26 @@ def test_a_login_survives_its_member(browser: Browser, guarded: ClusterProcess) 
         tab.is_live()
         tab.shows("nightly")
         member.start()
+
+
+def test_a_user_changes_their_own_password(tab: Tab, guarded: ClusterProcess) -> None:
+    """A wrong current password is reported; after the change the page stays logged in."""
+    with Client(*guarded.urls, auth=Password("root", ROOT_PASSWORD)) as root:
+        root.auth.add_user("changer", "first")
+        root.auth.grant_role("changer", "viewing")
+    tab.page.goto(f"{tab.url}/#/locks")
+    log_in(tab, "changer", "first")
+    tab.page.get_by_role("button", name="My password").click()
+    dialog = tab.page.get_by_role("dialog", name="Change your password")
+    dialog.get_by_label("New password").fill("second")
+    dialog.get_by_label("Repeat it").fill("second")
+    for current in ("wrong", "first"):
+        dialog.get_by_label("Current password").fill(current)
+        dialog.get_by_role("button", name="Change the password").click()
+        if current == "wrong":
+            expect(dialog.get_by_role("alert")).to_contain_text("is wrong")
+    expect(dialog).to_be_hidden()
+    tab.page.reload()
+    tab.shows("nightly")
+    with Client(*guarded.urls, auth=Password("changer", "second")) as changer:
+        assert changer.auth.whoami().user == "changer"

@@ -214,7 +214,10 @@ def _hide_sessions(
 def _may_close_session(requester: Requester, op: sessions.SessionClose) -> bool:
     record, rights = requester.session(op.session), requester.rights
     if record is None:
-        return rights.may_some("session:open")
+        # From format 6 on, an operator is told "not found" too.
+        return rights.may_some("session:open") or (
+            requester.format >= 6 and rights.may_some("session:operate")
+        )
     return requester.is_own(record.actor) or rights.may("session:operate", "", record.application)
 
 

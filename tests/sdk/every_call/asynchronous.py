@@ -769,7 +769,7 @@ async def use_auth(auth: Auth) -> None:
     show(await auth.add_user("a", password="a", no_password=True, certificate_names=["a"]))
     show(await auth.allow("a", "a", namespace="a", name="a"))
     show(await auth.allow_keys("a", "a", key=b"a", prefix=b"a", range_end=b"a"))
-    show(await auth.change_password("a", "a"))
+    show(await auth.change_password("a", "a", current_password="a"))
     show(await auth.create_key("a", role="a", ttl=1.5, label="a"))
     show(await auth.add_role_rule("a", "a", "a"))
     show(await auth.role_rules())

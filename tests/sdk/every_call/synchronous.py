@@ -787,7 +787,7 @@ def use_auth(auth: Auth) -> None:
     show(auth.add_user("a", password="a", no_password=True, certificate_names=["a"]))
     show(auth.allow("a", "a", namespace="a", name="a"))
     show(auth.allow_keys("a", "a", key=b"a", prefix=b"a", range_end=b"a"))
-    show(auth.change_password("a", "a"))
+    show(auth.change_password("a", "a", current_password="a"))
     show(auth.create_key("a", role="a", ttl=1.5, label="a"))
     show(auth.add_role_rule("a", "a", "a"))
     show(auth.role_rules())

@@ -1,0 +1,233 @@
+"""Own passwords, the permission for backups, the reset of root's password, and slow logins."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import pytest_asyncio
+
+from coordinator.api.login.credentials.limiter import PAIR_BURST
+from coordinator.api.login.credentials.passwords import hash_password
+from coordinator.api.login.root_reset import EXPIRED
+from coordinator.cli.errors import CommandError
+from coordinator.cli.server.reset_root import reset
+from coordinator.domains import apis
+from coordinator.state.machine import formats
+from coordinator.state.machine.machine import Machine
+from coordinator.storage import root_reset_files as files
+from coordinator_sdk import Client, Password, PermissionDenied
+from coordinator_sdk.protocol.auth import DomainPermission, RoleGrant, UserChangePassword
+from tests.server.etcd.client import connected
+from tests.support.cluster import guard, together
+from tests.support.users import COST, PASSWORD, Guarded, guarded
+from tests.support.waiting import PATIENCE_SECONDS, until
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+BACKUP = "/v1/maintenance/snapshot"
+CHANGE = {"password": "new", "current_password": PASSWORD}
+
+
+def action(name: str) -> dict[str, Any]:
+    return {"domain": {"action": name}}
+
+
+def url_of(house: Guarded) -> str:
+    return f"http://127.0.0.1:{house.member.port}"
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def house(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Guarded]:
+    """Run a member with authentication on."""
+    async with guarded(tmp_path_factory.mktemp("member"), domains=apis()) as made:
+        yield made
+
+
+async def test_a_user_changes_its_own_password(house: Guarded) -> None:
+    """The client goes on with the new password; the old one and its tokens are invalid."""
+    await house.add_user("ann")
+    token = await house.token("ann")
+    async with Client(url_of(house), auth=Password("ann", PASSWORD)) as client:
+        await client.auth.change_password("ann", "second")
+        await client.auth.change_password("ann", "third")
+        assert (await client.auth.user("ann")).user == "ann"
+    assert (await house.login("ann", "third")).status == 200
+    assert (await house.login("ann")).status == 401
+    assert (await house.ask("GET", "/v1/users/ann", token=token)).status == 401
+
+
+async def test_a_token_alone_changes_no_password(house: Guarded) -> None:
+    """It needs the current password and an unlimited credential, and works only for oneself."""
+    await house.add_user("bob")
+    await house.add_user("other")
+    token = await house.token("bob")
+    key = (await house.ask("POST", "/v1/api-keys", {"user": "bob"})).json["secret"]
+    for user, body, credential, status in (
+        ("bob", {"password": "new"}, token, 403),
+        ("bob", CHANGE | {"current_password": "wrong"}, token, 403),
+        ("bob", {"password": "new", "verified_at": 1 << 40}, token, 400),
+        ("bob", CHANGE, key, 403),
+        ("other", CHANGE, token, 403),
+        ("bob", CHANGE, token, 200),
+    ):
+        answer = await house.ask("PUT", f"/v1/users/{user}/password", body, token=credential)
+        assert answer.status == status, (body, answer.body)
+
+
+async def test_wrong_current_passwords_are_limited_like_logins(house: Guarded) -> None:
+    """They use up the same attempts."""
+    await house.add_user("eve")
+    token, body = await house.token("eve"), CHANGE | {"current_password": "wrong"}
+    statuses = [
+        (await house.ask("PUT", "/v1/users/eve/password", body, token=token)).status
+        for _ in range(2 * PAIR_BURST)
+    ]
+    assert (statuses[0], 429 in statuses) == (403, True)
+
+
+async def test_the_new_commands_wait_for_format_6() -> None:
+    """Members of earlier releases would apply them differently."""
+    machine = Machine(())
+    for command in (
+        UserChangePassword("ann", verified_at=3),
+        RoleGrant("backup", domain=DomainPermission("backup:save")),
+        RoleGrant("backup", domain=DomainPermission("backup:*")),
+    ):
+        for machine.format in (5, 6):
+            assert (formats.refusal(machine, command) is None) == (machine.format == 6)
+
+
+async def test_a_backup_needs_its_own_permission(house: Guarded, tmp_path: Path) -> None:
+    """No permission of earlier releases includes it, and the file lets nobody sign a token."""
+    await house.add_user("job", action("backup:save"))
+    await house.add_user("operator", action("cluster:*"), action("auth:*"))
+    async with Client(url_of(house), auth=Password("operator", PASSWORD)) as client:
+        with pytest.raises(PermissionDenied, match="needs backup:save"):
+            await client.cluster.snapshot(tmp_path / "refused")
+    async with Client(url_of(house), auth=Password("job", PASSWORD)) as client:
+        await client.cluster.snapshot(tmp_path / "backup")
+    secrets = house.member.node.machine.auth.token_keys.values()
+    assert secrets
+    assert not any(secret in (tmp_path / "backup").read_bytes() for secret in secrets)
+
+
+async def test_only_root_hands_out_backups(house: Guarded) -> None:
+    """`auth:admin` can neither grant the permission nor become a user who has it."""
+    await house.add_user("saver", action("backup:save"))
+    await house.add_user("admin", action("auth:admin"))
+    token = await house.token("admin")
+    for method, target, body in (
+        ("POST", "/v1/roles/admin/grant", action("backup:save")),
+        ("POST", "/v1/roles/admin/grant", action("backup:*")),
+        ("PUT", "/v1/users/admin/roles/saver", b""),
+        ("PUT", "/v1/users/saver/password", {"password": "new"}),
+        ("PUT", "/v1/users/saver/certificates", {"certificate_names": ["admin"]}),
+        ("POST", "/v1/api-keys", {"user": "saver"}),
+        ("GET", BACKUP, b""),
+    ):
+        assert (await house.ask(method, target, body, token=token)).status == 403, target
+
+
+async def test_a_refusal_names_only_what_the_request_names(house: Guarded) -> None:
+    """It names keys and objects, but not the pattern of a group that the caller may not read."""
+    await house.add_user("team", {"domain": {"action": "topic:subscribe", "name": "own"}})
+    async with (
+        Client(url_of(house), auth=Password("root", PASSWORD)) as root,
+        Client(url_of(house), auth=Password("team", PASSWORD)) as client,
+    ):
+        with pytest.raises(PermissionDenied, match="read on the keys from 'a/' up to 'a0'") as keys:
+            await client.kv.range(prefix="a/")
+        assert keys.value.details == {
+            "missing": [{"action": "read", "key": "a/", "range_end": "a0"}]
+        }
+        with pytest.raises(PermissionDenied, match="lock:read on 'x' in namespace 'default'"):
+            await client.cluster.grants(domain="locks", name="x")
+        await root.consumers.set("group", "hidden")
+        with pytest.raises(PermissionDenied, match=r"topic:operate") as group:
+            await client.consumers.remove("group")
+        assert "hidden" not in f"{group.value} {group.value.details}"
+        with pytest.raises(PermissionDenied):
+            await client.cluster.blame(domain="consumers", name="group")
+
+
+async def test_a_slow_login_is_no_outage(house: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The connect timeout does not run while the member verifies the password."""
+    passwords = house.member.serving.authenticator.credentials.passwords
+    matches, connect_timeout = passwords.matches, 1.0
+
+    async def slowly(*arguments: str) -> bool:
+        await asyncio.sleep(connect_timeout * 1.1)
+        return await matches(*arguments)
+
+    monkeypatch.setattr(passwords, "matches", slowly)
+    login = Password("root", PASSWORD)
+    async with Client(url_of(house), auth=login, connect_timeout=connect_timeout) as client:
+        assert (await client.auth.whoami()).user == "root"
+
+
+async def test_root_gets_a_new_password_through_a_follower(tmp_path: Path) -> None:
+    """All members accept it, keep their data and equal hash chains, and record the change."""
+    async with together(tmp_path, password_cost=COST) as cluster:
+        houses = await guard(cluster.members.values())
+        await houses[0].ask("PUT", "/v1/kv/kept", b"1")
+        name, new_hash = cluster.follower(), hash_password("new", b"salt", COST)
+        await asyncio.to_thread(reset, tmp_path / name, new_hash, PATIENCE_SECONDS)
+        for house in houses:
+            house.root = await house.token("root", "new")
+            assert (await house.login("root")).status == 401
+            assert (await house.ask("GET", "/v1/kv/kept")).status == 200
+        [line, *_] = (await houses[0].ask("GET", "/v1/cluster/blame?domain=auth")).json["lines"]
+        assert line["operation"] == "users.change_password"
+        assert line["origin"].startswith("reset-root-password by ")
+        assert line["origin"].endswith(f" on member {name}")
+        machines = [house.member.node.machine for house in houses]
+        await until(lambda: len({machine.index for machine in machines}) == 1)
+        assert len({machine.chain for machine in machines}) == 1
+        assert not (tmp_path / name / files.REQUEST).exists()
+
+
+async def test_an_abandoned_reset_changes_nothing(house: Guarded, tmp_path: Path) -> None:
+    """The command withdraws a request that nobody takes, and a member ignores an expired one."""
+    with pytest.raises(CommandError, match="the password is unchanged"):
+        reset(tmp_path, "hash", 0)
+    assert not (tmp_path / files.REQUEST).exists()
+    folder = Path(house.member.node.config.data_dir)
+    files.write_request(folder, files.ResetRequest("id", "hash", 1, "somebody"))
+    await until((folder / files.RESULT).exists)
+    assert files.take_result(folder, "id") == files.ResetResult("id", EXPIRED)
+    assert (await house.login("root")).status == 200
+
+
+async def test_the_permission_covers_etcds_snapshot(house: Guarded) -> None:
+    """The gRPC call follows the same rule as the HTTP route."""
+    await house.add_user("grpc-job", action("backup:save"))
+    await house.add_user("grpc-operator", action("cluster:*"))
+    path = "/etcdserverpb.Maintenance/Snapshot"
+    async with connected(house.member.port) as grpc:
+        with pytest.raises(Exception, match="auth: permission denied"):
+            await grpc.call(path, ("token", await house.token("grpc-operator")))
+        talk = grpc.talk(path, ("token", await house.token("grpc-job")))
+        talk.say(last=True)
+        assert (await talk.hear()).blob.startswith(b"SQLite")
+
+
+async def test_background_work_names_a_revoked_permission(
+    house: Guarded, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A registration that cannot report, and a session that cannot be renewed, say why."""
+    await house.add_user("web", action("session:open"), action("service:register"))
+    is_healthy = True
+    async with Client(url_of(house), auth=Password("web", PASSWORD)) as client:
+        session = await client.sessions.open(ttl=1)
+        await client.services.register(
+            "web", address="127.0.0.1", check=lambda: is_healthy, every=0.1, failures=1
+        )
+        await house.ask("DELETE", "/v1/users/web/roles/web")
+        is_healthy = False
+        await until(lambda: "can't report its status" in caplog.text and not session.alive)
+        assert "needs service:" in caplog.text
+        assert "session:open" in session.reason

@@ -1,0 +1,72 @@
+"""coordctl tells a missing login or permission from an outage."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from coordinator_sdk import NoSpace, Password
+from coordinator_sdk.sync import Client
+from coordinator_sdk.testing import running
+from tests.support.ctl import Ctl
+
+pytestmark = pytest.mark.process
+
+ADMIN = ("--user", "admin:secret")
+OUTAGE = ("unhealthy", "nobody leads", "unreachable", "start a member", "does not answer")
+
+
+@pytest.fixture(scope="module")
+def ctl() -> Iterator[Ctl]:
+    """Run a member with a small quota, and a user who has only `cluster:admin`."""
+    with running(options=["--password-cost", "10", "--quota-backend-bytes", "1MiB"]) as server:
+        with Client(server.url) as client:
+            client.auth.add_role("admin")
+            client.auth.allow("admin", "cluster:admin")
+            for user in ("admin", "ann"):
+                client.auth.add_user(user, "secret")
+            client.auth.grant_role("admin", "admin")
+            client.auth.init("secret")
+        yield Ctl(server.url)
+
+
+@pytest.mark.parametrize(
+    "command", ["doctor", "endpoint status", "endpoint health --cluster", "top", "upgrade"]
+)
+def test_a_missing_permission_is_named(ctl: Ctl, command: str) -> None:
+    """The command fails, and claims no outage."""
+    done = ctl.run(*ADMIN, *command.split())
+    printed = done.stdout + done.stderr
+    assert (done.returncode, "needs cluster:read" in printed) == (1, True), printed
+    assert not any(words in printed for words in OUTAGE)
+
+
+@pytest.mark.parametrize("command", ["doctor", "endpoint status", "endpoint health"])
+def test_a_missing_login_is_named(ctl: Ctl, command: str) -> None:
+    """The command fails, and says how to log in."""
+    done = ctl.run(*command.split())
+    printed = done.stdout + done.stderr
+    assert (done.returncode, "log in with --user" in printed) == (1, True), printed
+    assert not any(words in printed for words in OUTAGE)
+
+
+def test_a_user_changes_its_own_password(ctl: Ctl) -> None:
+    """It needs no role for that."""
+    change = ("user", "passwd", "ann", "--no-interactive")
+    assert ctl.ok("--user", "ann:secret", *change, stdin="new\n") == "Password updated\n"
+    assert "User: ann" in ctl.ok("--user", "ann:new", "user", "get", "ann")
+
+
+def test_a_member_that_refuses_writes_is_unhealthy(ctl: Ctl) -> None:
+    """Also for a user who may not read the alarms."""
+    assert ctl.run(*ADMIN, "endpoint", "health").returncode == 0
+    with Client(ctl.endpoint, auth=Password("root", "secret")) as root:
+        root.kv.put("large", bytes(1 << 20))
+        with pytest.raises(NoSpace):
+            root.kv.put("more", b"1")
+        done = ctl.run(*ADMIN, "endpoint", "health", "-w", "json")
+        root.kv.delete("large")
+    [result] = json.loads(done.stdout)
+    assert (done.returncode, result["health"], "NOSPACE" in result["error"]) == (1, False, True)
