@@ -1,13 +1,15 @@
-"""Read a password from the terminal or from standard input."""
+"""Read a password or a confirmation from the terminal or from standard input."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import sys
 import termios
 from typing import TYPE_CHECKING, TextIO
 
+from coordinator.cli import terminal
 from coordinator_sdk import InvalidRequest
 from coordinator_sdk.files import ends_line, text_of
 
@@ -34,6 +36,18 @@ def ask(prompt: str, out: TextIO | None = None) -> str:
         finally:
             out.write("\n")
             out.flush()
+
+
+async def answer_to(question: str) -> str:
+    """Ask on standard error, and read a line from the terminal; a signal can cancel the wait."""
+    terminal.print_question(question)
+    loop, has_line = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(0, has_line.set)
+    try:
+        await has_line.wait()
+    finally:
+        loop.remove_reader(0)
+    return os.read(0, 4096).decode(errors="replace").rstrip("\r\n")
 
 
 def read_line() -> str:

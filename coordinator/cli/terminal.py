@@ -55,3 +55,8 @@ def print_line(text: str) -> None:
 def print_error(text: str) -> None:
     """Print a message to standard error, and flush."""
     print(safe_message(text), file=sys.stderr, flush=True)
+
+
+def print_question(text: str) -> None:
+    """Print a question to standard error, and leave the cursor on its line."""
+    print(safe_message(text), end="", file=sys.stderr, flush=True)
