@@ -14,6 +14,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -60,6 +61,9 @@ class Kubernetes:
         done = self.try_kubectl(*words, stdin=stdin)
         assert done.returncode == 0, done.stderr
         return done.stdout
+
+    def serves(self, path: str) -> bool:
+        return self.try_kubectl("get", "--raw", path).returncode == 0
 
     def get(self, namespace: str, kind: str, name: str) -> Any:
         return json.loads(self.kubectl("get", "--namespace", namespace, kind, name, "-o", "json"))
@@ -115,10 +119,7 @@ def kubernetes(repository: Path, tmp_path: Path) -> Iterator[Kubernetes]:
         process = subprocess.Popen([server, *flags], stdout=log, stderr=log, cwd=tmp_path)
         try:
             for path in ("/readyz", "/api/v1/namespaces/default"):
-                block_until(
-                    f"{path}; see {log.name}",
-                    lambda path=path: cluster.try_kubectl("get", "--raw", path).returncode == 0,
-                )
+                block_until(f"{path}; see {log.name}", partial(cluster.serves, path))
             # Otherwise the work of the controller manager.
             root_ca = f"--from-file=ca.crt={authority.file}"
             cluster.kubectl("create", "configmap", "kube-root-ca.crt", root_ca)

@@ -196,9 +196,7 @@ class Authenticator:
         try:
             return self.identify(credential, origin, connection)
         except Unauthenticated as error:
-            if isinstance(error.__cause__, IssuerUnreachable):
-                raise Unavailable(ISSUER_UNREACHABLE) from None
-            raise
+            raise final_error(error) from None
 
     async def learn(self, credential: bytes | str) -> None:
         """Catch up on what may make a rejected credential valid: signing keys, users, API keys."""
@@ -363,6 +361,15 @@ class Authenticator:
 
     async def _share_secret(self, name: str, secret: bytes) -> None:
         await self._node.execute(TokenKeyAdd(name, secret))
+
+
+def final_error(error: CoordinatorError) -> CoordinatorError:
+    """Return the error to report for a credential that is still refused after `learn`.
+
+    A token whose issuer is unreachable may be valid, so its client should try again.
+    """
+    is_outage = isinstance(error.__cause__, IssuerUnreachable)
+    return Unavailable(ISSUER_UNREACHABLE) if is_outage else error
 
 
 def now_ms() -> int:

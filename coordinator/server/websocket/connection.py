@@ -26,6 +26,7 @@ from websockets.speedups import apply_mask  # type: ignore[import-not-found,unus
 from coordinator.api.connection import Connection
 from coordinator.api.limits.large_changes import SMALL_BYTES
 from coordinator.api.limits.quotas import QuotaUse
+from coordinator.api.login.authentication import final_error
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import stop
@@ -213,7 +214,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             if isinstance(error, Unauthenticated) and not is_final:
                 self._run(self._retry_upgrade(request))
             else:
-                core.send_response(refusal_response(core, error))
+                core.send_response(refusal_response(core, final_error(error)))
             return
         core.send_response(core.accept(request))
         if core.state is not OPEN:

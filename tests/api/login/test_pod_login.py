@@ -10,11 +10,13 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
+from websockets.exceptions import InvalidStatus
 
 from coordinator.domains import apis
 from coordinator_sdk import Client, Exhausted, PermissionDenied, Token
 from coordinator_sdk.files import read_secret
 from coordinator_sdk.protocol.auth import RoleRule
+from coordinator_sdk.testing import CoordinatorProcess
 from tests.agent.process import AgentProcess
 from tests.api.credentials.forgeries import parts_of
 from tests.server.etcd.client import connected
@@ -144,6 +146,31 @@ async def test_missing_keys_are_an_outage_and_not_a_wrong_token(site: Site) -> N
     answer = await site.members[0].ask("GET", "/v1/auth/whoami", token=site.broken.token())
     assert answer.status == 503
     assert "keys of the token's issuer" in answer.error["message"]
+    bearer = {"Authorization": f"Bearer {site.broken.token()}"}
+    with pytest.raises(InvalidStatus, match="503"):
+        async with site.members[0].member.web_socket(additional_headers=bearer):
+            pass
+
+
+@pytest.mark.slow
+@pytest.mark.process
+async def test_a_restored_backup_has_the_rules(site: Site, tmp_path: Path) -> None:
+    """A pod logs in to a cluster that was restored from a backup."""
+    ctl, backup = Ctl(site.urls[0]), str(tmp_path / "backup.db")
+    file = issuers_file(tmp_path, kubernetes=site.issuer.table())
+    restored = CoordinatorProcess(tmp_path / "data", options=("--oidc-issuers-file", file))
+    for words in (
+        ("--token", site.members[0].root, "snapshot", "save", backup),
+        ("snapshot", "restore", backup, "--data-dir", str(restored.data_dir)),
+    ):
+        done = await asyncio.to_thread(ctl.run, *words)
+        assert done.returncode == 0, done.stderr
+    try:
+        await asyncio.to_thread(restored.start)
+        async with Client(restored.url, auth=Token(site.issuer.token())) as pod:
+            assert (await pod.auth.whoami()).roles == ["shop"]
+    finally:
+        restored.kill()
 
 
 async def outlive_first_token(site: Site, file: Path, life: float) -> None:
@@ -198,7 +225,7 @@ async def test_coordctl_and_the_agent_outlive_their_token(
         await site.root.kv.put("shop/ctl", "still here")
         await asyncio.to_thread(watch.shows, "still here")
         await asyncio.to_thread(agent.register, "late")
-        await poll(lambda: site.root.services.instances("late"))
+        await poll(lambda: site.root.services.discover("late"))
     finally:
         agent.__exit__(None, None, None)
         await asyncio.to_thread(ctl.end)

@@ -16,7 +16,7 @@ def accept_old_token(prover: Prover, at: float) -> None:
 
 def test_an_unchanged_token_is_checked_again_without_a_busy_loop() -> None:
     """The checks are few, and some of them fall after a kubelet's rotation, before the expiry."""
-    prover, at, checks = Prover(Token(lambda: "old"), lambda: 0), 0.0, []
+    prover, at, checks = Prover(Token(lambda: "old"), lambda: 0), 0.0, list[float]()
     while at < LIFE and len(checks) < 100:
         accept_old_token(prover, at)
         checks.append(at := prover.next_at() or 0)
