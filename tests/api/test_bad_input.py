@@ -10,9 +10,11 @@ from msgspec import Struct, inspect
 
 from coordinator.api.http import conversion
 from coordinator_sdk.protocol import REQUESTS
+from coordinator_sdk.protocol.auth import KeyPermission, RoleGrant
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Failure, Result
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, Put, Range, Txn
+from coordinator_sdk.protocol.sessions import SessionOpen
 from tests.support.member import Running
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -123,6 +125,9 @@ RANGES: list[tuple[Struct, str]] = [
     (LeaseGrant(-1), "ttl_ms"),
     (LeaseGrant(9_000_000_000_001), "ttl_ms"),
     (LeaseGrant(1000, -1), "lease"),
+    (SessionOpen(367 * 86_400_000), "ttl_ms"),
+    (SessionOpen(1000, metadata=dict.fromkeys("abcdefghi", "x" * 4000)), "metadata"),
+    (RoleGrant("r", key=KeyPermission(0, b"k" * 4097)), "key.key"),
 ]
 
 

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.monitoring.domain_events import EventDescription
+from coordinator.api.monitoring.space import describe_space
 from coordinator_sdk.protocol.monitoring import BAD, INFO, WARNING, ClusterFinding
 
 if TYPE_CHECKING:
@@ -149,7 +150,8 @@ class MemberFindings:
             size = f"{node.machine.quota_bytes / (1 << 20):,.0f} MiB"
             yield no_space(
                 f"The quota of {size} is used up. Writes are refused",
-                "Delete keys, or raise --quota-backend-bytes; it then goes on by itself.",
+                f"Most space is taken by {describe_space(node.machine)}. Delete some of that, or "
+                "raise --quota-backend-bytes; writes then resume.",
             )
         elif node.machine.refuses_growth:
             yield no_space(

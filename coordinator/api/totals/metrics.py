@@ -110,14 +110,23 @@ def _domain(tally: Tally) -> Labels:
     return (("domain", tally.domain),)
 
 
-def render_largest(tallies: Sequence[Tally], count: int) -> str:
-    """Render the ``count`` largest objects of each domain, by name, in Prometheus's text format."""
+def render_largest(
+    tallies: Sequence[Tally], space: Sequence[tuple[str, str, int]], count: int
+) -> str:
+    """Render the ``count`` largest objects of each domain, by name, in Prometheus's text format.
+
+    ``space`` has the kind, namespace and size of the parts of the live records, the largest first.
+    """
     labels = ("domain", "what", "namespace", "name")
     samples = [
         (tuple(zip(labels, (tally.domain, tally.unit, namespace, name), strict=True)), number)
         for tally in tallies
         if isinstance(tally, NamedTally)
         for namespace, name, number in tally.largest(count)
+    ]
+    samples += [
+        (tuple(zip(labels, ("storage", "bytes", namespace, kind), strict=True)), size)
+        for kind, namespace, size in space[:count]
     ]
     metrics = Metrics()
     description = "Size of each domain's largest objects, by name."

@@ -261,7 +261,7 @@ def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
         yield Finding("fail", f"{name} alarm", detail, advice)
     share = status.bytes_used / max(status.bytes_quota, 1)
     space = f"{share:.0%} of the quota of {endpoint.size(status.bytes_quota)}"
-    advice = "compact, delete what /v1/cluster/largest names, or raise --quota-backend-bytes"
+    advice = "compact, delete what `coordctl namespace ls` shows, or raise --quota-backend-bytes"
     yield warn_if(share > QUOTA_SHARE, f"{name} space", space, advice)
     behind = status.index - status.applied_index
     if behind > LAG_ENTRIES:

@@ -37,7 +37,7 @@ def bounded(command: DomainCommand) -> Apply:
     """Return the function that applies a domain's command within its bound."""
     if command.is_session_bound:
         return within_share(command.apply)
-    if command.is_consuming or command.rule is None:
+    if command.is_consuming or command.frees_space or command.rule is None:
         return command.apply
     return within_reserve(command.apply)
 
@@ -72,10 +72,12 @@ def within_reserve(apply: Apply) -> Apply:
 def _check_share(txn: EntryTxn, session: int, *, is_finishing: bool) -> None:
     """Refuse growth beyond a user's share; work that it has begun may use half as much again."""
     machine = txn.machine
-    lease = machine.keyspace.leases.by_id.get(session)
-    if lease is None or txn.format < growth.FORMAT:
+    leases = machine.keyspace.leases
+    lease = leases.by_id.get(session)
+    if txn.format < growth.FORMAT or (lease is None and not is_finishing):
         return
-    owner = lease.owner
+    # A cancellation names no session, but leaves its reason in one.
+    owner = leases.owned_by(txn.meta.actor) if lease is None else lease.owner
     if owner.record_bytes <= growth.SESSION_BYTES_MIN or txn.keys.grown_bytes <= 0:
         return
     is_root = not owner.name or machine.auth.is_root(owner.name)
@@ -100,6 +102,15 @@ def _lasting_size(record: KeyValue | None) -> int:
     if record is None or record.lease or not record.version:
         return 0
     return len(record.key) + len(record.value) + OVERHEAD_BYTES
+
+
+def piles_up_history(txn: EntryTxn) -> bool:
+    """Return whether an entry that is no deletion adds to a history of half the reserve or more.
+
+    At the quota, such an entry must drop history even if it needs no space, such as a proclamation.
+    """
+    history_max = growth.reserve_bytes(txn.quota_bytes) // 2
+    return txn.keys.grown_bytes >= 0 and txn.machine.keyspace.history_bytes >= history_max
 
 
 def check_access_command(txn: EntryTxn, command: Any) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.domains import apis
-from coordinator_sdk.errors import PermissionDenied
+from coordinator_sdk.errors import InvalidRequest, PermissionDenied
 from coordinator_sdk.protocol.auth import AuthInit, DomainPermission
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupSet,
@@ -77,3 +77,12 @@ async def test_a_take_over_http_starts_its_messages_by_default(
         (await http.post("/v1/consumers/billing/take", json=take)).raise_for_status()
         listed = (await http.get("/v1/consumers/billing/in-flight")).json()
     assert [message["is_started"] for message in listed["messages"]] == started
+
+
+async def test_a_header_filter_is_limited_in_bytes(tmp_path: Path) -> None:
+    """Every change of a group rewrites its filter."""
+    async with running(tmp_path, domains=apis()) as member:
+        headers = dict.fromkeys("abcd", "x" * 4000)
+        await ask(member, "", ConsumerGroupSet(*GROUP, "orders", headers=headers))
+        with pytest.raises(InvalidRequest, match="headers: at most"):
+            await ask(member, "", ConsumerGroupSet(*GROUP, headers=headers | {"e": "x" * 4000}))

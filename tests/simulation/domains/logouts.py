@@ -1,4 +1,7 @@
-"""Clients that log tokens out, and check that every member refuses them from then on."""
+"""Clients that log tokens out, and check that every member refuses them from then on.
+
+They also create API keys, and have the expired ones removed.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 from coordinator.api.login.credentials.proof import Proof
 from coordinator.api.login.credentials.revoked_tokens import is_logged_out
 from coordinator.state.permissions import logouts
-from coordinator.wire.command import LogoutsExpire, TokenRevoke
-from coordinator_sdk.protocol.auth import UserAdd
+from coordinator.wire.command import ApiKeysExpire, LogoutsExpire, TokenRevoke
+from coordinator_sdk.protocol.auth import ApiKeyCreate, UserAdd
 from tests.simulation.client import Client, Refused
 from tests.simulation.domains import SimulatedDomain
 
@@ -35,10 +38,19 @@ async def log_out(work: Workload, client: Client) -> None:
             revoked.append(proof)
         if rng.random() < 0.3:
             await client.change_plainly(LogoutsExpire([USER], now_ms + rng.randrange(3000)))
+        if rng.random() < 0.3:
+            await expire_key(client)
         if await client.read(partial(accepts_any, revoked)):
             client.record.violate("a token is valid after its logout")
             return
         await work.pause()
+
+
+async def expire_key(client: Client) -> None:
+    """Create an API key that has expired or never does; all members must treat it alike."""
+    key, expires_ms = client.rng.randrange(1, 1 << 62), client.rng.randrange(2)
+    await client.change_plainly(ApiKeyCreate(USER, "", expires_ms, key=key, secret_hash=bytes(32)))
+    await client.change_plainly(ApiKeysExpire([key]))
 
 
 def accepts_any(revoked: list[Proof], node: Node) -> bool:

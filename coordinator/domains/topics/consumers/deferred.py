@@ -14,6 +14,7 @@ import msgspec
 
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import backlog, records
+from coordinator.state import growth
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -29,6 +30,8 @@ WRITES_PER_ENTRY: Final = 2000
 PER_PUBLISH: Final = 2
 """How many deferred messages a publish processes, so that steady publishing shortens the queue."""
 PER_TIMER: Final = 250
+FULL_PAUSE_MS: Final = 15_000
+"""Interval between checks for room, while the reserve above the quota is used up."""
 
 _decode = msgspec.msgpack.Decoder(backlog.Published).decode
 
@@ -68,6 +71,9 @@ def start_timer(txn: DomainTxn, namespace: str) -> None:
 def on_timer(txn: DomainTxn, key: bytes) -> None:
     """Process the next deferred messages."""
     namespace = str(systemkey.unpack(key)[0])
+    if growth.is_reserve_used(txn):
+        txn.set_timer(key, FULL_PAUSE_MS)
+        return
     _process(txn, namespace, PER_TIMER)
     if backlog.first_deferred(txn, namespace) is not None:
         start_timer(txn, namespace)
