@@ -40,8 +40,10 @@ def space_parts(machine: Machine) -> list[SpacePart]:
 def describe_space(machine: Machine) -> str:
     """Name the largest parts of the live records, with their shares."""
     total = machine.keyspace.live_bytes
-    return ", ".join(
+    text = ", ".join(
         f"{part.kind}{f' in namespace {part.namespace!r}' if part.namespace else ''} "
         f"({part.size / total:.0%})"
         for part in space_parts(machine)[:NAMED_MAX]
+        if part.size * 100 >= total
     )
+    return text or "many small namespaces"

@@ -12,6 +12,7 @@ from coordinator.domains import DOMAINS
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import ScheduleDue
 from coordinator.domains.topics.consumers import backlog, holding, records
+from coordinator.domains.topics.consumers.open_group import BURY_RETRY_MS
 from coordinator.state import growth
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM
 from coordinator.state.machine import bounds
@@ -23,6 +24,7 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
     ConsumerGroupSet,
+    DeadLetterReplay,
     GivenBack,
     MessageSettle,
     MessageTake,
@@ -396,8 +398,22 @@ def test_a_holding_group_waits_until_the_cluster_has_room_for_a_letter(cluster: 
     cluster.reject("g")
     assert (cluster.group("g").dead, cluster.group("g").overflow) == (0, 1)
     cluster.do(Delete(b"filler"))
-    cluster.do(MessageTake(NS, "g", ANA))
+    cluster.member.advance(BURY_RETRY_MS + 1000)
     assert (cluster.group("g").dead, cluster.group("g").overflow) == (1, 0)
+
+
+def test_without_room_in_the_cluster_letters_only_replace_others(cluster: Cluster):
+    """A replayed letter that fails again takes no more space, so it is kept."""
+    cluster.do(ConsumerGroupSet(NS, "g", "t"))
+    for _ in range(2):
+        cluster.do(TopicPublish(NS, "t", b"x" * 10_000))
+    cluster.reject("g")
+    cluster.fill((QUOTA + CEILING) // 2)
+    cluster.reject("g")
+    assert (cluster.group("g").dead, cluster.group("g").dropped) == (1, 1)
+    cluster.do(DeadLetterReplay(NS, "g"))
+    cluster.reject("g")
+    assert (cluster.group("g").dead, cluster.group("g").dropped) == (1, 1)
 
 
 def test_a_subscriber_removes_the_groups_that_it_has_created(cluster: Cluster):

@@ -44,7 +44,7 @@ FIRST_DEAD_QUOTA_SHARE: Final = 2
 DEAD_OVERHEAD_BYTES: Final = 200
 """What a dead letter counts beside its message and reason."""
 BURY_RETRY_MS: Final = 5000
-"""How often a group that has stopped at the quota of its namespace looks for room."""
+"""How often a group that has stopped at the quota of its namespace or the cluster looks for room."""
 BURIED_PER_ENTRY: Final = 100
 """Most letters that are dropped for one new letter, and most that one entry takes from overflow."""
 GAPS_MAX: Final = 100
@@ -425,12 +425,15 @@ class OpenGroup:
         size = len(message.value) + len(item.reason) + DEAD_OVERHEAD_BYTES
         # A replayed letter has been counted all along.
         is_over_quota = not item.is_kept and txn.quota_refusal(self.namespace) is not None
-        if record.hold and is_over_quota:
+        # Letters leave half of the reserve above the quota to the consumers that free space.
+        left = txn.quota_bytes + growth.reserve_bytes(txn.quota_bytes) // 2 - txn.live_bytes
+        growth_max = size if item.is_kept else max(0, left)
+        if record.hold and (is_over_quota or size > growth_max):
             txn.set_timer(self.key("bury"), BURY_RETRY_MS)
             return False
         if record.hold and not self._has_room(record.dead, record.dead_bytes + size):
             return False
-        if not is_over_quota and self._make_room(size):
+        if not is_over_quota and self._make_room(size, growth_max):
             dead = DeadRecord(item, txn.meta.clock_ms, message.value, size)
             txn.put(self.new_key("dead"), records.encode(dead))
             record.dead += 1
@@ -444,10 +447,6 @@ class OpenGroup:
     def _has_room(self, letters: int, total_bytes: int) -> bool:
         """Return whether one more letter fits beside others, given their size together."""
         quota, record = self.txn.quota_bytes, self.record
-        # Letters leave half of the reserve above the quota to the consumers that free space.
-        left_in_cluster = quota + growth.reserve_bytes(quota) // 2 - self.txn.live_bytes
-        if total_bytes - record.dead_bytes > max(0, left_in_cluster):
-            return False
         others = self._dead_bytes_of_others()
         if not letters:
             first_max = max(quota // FIRST_DEAD_QUOTA_SHARE - others, record.dead_room)
@@ -459,17 +458,21 @@ class OpenGroup:
         bytes_max = min(quota // DEAD_QUOTA_SHARE, max(left_by_others, record.dead_room))
         return letters < DEAD_MAX and total_bytes <= bytes_max
 
-    def _make_room(self, size: int) -> bool:
-        """Drop the oldest letters to make room for one; False if that takes too many."""
+    def _make_room(self, size: int, growth_max: int) -> bool:
+        """Drop the oldest letters to make room for one; False if that takes too many.
+
+        The letters together may grow by at most ``growth_max`` bytes.
+        """
         record, oldest = self.record, list[tuple[bytes, Item]]()
         letters, dead_bytes = record.dead, record.dead_bytes
-        if self._has_room(letters, dead_bytes + size):
+        bytes_max = dead_bytes + growth_max
+        if size <= growth_max and self._has_room(letters, dead_bytes + size):
             return True
         for stored in self.txn.scan(*self.all_of("dead"), limit=BURIED_PER_ENTRY):
             letter = records.decode_dead(stored.value)
             oldest.append((stored.key, letter.item))
             letters, dead_bytes = letters - 1, dead_bytes - letter.size
-            if self._has_room(letters, dead_bytes + size):
+            if dead_bytes + size <= bytes_max and self._has_room(letters, dead_bytes + size):
                 break
         else:
             return False
