@@ -10,7 +10,7 @@ import re
 import sys
 from typing import Final
 
-from coordinator_sdk._base.urls import mask_passwords
+from coordinator_sdk.protocol.urls import mask_passwords
 
 _CONTROLS: Final = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069\ud800-\udfff]"

@@ -31,8 +31,8 @@ from coordinator.config.values import (
     size_bytes,
     switch,
 )
-from coordinator_sdk._base.urls import MASK, mask_passwords, mask_url, passwords_in
 from coordinator_sdk.files import _explain, read_secret, read_text
+from coordinator_sdk.protocol.urls import MASK, mask_passwords, mask_url, passwords_in
 
 __all__ = [
     "LOG_GROUP",

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Self, TypeVar
 
 from ._base.arguments import check_seconds, to_seconds
 from ._base.unused_warnings import warn_if_unused
-from ._base.urls import mask_url
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import Journal
@@ -26,6 +25,7 @@ from .credentials import TLS, Credential, credential_of, tls_of
 from .errors import ClientClosed, InvalidRequest
 from .kv import KV
 from .leases import Leases
+from .protocol.urls import mask_url
 from .sessions import Sessions
 
 if TYPE_CHECKING:

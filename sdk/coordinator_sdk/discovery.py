@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, quote, urlsplit
 
 from ._base.arguments import to_str_list
-from ._base.urls import mask_url
 from ._parts.part import ClientPart
 from .errors import InvalidRequest
 from .protocol.discovery import PATH, DiscoveryGet, DiscoveryInfo, DiscoveryNew, DiscoveryRegister
+from .protocol.urls import mask_url
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -16,6 +16,7 @@ from typing import Any
 from ._base.arguments import Duration, check_seconds, to_milliseconds, to_str_dict
 from .errors import InvalidRequest
 from .protocol.services import GRPC, HTTP, TCP, Probe, ProbeOptions
+from .protocol.urls import mask_url
 
 __all__ = ["Grpc", "Http", "Https", "Tcp"]
 
@@ -100,7 +101,7 @@ def request_of(probe: Any) -> Probe:
     else:
         raise InvalidRequest(
             f"probe: expected Http(...), Tcp() or Grpc(...) of `coordinator_sdk.probes`, got "
-            f"{probe!r}",
+            f"{mask_url(repr(probe))}",
             field="probe",
         )
     check_seconds(probe.every, "probe.every")

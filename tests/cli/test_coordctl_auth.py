@@ -298,7 +298,7 @@ def test_a_missing_login_prints_etcds_error_alone(guarded: CoordinatorProcess) -
     assert run_at(guarded.url, "role", "list") == refused
     health = run_at(guarded.url, "endpoint", "health")
     assert health[0] == 1
-    assert "failed to commit proposal: etcdserver: user name is empty\n" in health[2]
+    assert "answers, but was not checked: etcdserver: user name is empty\n" in health[2]
     root = run_at(guarded.url, *ROOT, "endpoint", "health")
     assert (root[0], "is healthy" in root[2]) == (0, True)
 

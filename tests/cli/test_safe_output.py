@@ -16,8 +16,8 @@ import pytest
 from coordinator.cli import output, serve
 from coordinator.cli.server.log_lines import JsonFormatter, LineFormatter
 from coordinator_sdk import Client, InvalidRequest
-from coordinator_sdk._base.urls import mask_passwords
 from coordinator_sdk.discovery import split_url
+from coordinator_sdk.protocol.urls import mask_passwords
 from coordinator_sdk.testing import CoordinatorProcess, free_port
 from tests.support.ctl import Ctl, environment
 

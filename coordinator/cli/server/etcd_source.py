@@ -10,9 +10,9 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from coordinator_sdk import TLS
-from coordinator_sdk._base.urls import mask_url
 from coordinator_sdk.protocol.auth import Access, KeyPermission
 from coordinator_sdk.protocol.kv import KeyValue, LeaseInfo
+from coordinator_sdk.protocol.urls import mask_url
 
 PAGE: Final = 1000
 """Keys in the first page.

@@ -18,11 +18,11 @@ from coordinator.cli import terminal
 from coordinator.cli.server.etcd_source import Contents, Source, SourceError
 from coordinator.config import ConfigError, resolve
 from coordinator.state.machine.restore import REVISIONS_SKIPPED
-from coordinator_sdk._base.urls import mask_url
 from coordinator_sdk.credentials import secret_of
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
+from coordinator_sdk.protocol.urls import mask_url
 
 if TYPE_CHECKING:
     import argparse

@@ -9,7 +9,7 @@ import time
 
 from coordinator.api.trace import TRACE, ids
 from coordinator.cli.terminal import safe_message
-from coordinator_sdk._base.urls import mask_passwords
+from coordinator_sdk.protocol.urls import mask_passwords
 
 JSON = "json"
 _STANDARD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime"}

@@ -18,8 +18,8 @@ import msgspec
 from coordinator.config import ConfigError
 from coordinator.node.membership.initial_cluster import InitialCluster, member_id, peer_url
 from coordinator.node.membership.srv import advertised_peer_urls, discover_srv
-from coordinator_sdk._base.urls import mask_url
 from coordinator_sdk.protocol.discovery import PATH
+from coordinator_sdk.protocol.urls import mask_url
 from coordinator_sdk.reaching import connect
 from coordinator_sdk.trust import dialling_context, readable_pem
 

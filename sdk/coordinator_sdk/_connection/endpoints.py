@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from .._base.urls import mask_url
+from ..protocol.urls import mask_url
 from .calls import Sink
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from msgspec import Struct
 
-from coordinator.api.login.authorization import authorize, require_root
+from coordinator.api.login.authorization import authorize, authorize_backup
 from coordinator.api.monitoring.domain_events import EventDescription
 from coordinator.domains import apis
 from coordinator.state.permissions.commands import explain_useless
@@ -125,9 +125,9 @@ async def test_authorize_decides_alike_for_every_protocol(member: Running) -> No
         authorize(member.node, caller(member, "face"), Range(b"other"))
     with pytest.raises(Unauthenticated):
         authorize(member.node, caller(member, ""), Range(b"face"))
-    require_root(member.node, caller(member, ROOT))
+    authorize_backup(member.node, caller(member, ROOT))
     with pytest.raises(PermissionDenied):
-        require_root(member.node, caller(member, "face"))
+        authorize_backup(member.node, caller(member, "face"))
 
 
 # ---------------------------------------------------------------- keys
@@ -487,8 +487,9 @@ async def test_blame_reports_the_authors_of_changes(member: Running) -> None:
         (ROOT, "holder", "locks.acquire")
     ]
     assert (await ask(member, "bl", Blame(domain="locks", name="b"))).lines == []
+    assert await ask(member, "bm", Blame(b"bl")) == found
     with pytest.raises(PermissionDenied):
-        await ask(member, "bm", Blame(b"bl"))
+        await ask(member, "bm", Blame(domain="locks", name="bl"))
     with pytest.raises(PermissionDenied):
         await ask(member, "bl", Blame(b"other"))
     with pytest.raises(CoordinatorError, match="either a key or a domain"):

@@ -271,8 +271,8 @@ async def test_a_backup_is_taken_with_a_login(root: Client, tmp_path: Any) -> No
 async def test_permissions_of_a_document_are_those_of_its_keys(
     server: CoordinatorProcess, root: Client
 ) -> None:
-    """A user who may read a document's two keys can follow it and read its history, but not its
-    authors, and cannot change it."""
+    """A user who may read a document's two keys can follow it and read its history and
+    authors, but cannot change it."""
     await root.config.put("checkout", {"a": 1}, reason="begin")
     await make(root, "shop", SECRET)
     async with Client(server.url, auth=Password("shop", SECRET)) as client:
@@ -283,7 +283,7 @@ async def test_permissions_of_a_document_are_those_of_its_keys(
         async with client.config.follow("checkout", dict) as config:
             assert config.value == {"a": 1}
         [version] = await client.config.history("checkout")
-        assert (version.reason, version.user) == ("begin", "")
+        assert (version.reason, version.user) == ("begin", "root")
         with pytest.raises(PermissionDenied):
             await client.config.put("checkout", {"a": 2})
         assert (await root.config.history("checkout"))[0].user == "root"
