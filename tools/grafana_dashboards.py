@@ -276,6 +276,21 @@ DOMAINS = (
         "none",
         (('max by (state) (coordinator_consumer_messages{job=~"$job",state!="unread"})', STATE),),
     ),
+    Panel(
+        "Stored bytes by kind",
+        "What counts in quotas, of all namespaces together.",
+        "bytes",
+        ((f"max by (kind) (coordinator_usage_bytes{JOB})", "{{kind}}"),),
+        width=12,
+    ),
+    Panel(
+        "Fullest quota",
+        "Of all namespaces, and of all key prefixes; `coordctl quota ls` names them.",
+        "percentunit",
+        ((f"max by (scope) (coordinator_quota_fullest_ratio{JOB})", "{{scope}}"),),
+        width=12,
+        is_bad_above=0.8,
+    ),
 )
 
 DASHBOARDS = {

@@ -26,6 +26,7 @@ from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.locks import check_set
 from coordinator_sdk.protocol.tickets import (
+    CANCELLED,
     EXPIRED,
     GRANTED,
     HELD_KINDS,
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import Guard
 
 SESSION_ENDED = "the session has ended"
+NAMESPACE_REMOVED = "its namespace was removed"
 FOLLOW_AFTER_SECONDS = 0.05
 """A grant that is held for longer gets a stream, which reports its end to the client."""
 VALUE_BYTES_MAX = 65_536
@@ -116,6 +118,10 @@ class TicketFollower(RecordFollower):
                 state.reason = SESSION_ENDED
                 if self.state == QUEUED:
                     state.state = EXPIRED
+            elif request.namespace in self.connection.node.machine.removing:
+                state.reason = NAMESPACE_REMOVED
+                if self.state == QUEUED:
+                    state.state = CANCELLED
         return state
 
 

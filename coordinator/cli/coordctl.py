@@ -64,7 +64,17 @@ SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
         *(doctor, monitoring, top, endpoint, member, drain, snapshot, upgrade, maintenance),
         *(check, mirror),
     ),
-    "teams, access control and audit": (namespace, quota, auth, user, role, role_rule, api_key, certs, blame),
+    "teams, access control and audit": (
+        namespace,
+        quota,
+        auth,
+        user,
+        role,
+        role_rule,
+        api_key,
+        certs,
+        blame,
+    ),
 }
 """The commands, in the order of the help."""
 

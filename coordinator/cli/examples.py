@@ -170,6 +170,14 @@ user list
 user passwd deployer
 user grant-role deployer releases
 user revoke-role deployer releases
+namespace add shop --max-bytes 100MiB --max-objects 100000
+namespace ls
+namespace show shop
+namespace rm shop
+quota ls
+quota set shop --max-bytes 1GiB
+quota set --prefix cache/ --max-objects 5000
+quota rm shop
 role add releases
 role delete releases
 role get releases

@@ -48,6 +48,16 @@ def integer(text: str) -> int:
     return number
 
 
+def size_bytes(text: str) -> int:
+    """Parse a size such as ``1048576`` or ``100MiB``."""
+    from coordinator.config import values  # Slow to import: it loads the server's settings.
+
+    try:
+        return integer(str(values.size_bytes(text)))
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{text!r}: {error}") from None
+
+
 def pairs(words: list[str]) -> dict[str, str]:
     """Parse ``NAME=VALUE`` pairs."""
     values = {}

@@ -1,4 +1,4 @@
-"""Prometheus metrics of each domain's largest objects, for callers who may read the cluster.
+"""Prometheus metrics of each domain's largest objects and of usage, for readers of the cluster.
 
 They are not part of ``/metrics``, which is public and so must not contain names that users stored.
 """
@@ -14,7 +14,9 @@ from coordinator.api.http.credentials import caller_of
 from coordinator.api.http.models import Int64
 from coordinator.api.http.routes import ALWAYS, documented, new_router
 from coordinator.api.login.authorization import authorize
+from coordinator.api.monitoring.space import space_parts
 from coordinator.api.totals.metrics import render_largest
+from coordinator.api.totals.usage import render_by_name
 from coordinator.metrics import CONTENT_TYPE
 from coordinator_sdk.protocol.cluster import ClusterStatus
 
@@ -34,11 +36,13 @@ async def largest(
     request: Request,
     count: Annotated[Int64, Query(strict=False, description="Number of objects per domain.")] = 10,
 ) -> Response:
-    """Report the longest queues, busiest topics, largest backlogs and most degraded services."""
+    """Report the longest queues, largest topics, backlogs and namespaces, and degraded services."""
     check_between("count", count, 1, COUNT_MAX)
     # It takes the same permission as reading the cluster's status.
     authorize(request.app.state.node, await caller_of(request), ClusterStatus())
     totals = request.app.state.totals
     await totals.catch_up()
-    text = render_largest(totals.tallies, count)
+    node = request.app.state.node
+    text = render_largest(totals.tallies, space_parts(node.machine), count)
+    text += render_by_name(node, count)
     return Response(text, 200, {"cache-control": "no-store"}, CONTENT_TYPE)

@@ -65,6 +65,15 @@ groups:
           description: "At the quota, history is compacted early. Once live records alone use it up, puts are refused."
           action: "Find out what grows, keep less history, or raise --quota-backend-bytes."
           page: howto/alerts.md#coordinatorquotanearlyused
+      - alert: CoordinatorNamespaceNearQuota
+        expr: max by (job, scope) (coordinator_quota_fullest_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A {{ $labels.scope }} uses {{ $value | humanizePercentage }} of its quota"
+          description: "At its quota, the team's writes are refused. Other teams are not affected."
+          action: "`coordctl quota ls` shows which one, and what takes the space."
+          page: howto/alerts.md#coordinatornamespacenearquota
       - alert: CoordinatorSlowDisk
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25
         for: 5m

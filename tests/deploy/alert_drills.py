@@ -100,6 +100,16 @@ def missed_message(scene: Scene) -> Iterator[GoOn]:
 
 
 @contextmanager
+def crowded_namespace(scene: Scene) -> Iterator[GoOn]:
+    """A team has nearly as many keys as it may have."""
+    scene.client.namespaces.add("crowded", max_objects=10)
+    for number in range(9):
+        scene.client.kv.put(f"crowded/{number}", "1")
+    yield nothing
+    scene.client.namespaces.remove("crowded")
+
+
+@contextmanager
 def failing_job(scene: Scene) -> Iterator[GoOn]:
     """The work of a job raises."""
 
@@ -331,6 +341,7 @@ DRILLS: Final = {
     "CoordinatorConsumersBehind": Drill(deserted_group),
     "CoordinatorDeadLetters": Drill(rejected_message),
     "CoordinatorMessagesLost": Drill(missed_message),
+    "CoordinatorNamespaceNearQuota": Drill(crowded_namespace),
     "CoordinatorRunsFail": Drill(failing_job),
     "CoordinatorSessionsExpire": Drill(lost_programs),
     "CoordinatorClientsRefused": Drill(greedy_client),

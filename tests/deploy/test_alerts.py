@@ -49,6 +49,7 @@ HEALTHY = {
     series(
         "coordinator_tls_expiry_timestamp_seconds", port="client", file="cert"
     ): f"{90 * DAY}x30",
+    series("coordinator_quota_fullest_ratio", scope="namespace"): "0.5x30",
     series("coordinator_backup_failed"): "0x30",
     series("coordinator_backup_age_seconds"): f"{DAY}x30",
     series("coordinator_connections"): "10x30",
@@ -81,6 +82,9 @@ DRILLS: dict[str, dict[str, str]] = {
         series("etcd_mvcc_db_total_size_in_bytes"): "100x30",
     },
     "CoordinatorQuotaNearlyUsed": {series("etcd_mvcc_db_total_size_in_bytes"): "90x30"},
+    "CoordinatorNamespaceNearQuota": {
+        series("coordinator_quota_fullest_ratio", scope="namespace"): "0.9x30"
+    },
     "CoordinatorSlowDisk": histogram("etcd_disk_wal_fsync_duration_seconds", "0+30x30", "0+60x30"),
     "CoordinatorSlowRequests": histogram(
         "coordinator_request_duration_seconds", "0+30x30", "0+60x30", operation="put"

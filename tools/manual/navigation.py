@@ -23,6 +23,7 @@ SECTIONS: Final = {
         *("howto/deploy.md", "howto/shared-log.md", "howto/etcd.md", "howto/backups.md"),
         *("SECURITY.md", "howto/authentication.md", "howto/kubernetes-login.md"),
         *("reference/permissions.md", "howto/tls.md"),
+        "howto/teams.md",
         *("dashboard.md", "howto/monitor.md", "howto/alerts.md", "howto/drills.md", "errors.md"),
     ),
     "Reference": ("reference", "protocol.md"),

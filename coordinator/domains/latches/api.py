@@ -13,6 +13,7 @@ from coordinator.api.route import Route
 from coordinator.api.states import follow_state
 from coordinator.domains.latches import model
 from coordinator.domains.latches.commands import DOMAIN
+from coordinator.state.machine.namespaces.records import being_removed, removal_key
 from coordinator_sdk.errors import LimitDiffers
 from coordinator_sdk.protocol.latches import (
     LatchArrive,
@@ -53,10 +54,14 @@ def _follow(connection: Connection, id: int, request: LatchFollow) -> None:
     namespace, name = request.namespace, request.name
 
     def read(view: View) -> LatchState:
+        if view.get(removal_key(namespace)) is not None:
+            raise being_removed(namespace)  # Nobody will arrive any more.
         return model.state(view, namespace, name, request.count, request.parties)
 
     read(NowView(connection.node.keyspace))  # Raises before the stream is opened.
-    follow_state(connection, id, request, (model.latch_key(namespace, name),), read)
+    follow_state(
+        connection, id, request, (model.latch_key(namespace, name), removal_key(namespace)), read
+    )
 
 
 def _get(view: View, request: LatchGet) -> LatchInfo:

@@ -536,9 +536,10 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
 
 
 def on_removal(txn: DomainTxn, record: KeyValue) -> None:
-    """Take a schedule whose namespace is being removed out of the index of due times."""
-    namespace, _, kind, name, *_ = map(str, systemkey.unpack(record.key))
-    if kind == "schedule" and (due_ms := model.decode(record.value).due_ms()) is not None:
+    """Delete a schedule and its due time with its first record, so that no read finds half."""
+    namespace, _, _, name, *_ = map(str, systemkey.unpack(record.key))
+    stored = txn.delete(model.schedule_key(namespace, name))
+    if stored is not None and (due_ms := model.decode(stored.value).due_ms()) is not None:
         txn.delete(model.due_key(due_ms, namespace, name))
 
 

@@ -49,6 +49,7 @@ from coordinator_sdk.protocol.kv import (
     Txn,
     TxnResult,
 )
+from coordinator_sdk.protocol.namespaces import NamespaceAdd, folder_name
 from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 
@@ -284,6 +285,7 @@ CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
 COUNTS_PREFIX: dict[type[Any], Callable[[Any], QuotaPut | QuotaRemove]] = {
     QuotaPut: lambda body: body,
     QuotaRemove: lambda body: body,
+    NamespaceAdd: lambda body: QuotaPut(body.namespace, body.prefix or folder_name(body.namespace)),
 }
 """Commands that change no user key, but perhaps the quota of a prefix → that change."""
 

@@ -331,11 +331,12 @@ class Machine:
         `apply_batch` accepts no command at the quota, so it needs no such step.
         """
         bytes_before = self.keyspace.bytes_used
+        is_piling_up = bounds.piles_up_history(txn)
         commit = txn.commit()
         if (
             bytes_before >= self.quota_bytes
             and self.format >= _LIVE_QUOTA_FORMAT
-            and commands.needs_space(self, body)
+            and (is_piling_up or commands.needs_space(self, body))
         ):
             self.changes.dropped += self.keyspace.shrink_to(bytes_before, SWEEP_PER_ENTRY)
         return commit

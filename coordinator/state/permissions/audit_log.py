@@ -157,6 +157,7 @@ def _subject(command: Any) -> str:
     parts = {
         "user": getattr(command, "user", ""),
         "role": getattr(command, "role", ""),
+        "namespace": getattr(command, "namespace", ""),
         "issuer": getattr(command, "issuer", ""),
         "pattern": getattr(command, "pattern", ""),
         "key": f"{key:016x}" if isinstance(key, int) and key else "",

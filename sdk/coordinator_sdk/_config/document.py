@@ -19,11 +19,12 @@ from ..errors import InvalidRequest
 from ..files import text_of
 from ..protocol.codec import DECODE_ERRORS
 from ..protocol.kv import KeyValue
+from ..protocol.namespaces import CONFIG_ROOT, folder_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-ROOT: Final = "config/"
+ROOT: Final = CONFIG_ROOT
 _CHANGE_SUFFIX: Final = "#change"
 _KEPT_SUFFIX: Final = "#kept"
 _END_SUFFIX: Final = "$"
@@ -142,7 +143,7 @@ class DocumentKeys(NamedTuple):
 
 def folder_of(namespace: str) -> str:
     """Return the key prefix of a namespace's documents, which ends with its second slash."""
-    return f"{ROOT}{namespace.replace('%', '%25').replace('/', '%2F')}/"
+    return ROOT + folder_name(namespace)
 
 
 def keys_of(namespace: str, name: Any) -> DocumentKeys:

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.leases import Lease, Leases
     from coordinator_sdk.limits import Budget, RateLimits, Used
     from coordinator_sdk.locks import Lock, Locks, LockSet, Semaphore
+    from coordinator_sdk.namespaces import Namespaces
     from coordinator_sdk.quotas import Quotas
     from coordinator_sdk.schedules import ScheduledRun, Schedules
     from coordinator_sdk.semaphores import Semaphores
@@ -715,6 +716,13 @@ async def use_schedules(schedules: Schedules) -> None:
     show(await schedules.remove("a"))
     show(await schedules.resume("a"))
     show(await schedules.run("a"))
+
+
+async def use_namespaces(namespaces: Namespaces) -> None:
+    show((await namespaces.add("a", prefix="a/", max_bytes=1, max_objects=1)).roles)
+    show((await namespaces.get("a")).usage)
+    show(await namespaces.list(prefix="a"))
+    show(await namespaces.remove("a", wait=False))
 
 
 async def use_quotas(quotas: Quotas) -> None:

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
         Lock,
         Locks,
         LockSet,
+        Namespaces,
         OwnParts,
         Question,
         Questions,
@@ -733,6 +734,13 @@ def use_schedules(schedules: Schedules) -> None:
     show(schedules.remove("a"))
     show(schedules.resume("a"))
     show(schedules.run("a"))
+
+
+def use_namespaces(namespaces: Namespaces) -> None:
+    show((namespaces.add("a", prefix="a/", max_bytes=1, max_objects=1)).roles)
+    show((namespaces.get("a")).usage)
+    show(namespaces.list(prefix="a"))
+    show(namespaces.remove("a", wait=False))
 
 
 def use_quotas(quotas: Quotas) -> None:

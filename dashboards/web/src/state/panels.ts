@@ -18,6 +18,8 @@ export interface PanelFacts {
   letter?: string;
   /** The permission needed to see anything on it. */
   needs?: Action;
+  /** Other permissions, each of which is enough as well. */
+  orNeeds?: Action[];
   /** Whether it can't show past revisions, and says so. */
   isLiveOnly?: boolean;
   /** The namespace of its records, if it is not the one that is shown. */
@@ -61,9 +63,14 @@ for (const panel of panels) {
   panel.letter ||= letters.find((letter) => panels.every((other) => other.letter !== letter)) ?? "";
 }
 
+/** Whether the current user may see a page. */
+export function isAllowed({ needs, orNeeds = [] }: Panel): boolean {
+  return !needs || [needs, ...orNeeds].some((action) => session.may(action));
+}
+
 /** The pages that the current user may see. */
 export function allowedPanels(): Panel[] {
-  return panels.filter((panel) => !panel.needs || session.may(panel.needs));
+  return panels.filter(isAllowed);
 }
 
 /** Fetch the code of all pages now, in case the member that serves them goes down. */

@@ -27,6 +27,8 @@
     none: string;
     noneFits?: string;
     command?: string;
+    /** Whether the items belong to the whole cluster, and not to the selected namespace. */
+    isOfCluster?: boolean;
     card: Snippet<[T]>;
   }
 
@@ -41,6 +43,7 @@
     none,
     noneFits = `No ${noun}`,
     command = "",
+    isOfCluster = false,
     card,
   }: Props = $props();
 
@@ -70,7 +73,7 @@
         {:else if place.wanted}
           <Empty>{noneFits} fits “{place.wanted}”.</Empty>
         {:else}
-          <Empty {command}>{none} in this namespace.</Empty>
+          <Empty {command}>{none}{isOfCluster ? "" : " in this namespace"}.</Empty>
         {/if}
       </Card>
     {/each}

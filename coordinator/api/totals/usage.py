@@ -1,0 +1,97 @@
+"""The metrics of usage and quotas: sums for everybody, and names for readers of the cluster."""
+
+from __future__ import annotations
+
+from collections import Counter
+from heapq import nlargest
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+from coordinator.metrics import Metrics, by_label
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from coordinator.metrics import Sample
+    from coordinator.node.node import Node
+    from coordinator_sdk.protocol.quotas import Usage
+
+
+def register(metrics: Metrics, node: Node) -> None:
+    """Register the metrics that contain no names."""
+
+    def by_kind(field: str) -> list[Sample]:
+        sums: Counter[str] = Counter()
+        for usage in _namespaces(node):
+            for kind in usage.kinds:
+                sums[kind.kind] += getattr(kind, field)
+        return by_label("kind", dict(sorted(sums.items())))
+
+    def fullest() -> list[Sample]:
+        scopes = {"namespace": _namespaces(node), "prefix": _prefixes(node)}
+        ratios = {scope: max(map(used_ratio, each), default=0.0) for scope, each in scopes.items()}
+        return by_label("scope", ratios)
+
+    metrics.gauge(
+        "coordinator_usage_bytes",
+        "Bytes that count in the quotas of namespaces, of all namespaces together.",
+        lambda: by_kind("bytes"),
+        ("kind",),
+    )
+    metrics.gauge(
+        "coordinator_usage_objects",
+        "Objects that count in the quotas of namespaces, of all namespaces together.",
+        lambda: by_kind("objects"),
+        ("kind",),
+    )
+    metrics.gauge(
+        "coordinator_quota_fullest_ratio",
+        "Used share of the fullest quota of a namespace or key prefix; at 1, writes are refused.",
+        fullest,
+        ("scope",),
+    )
+
+
+def render_by_name(node: Node, count: int) -> str:
+    """Render the ``count`` largest and the ``count`` fullest namespaces and key prefixes."""
+    metrics = Metrics()
+    for scope, usages in (("namespace", _namespaces(node)), ("prefix", _prefixes(node))):
+        shown = {
+            getattr(usage, scope): usage
+            for measure in (attrgetter("bytes"), used_ratio)
+            for usage in nlargest(count, usages, key=measure)
+        }
+        for unit in ("bytes", "objects"):
+            used = [
+                (((scope, name), ("kind", kind.kind)), getattr(kind, unit))
+                for name, usage in shown.items()
+                for kind in usage.kinds
+            ]
+            limits = {name: getattr(usage, f"max_{unit}") for name, usage in shown.items()}
+            limited = by_label(scope, {name: limit for name, limit in limits.items() if limit})
+            about = f"The {unit} that a {scope}"
+            _add(metrics, f"coordinator_{scope}_{unit}", f"{about} has.", used, (scope, "kind"))
+            _add(
+                metrics, f"coordinator_{scope}_max_{unit}", f"{about} may have.", limited, (scope,)
+            )
+    return metrics.render()
+
+
+def used_ratio(usage: Usage) -> float:
+    """Return the used share of the limit that is closer to being reached; 0 without a limit."""
+    pairs = (usage.bytes, usage.max_bytes), (usage.objects, usage.max_objects)
+    return max((used / limit for used, limit in pairs if limit), default=0.0)
+
+
+def _add(
+    metrics: Metrics, name: str, about: str, samples: Iterable[Sample], labels: tuple[str, ...]
+) -> None:
+    metrics.gauge(name, about, lambda: list(samples), labels)
+
+
+def _namespaces(node: Node) -> list[Usage]:
+    return [account.view() for account in node.machine.usage.namespaces.values()]
+
+
+def _prefixes(node: Node) -> list[Usage]:
+    return [account.view() for account in node.machine.usage.prefixes.values()]

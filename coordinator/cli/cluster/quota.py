@@ -1,0 +1,118 @@
+"""The ``quota`` commands: set, list and remove the quotas of namespaces and key prefixes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from coordinator.cli import output, tables
+from coordinator.cli.errors import UsageError
+from coordinator.cli.values import integer, size_bytes
+
+if TYPE_CHECKING:
+    from coordinator.cli.command import CommandSet, Context, Parser
+    from coordinator_sdk.protocol.quotas import Usage
+
+TITLES: Final = ("BYTES", "OBJECTS", "BY KIND")
+"""The titles of the columns that `cells` fills."""
+_TARGET: Final = "<namespace> | --prefix <key prefix>"
+
+
+def add(command_set: CommandSet) -> None:
+    """Add the commands."""
+    group = command_set.group("quota", "quotas of namespaces and key prefixes")
+    group.command("ls", ls, "", "list the quotas with their usage", formats=tables.FORMATS)
+    setting = group.command("set", change, _TARGET, "set limits; those not given stay")
+    setting.epilog = "With both a namespace and --prefix, the keys also count in the namespace."
+    limit_flags(setting)
+    removing = group.command("rm", remove, _TARGET, "remove a quota; what it counted stays")
+    for parser in (setting, removing):
+        parser.add_argument("--prefix", default="", help="the keys with this prefix")
+
+
+def limit_flags(parser: Parser) -> None:
+    """Add the flags that set a quota."""
+    parser.add_argument(
+        "--max-bytes", type=size_bytes, metavar="SIZE", help="such as 100MiB; 0 for no limit"
+    )
+    parser.add_argument("--max-objects", type=integer, help="keys, messages etc.; 0 for no limit")
+
+
+def size(number: int) -> str:
+    """Format a number of bytes, such as ``1.5 MiB``."""
+    for unit, shift in (("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)):
+        if number >> shift:
+            return f"{number / (1 << shift):.1f}".removesuffix(".0") + f" {unit}"
+    return f"{number} B"
+
+
+def bytes_used(usage: Usage) -> str:
+    """Describe the bytes in use, and their limit if there is one."""
+    return size(usage.bytes) + (f" of {size(usage.max_bytes)}" if usage.max_bytes else "")
+
+
+def objects_used(usage: Usage) -> str:
+    """Describe the number of objects, and its limit if there is one."""
+    return f"{usage.objects}" + (f" of {usage.max_objects}" if usage.max_objects else "")
+
+
+def state(usage: Usage) -> str:
+    """Return ``full`` if a limit is reached, else ``ok``."""
+    is_full = 0 < usage.max_bytes <= usage.bytes or 0 < usage.max_objects <= usage.objects
+    return "full" if is_full else "ok"
+
+
+def cells(usage: Usage) -> tuple[str, str, str]:
+    """Return the cells of a listing under `TITLES`."""
+    kinds = ", ".join(f"{kind.kind} {size(kind.bytes)}" for kind in usage.kinds if kind.bytes)
+    return bytes_used(usage), objects_used(usage), kinds or "-"
+
+
+async def ls(context: Context) -> None:
+    """List the quotas."""
+    context.arguments(0, 0, "quota ls takes no arguments")
+    async with context.client() as client:
+        listed = await client.quotas.list()
+    quotas = [usage for usage in (*listed.namespaces, *listed.prefixes) if usage.has_quota]
+    rows = [
+        (each.namespace or "-", each.prefix or "-", *cells(each), state(each)) for each in quotas
+    ]
+    tables.show(context, ("NAMESPACE", "PREFIX", *TITLES, "STATE"), rows, quotas)
+
+
+async def change(context: Context) -> None:
+    """Set the limits of a namespace or a key prefix."""
+    (namespace, prefix), flags = _target(context, "set"), context.flags
+    if flags.max_bytes is None and flags.max_objects is None and not (namespace and prefix):
+        raise UsageError("quota set takes --max-bytes or --max-objects")
+    async with context.client() as client:
+        changed = await client.quotas.set(
+            namespace=namespace,
+            prefix=prefix,
+            max_bytes=flags.max_bytes,
+            max_objects=flags.max_objects,
+        )
+    _confirm(context, namespace, prefix, changed, "set" if changed else "is unchanged")
+
+
+async def remove(context: Context) -> None:
+    """Remove the quota of a namespace or a key prefix."""
+    namespace, prefix = _target(context, "rm")
+    if namespace and prefix:
+        raise UsageError("quota rm takes a namespace or --prefix, not both")
+    async with context.client() as client:
+        changed = await client.quotas.remove(namespace=namespace, prefix=prefix)
+    _confirm(context, namespace, prefix, changed, "removed" if changed else "does not exist")
+
+
+def _target(context: Context, verb: str) -> tuple[str, str]:
+    usage = f"quota {verb} takes a namespace or --prefix"
+    namespace = "".join(context.arguments(0, 1, usage))
+    if not namespace and not context.flags.prefix:
+        raise UsageError(usage)
+    return namespace, context.flags.prefix
+
+
+def _confirm(context: Context, namespace: str, prefix: str, changed: bool, words: str) -> None:
+    subject = f"prefix {prefix}" if prefix else f"namespace {namespace}"
+    value = {"namespace": namespace, "prefix": prefix, "changed": changed}
+    output.answer(context, value, f"quota of {output.clean(subject)} {words}")

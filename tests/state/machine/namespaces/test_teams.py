@@ -1,0 +1,119 @@
+"""Setting a namespace up for a team."""
+
+import pytest
+
+from coordinator.state.machine import formats
+from coordinator.state.machine.namespaces.roles import ROLES
+from coordinator.state.permissions.commands import WITHOUT_NAMESPACE
+from coordinator.state.permissions.rights import Rights
+from coordinator_sdk.errors import AlreadyExists, Conflict, UpgradeNeeded
+from coordinator_sdk.protocol.auth import ACTIONS, DomainPermission, RoleAdd, RoleDelete, RoleRevoke
+from coordinator_sdk.protocol.kv import Delete, Put
+from coordinator_sdk.protocol.namespaces import NamespaceAdd, NamespaceRemove, folder_name
+from tests.support.formats import upgraded
+from tests.support.stepped import SteppedMember, state_of
+
+NEIGHBOURS = ("shop", "shop2", "shop/prod", "shop%2Fprod", "sh*p", "shop-app")
+
+
+def rights_of(member: SteppedMember, name: str) -> Rights:
+    role = member.machine.auth.roles[name]
+    return Rights(role.keys, role.domains)
+
+
+def test_roles_allow_nothing_of_a_similar_namespace() -> None:
+    """No role reaches another team's objects, keys or documents, whatever their names share."""
+    member = upgraded()
+    teams = {name: member.execute(NamespaceAdd(name)) for name in NEIGHBOURS}
+    for name, team in teams.items():
+        for rights in (rights_of(member, role) for role in team.roles):
+            for other in NEIGHBOURS:
+                keys = f"{teams[other].prefix}k", f"config/{folder_name(other)}k"
+                assert {rights.may_read(key.encode()) for key in keys} == {other == name}
+                allowed = {action for action in ACTIONS if rights.may_some(action, other)}
+                assert bool(allowed - {"session:open"}) == (other == name)
+
+
+def test_operators_have_every_action_of_a_namespace() -> None:
+    """A new action must be given to a role of the team, or be one of the whole cluster."""
+    of_cluster = {*WITHOUT_NAMESPACE, "cluster:read", "backup:save"}
+    assert set(ROLES[-1].actions) == set(ACTIONS) - of_cluster
+
+
+def test_the_read_only_role_can_change_nothing() -> None:
+    """It has only actions that read, and may write no key."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    role = member.machine.auth.roles["shop-read"]
+    assert {each.action.partition(":")[2] for each in role.domains} == {"read"}
+    assert not rights_of(member, "shop-read").writable
+
+
+def test_adding_again_changes_only_what_is_given() -> None:
+    """Prefix, limits and edited roles stay; a deleted role comes back."""
+    member = upgraded()
+    assert member.execute(NamespaceAdd("shop", "s/", 1000, 10)).changed
+    member.execute(RoleRevoke("shop-app", domain=DomainPermission("job:run", "shop")))
+    assert not member.execute(NamespaceAdd("shop")).changed
+    member.execute(RoleDelete("shop-read"))
+    again = member.execute(NamespaceAdd("shop", max_objects=20))
+    usage = member.machine.usage.namespaces["shop"].view()
+    assert (again.changed, again.prefix, usage.max_bytes, usage.max_objects) == (
+        True,
+        "s/",
+        1000,
+        20,
+    )
+    assert rights_of(member, "shop-read").may_read(b"s/k")
+    assert not rights_of(member, "shop-app").may("job:run", "shop", "x")
+    assert state_of(member.reloaded()) == state_of(member.machine)
+
+
+def test_an_empty_prefix_can_be_replaced() -> None:
+    """Roles and quota move to the new prefix, but never away from keys."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(Put(b"shop/k", b"x"))
+    assert isinstance(member.refusal(NamespaceAdd("shop", "s/")), Conflict)
+    member.execute(Delete(b"shop/k"))
+    member.execute(NamespaceAdd("shop", "s/"))
+    rights = rights_of(member, "shop-app")
+    assert (rights.may_write(b"s/k"), rights.may_write(b"shop/k")) == (True, False)
+    assert list(member.machine.usage.prefixes) == ["s/"]
+
+
+def test_existing_keys_become_the_teams() -> None:
+    """They count in its quota, also if they are so many that they are counted in slices."""
+    member = upgraded()
+    for number in range(1000):
+        member.propose(Put(b"shop/%d" % number, b"x"))
+    member.execute(NamespaceAdd("shop"))
+    assert member.machine.usage.namespaces["shop"].objects == 1000
+    assert "shop-app" in member.machine.auth.roles
+
+
+@pytest.mark.parametrize(
+    ("command", "error"),
+    [
+        (NamespaceAdd("config"), Conflict),
+        (NamespaceAdd("pay", "c"), Conflict),
+        (NamespaceAdd("pay", "shop"), Conflict),
+        (NamespaceAdd("pay", "shop/pay/"), Conflict),
+        (NamespaceAdd("taken", max_bytes=1), AlreadyExists),
+    ],
+)
+def test_a_refused_team_changes_nothing(command: NamespaceAdd, error: type[Exception]) -> None:
+    """Keys of others, and roles that somebody else made, are not given to a team."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(RoleAdd("taken-operator"))
+    machine = member.machine
+    before = machine.keyspace.revision, machine.auth.revision
+    assert isinstance(member.refusal(command), error)
+    assert (machine.keyspace.revision, machine.auth.revision) == before
+
+
+@pytest.mark.parametrize("command", [NamespaceAdd("shop"), NamespaceRemove("shop")])
+def test_older_members_never_meet_the_commands(command: object) -> None:
+    """They are refused until the cluster has the format."""
+    assert isinstance(formats.refusal(SteppedMember().machine, command), UpgradeNeeded)
