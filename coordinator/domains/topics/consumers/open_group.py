@@ -44,7 +44,7 @@ FIRST_DEAD_QUOTA_SHARE: Final = 2
 DEAD_OVERHEAD_BYTES: Final = 200
 """What a dead letter counts beside its message and reason."""
 BURY_RETRY_MS: Final = 5000
-"""How often a group that has stopped at the quota of its namespace or the cluster looks for room."""
+"""How often a group that has stopped at a quota looks for room."""
 BURIED_PER_ENTRY: Final = 100
 """Most letters that are dropped for one new letter, and most that one entry takes from overflow."""
 GAPS_MAX: Final = 100
