@@ -19,12 +19,13 @@ from tests.shape.source import ROOT
 RULES = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"]
 LAYERS = next(c["layers"] for c in RULES["contracts"] if c["type"] == "layers")
 PACKAGES = re.findall(r"\w+", " ".join(LAYERS))
-STATE = ("machine", "grants", "permissions", "sessions", "keyspace")
+STATE = ("machine", "grants", "quotas", "permissions", "sessions", "keyspace")
 ENGINES = ("raft", "shared", "shared/core", "etcd", "postgres")
 MODULES = [
     *(f"coordinator/{package}/__init__.py" for package in PACKAGES),
     *(f"coordinator/state/{folder}/__init__.py" for folder in STATE),
     "coordinator/state/domain.py",
+    "coordinator/state/growth.py",
     *(f"coordinator/engines/{folder}/__init__.py" for folder in ENGINES),
     "coordinator/net/grpc/__init__.py",
     "coordinator/server/etcd/__init__.py",
