@@ -26,11 +26,13 @@ from tests.simulation.client import Client, Refused
 from tests.simulation.clock import Life, NoEnd, NothingLeft, VirtualLoop, end_loop
 from tests.simulation.cluster import Cluster, Host
 from tests.simulation.domains import simulated_domains
+from tests.simulation.domains.namespaces import without_team
 from tests.simulation.faults import AS_DRAWN, Faults, Plan, Profile
 from tests.simulation.record import Record, listening, recording
 from tests.simulation.releases import MIXED_SHARE, Upgrade, two_releases
 from tests.simulation.slices import small_slices
 from tests.simulation.workload import Workload
+from tests.support.usage import counters, recount
 
 FAULT_SECONDS = {1: 16.0, 3: 12.0, 5: 8.0}
 """Virtual seconds in which faults happen, by the number of members."""
@@ -408,28 +410,31 @@ class Run:
     def _judge(self) -> list[str]:
         record, work = self.record, self.workload
         found = checkers.check_writes(record)
-        found += checkers.check_locks(record)
-        found += checkers.check_semaphores(record)
-        found += checkers.check_limits(record)
-        found += checkers.check_circles(record, self.upgrade.is_mixed)
-        found += checkers.check_hand_overs(record)
-        found += checkers.check_jobs(record)
-        found += checkers.check_groups(record)
-        found += checkers.check_latches(record)
-        found += checkers.check_consumers(record)
-        found += checkers.check_probes(record)
-        found += [text for each in simulated_domains().values() for text in each.check(record)]
+        lasting = without_team(record)
+        found += checkers.check_locks(lasting)
+        found += checkers.check_semaphores(lasting)
+        found += checkers.check_limits(lasting)
+        found += checkers.check_circles(lasting, self.upgrade.is_mixed)
+        found += checkers.check_hand_overs(lasting)
+        found += checkers.check_jobs(lasting)
+        found += checkers.check_groups(lasting)
+        found += checkers.check_latches(lasting)
+        found += checkers.check_consumers(lasting)
+        found += checkers.check_probes(lasting)
+        found += [text for each in simulated_domains().values() for text in each.check(lasting)]
         found += checkers.check_leases(record, work.sessions)
         found += checkers.check_watches(
             record, work.watched, work.lost, WATCHED_SPACES, self._watched_until
         )
         found += checkers.check_reads(record, work.reads)
-        found += checkers.check_topics(record)
-        found += checkers.check_schedules(record)
+        found += checkers.check_topics(lasting)
+        found += checkers.check_schedules(lasting)
         found += [text for client in self._clients for text in client.link.wrong]
         for host in self.cluster.wanted:
             if host.node is not None:
                 complaints = checkers.check_final_state(record, host.node.keyspace)
+                if counters(host.node.machine) != recount(host.node.machine):
+                    complaints.append("its usage differs from a recount")
                 found += [f"{host.name}: {text}" for text in complaints]
         return found
 

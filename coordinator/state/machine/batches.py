@@ -120,7 +120,7 @@ def apply_batch(
     if not writes:
         return None
     batch = write_batch(machine.keyspace, space, writes, machine.clock_ms)
-    machine.usage.charge_batch(batch.changes)
+    machine.usage.charge_batch(space, batch.changes)
     last = entries[start + len(writes) - 1]
     machine.changes.versions += batch.rows
     revision = machine.keyspace.revision + 1 - len(writes)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from itertools import chain
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from coordinator.state.keyspace.ranges import drain
@@ -108,10 +109,10 @@ class UsageTable:
         else:
             self._add(ledger)
 
-    def charge_batch(self, changes: list[Events]) -> None:
+    def charge_batch(self, space: int, changes: list[Events]) -> None:
         """Add the revisions of a batch, which `room_for` has allowed."""
         ledger = self.ledger()
-        ledger.follow(list(chain.from_iterable(changes)))
+        ledger.add_events(space, list(map(itemgetter(1), chain.from_iterable(changes))))
         self._add(ledger)
 
     def room_for(self, space: int, key: bytes) -> tuple[int, bool]:

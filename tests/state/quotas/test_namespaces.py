@@ -138,7 +138,7 @@ def test_grants_statuses_and_deletions_go_on(team: Team):
     used = team.fill()
     held = team.execute(LockAcquire(NS, "x", SESSION, "me", "t1"))
     team.execute(LockRelease(NS, "x", SESSION, "me", held.token))
-    team.execute(SemaphoreAcquire(NS, "x", SESSION, "me", "t2", limit=2))
+    team.execute(SemaphoreAcquire(NS, "x", session=SESSION, owner="me", ticket="t2", limit=2))
     team.execute(ServiceSetStatus(NS, "api", "a", "maintenance", reason="x" * 1000))
     team.execute(ServiceRegister(NS, "api", SESSION, "a"))
     assert team.account.bytes == used

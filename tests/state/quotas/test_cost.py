@@ -1,0 +1,68 @@
+"""Accounting is a small part of a put, however many quotas there are."""
+
+import re
+import sys
+from pathlib import Path
+from types import FrameType
+from typing import Any
+
+import pytest
+
+from coordinator.domains import DOMAINS
+from coordinator.state.machine.batches import apply_batch
+from coordinator.state.machine.machine import Machine
+from coordinator.wire.command import FORMAT, Envelope
+from coordinator.wire.raft import ConfState, Entry
+from coordinator_sdk.protocol.kv import Put
+from coordinator_sdk.protocol.quotas import QuotaPut
+
+PUTS = 64
+
+
+def byte_codes(other_quotas: int, *, is_batched: bool) -> float:
+    """Count the byte codes of the package of quotas, per new key under two limits."""
+    machine = Machine(DOMAINS)
+    machine.begin(1, 1, ConfState(voters=(1,)))
+    machine.format = FORMAT
+    quotas = [QuotaPut("shop", prefix, 1 << 30, 1 << 30) for prefix in ("", "shop/")]
+    quotas += [QuotaPut(prefix=f"{number}/", max_bytes=1) for number in range(other_quotas)]
+    bodies = *quotas, *(Put(b"shop/%d" % number, b"x") for number in range(PUTS))
+    entries = [
+        Entry(
+            1, index, data=machine.codec.encode(Envelope(FORMAT, 0, 0, 0, "", "", "", "", 1, body))
+        )
+        for index, body in enumerate(bodies, 2)
+    ]
+    for entry in entries[:-PUTS]:
+        machine.apply(entry)
+    count = 0
+
+    def trace(frame: FrameType, event: str, _: Any) -> Any:
+        nonlocal count
+        count += event == "opcode"
+        frame.f_trace_opcodes = True
+        return trace if "state/quotas" in frame.f_code.co_filename else None
+
+    former = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        if is_batched:
+            apply_batch(machine, entries, len(quotas), len(entries))
+        for entry in () if is_batched else entries[-PUTS:]:
+            machine.apply(entry)
+    finally:
+        sys.settrace(former)
+    assert machine.usage.namespaces["shop"].objects == PUTS
+    return count / PUTS
+
+
+@pytest.mark.parametrize(
+    ("row", "is_batched"), [("put, alone in its turn", False), ("put, one of 64 in a frame", True)]
+)
+def test_accounting_is_at_most_a_twentieth_of_a_put(repository: Path, row: str, is_batched: bool):
+    """The whole put is as docs/performance.md has measured it."""
+    page = (repository / "docs" / "performance.md").read_text(encoding="utf-8")
+    (whole,) = re.findall(rf"^\| {row} \| [^|]+ \| \d+ \| ([\d,]+) \|", page, re.MULTILINE)
+    cost = byte_codes(0, is_batched=is_batched)
+    assert 0 < cost <= int(whole.replace(",", "")) / 20
+    assert byte_codes(100, is_batched=is_batched) == cost
