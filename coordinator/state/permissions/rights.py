@@ -120,7 +120,7 @@ class Rights:
         is_root: bool = False,
         roles: Iterable[str] = (),
     ) -> None:
-        self.roles = frozenset(roles)
+        self.roles = tuple(roles)
         self.is_root = is_root
         spans = [
             (permission.access, interval_of(permission.key, permission.range_end))

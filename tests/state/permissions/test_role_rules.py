@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
 
+from coordinator.config.issuers import ISSUERS_MAX
 from coordinator.state.machine.formats import refusal
 from coordinator.state.permissions.role_rules import (
     ALL_LOGOUTS_MAX,
@@ -26,7 +28,7 @@ from coordinator_sdk.errors import (
     UpgradeNeeded,
 )
 from coordinator_sdk.protocol import auth
-from coordinator_sdk.protocol.kv import Put
+from coordinator_sdk.protocol.kv import LeaseGrant, Put
 from tests.state.permissions.people import allow, both, guarded, who
 from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
@@ -114,6 +116,23 @@ def test_only_root_makes_a_rule_for_a_role_that_may_save_backups(member: Stepped
     rule = auth.RoleRuleAdd("backup", "kubernetes", "ops:backup")
     assert isinstance(member.refusal(rule, **who(member, "admin")), PermissionDenied)
     member.execute(rule, **who(member, "root"))
+
+
+def test_a_pods_lease_can_be_shared_like_a_users(member: SteppedMember) -> None:
+    """Another user may attach the keys that the lease's owner may write by its rules."""
+    allow(member, "helper", both(b"k"), both(b"other"))
+    member.execute(LeaseGrant(ttl_ms=10_000, lease=7), **pod(member, "kubernetes:shop:a"))
+    member.execute(Put(b"k", b"1", lease=7), **who(member, "helper"))
+    foreign = Put(b"other", b"1", lease=7)
+    assert isinstance(member.refusal(foreign, **who(member, "helper")), PermissionDenied)
+
+
+def test_the_manual_states_the_limits(repository: Path) -> None:
+    """The figures on the page are those of the code."""
+    page = (repository / "docs/howto/authentication.md").read_text(encoding="utf-8")
+    assert f"Beyond {USER_LOGOUTS_MAX} unexpired ones of a user, or {ALL_LOGOUTS_MAX} of" in page
+    assert f"There can be {RULES_MAX:,}." in page
+    assert f"each further issuer, at most {ISSUERS_MAX}." in page
 
 
 def test_nothing_is_stored_for_a_pod(member: SteppedMember) -> None:

@@ -126,7 +126,7 @@ class ExternalIssuers:
         Raises:
             CredentialRefused: The token is not valid.
         """
-        refusal = CredentialRefused("signed with a key that is not known")
+        refusal = CredentialRefused("its key, or the pair of its iss and aud, is not known")
         for issuer in self.named_by(token):
             try:
                 claims = issuer.verify(token, now_ms)
