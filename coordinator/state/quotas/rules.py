@@ -17,7 +17,7 @@ def may_see_namespace(rights: Rights, namespace: str) -> bool:
     return (
         rights.may("cluster:read")
         or rights.may("cluster:admin")
-        or (bool(namespace) and rights.may_some("quota:read", namespace))
+        or (bool(namespace) and rights.may("quota:read", namespace))
     )
 
 

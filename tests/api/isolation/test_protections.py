@@ -1,0 +1,183 @@
+"""Guards, leases, messages and the SDK's views, where the comparison of two clusters can't tell."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest
+import pytest_asyncio
+
+from coordinator.domains import apis
+from coordinator_sdk import Client
+from coordinator_sdk.credentials import Password
+from coordinator_sdk.errors import GuardFailed, NotFound, PermissionDenied
+from coordinator_sdk.protocol import auth
+from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
+from coordinator_sdk.protocol.consumers import (
+    ConsumerGroupFollow,
+    ConsumerGroupGet,
+    ConsumerGroupList,
+    ConsumerGroupSet,
+    DeadLetterDrop,
+    DeadLetterList,
+    DeadLetterReplay,
+    GivenBack,
+    InFlightList,
+    MessageSettle,
+    MessageTake,
+    OldestWaitingGet,
+)
+from coordinator_sdk.protocol.groups import GroupJoin
+from coordinator_sdk.protocol.kv import (
+    Guard,
+    LeaseGrant,
+    LeaseKeepAlive,
+    LeaseList,
+    LeaseRevoke,
+    LeaseTimeToLive,
+    Put,
+)
+from coordinator_sdk.protocol.locks import LockAcquire
+from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
+from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
+from coordinator_sdk.protocol.topics import TopicPublish
+from tests.api.people import ROOT, Person, allow, ask
+from tests.support.member import Running
+from tests.support.users import PASSWORD, guarded
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+
+LONG_MS = 600_000
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Running]:
+    """A member with authentication on."""
+    async with guarded(tmp_path_factory.mktemp("isolation"), domains=apis()) as house:
+        yield house.member
+
+
+def keys(prefix: bytes) -> KeyPermission:
+    return KeyPermission(2, prefix, prefix + b"\xff")
+
+
+async def session_of(member: Running, user: str) -> int:
+    return int((await ask(member, user, SessionOpen(LONG_MS))).session)
+
+
+async def test_readers_of_semaphores_and_groups_may_use_their_guards(member: Running) -> None:
+    """``lock:read`` is enough, as it is for a lock."""
+    await allow(member, "reader", keys(b"r"), DomainPermission("lock:read", "guards", "x"))
+    session = await session_of(member, ROOT)
+    for kind, request in (
+        ("semaphores", SemaphoreAcquire("guards", "x", session, "me", 2)),
+        ("groups", GroupJoin("guards", "x", session, "me")),
+    ):
+        token = (await ask(member, ROOT, request)).token
+        await ask(
+            member, "reader", Put(b"r", guard=Guard(kind, "guards", "x", token, session, "me"))
+        )
+
+
+async def test_a_holder_needs_no_right_to_read_for_its_guard(member: Running) -> None:
+    """Its guard works even after its permission was revoked, and fails once its session ends."""
+    acquire = DomainPermission("lock:acquire", "guards", "y")
+    await allow(member, "holder", keys(b"h"), "session:open", acquire)
+    session = await session_of(member, "holder")
+    token = (await ask(member, "holder", LockAcquire("guards", "y", session, "me"))).token
+    write = Put(b"h", guard=Guard("locks", "guards", "y", token, session, "me"))
+    await ask(member, ROOT, auth.RoleRevoke("holder", domain=acquire))
+    await ask(member, "holder", write)
+    await ask(member, "holder", SessionClose(session))
+    with pytest.raises(PermissionDenied):
+        await ask(member, "holder", write)
+    await allow(member, "holder", acquire)
+    with pytest.raises(GuardFailed):
+        await ask(member, "holder", write)
+
+
+async def test_a_lease_stays_in_the_control_of_its_owner(member: Running) -> None:
+    """Others can't find, renew or end it, or attach a key that its owner may not write."""
+    await allow(member, "owner", keys(b"owner/"), keys(b"both/"))
+    await allow(member, "other", keys(b"other/"), keys(b"both/"))
+    await ask(member, "owner", LeaseGrant(LONG_MS, 7))
+    assert (await ask(member, "other", LeaseList())).leases == []
+    takes = Put(b"other/1", lease=7)
+    for request in (takes, LeaseRevoke(7), LeaseKeepAlive([7]), LeaseTimeToLive(7)):
+        with pytest.raises(PermissionDenied):
+            await ask(member, "other", request)
+    await ask(member, "other", Put(b"both/1", lease=7))
+    assert (await ask(member, "other", LeaseKeepAlive([7]))).ttls_ms == [LONG_MS]
+    with pytest.raises(PermissionDenied):
+        await ask(member, "other", takes)
+    await ask(member, "owner", Put(b"owner/1", lease=7))
+    assert (await ask(member, "owner", LeaseRevoke(7))).deleted == 2
+
+
+async def test_messages_of_a_former_pattern_are_authorized_by_their_topic(member: Running) -> None:
+    """Neither deliveries, views nor changes of dead letters reach them without a right to it."""
+    group = "moved", "workers"
+    await allow(member, "shop", "session:open", DomainPermission("topic:*", "moved", "shop.*"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", ack_within_ms=LONG_MS))
+    for _ in range(3):
+        await ask(member, ROOT, TopicPublish("moved", "pay.card", b"card"))
+    session = await session_of(member, ROOT)
+    token = (await ask(member, ROOT, MessageTake(*group, session, 3, begin=3))).token
+    back = [GivenBack(0, is_dead=True), GivenBack(1)]
+    await ask(member, ROOT, MessageSettle(*group, session, token, back=back, at_once=[1]))
+    before = member.node.revision
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, TopicPublish("moved", "shop.order", b"order"))
+
+    async def shown(user: str) -> list[Any]:
+        return [
+            [each.topic for each in (await ask(member, user, DeadLetterList(*group))).letters],
+            [each.topic for each in (await ask(member, user, InFlightList(*group))).messages],
+            (await ask(member, user, OldestWaitingGet(*group))).topic,
+        ]
+
+    assert await shown("shop") == [[], [], "shop.order"]
+    (letter,) = (await ask(member, ROOT, DeadLetterList(*group))).letters
+    for request in (DeadLetterDrop(*group), DeadLetterReplay(*group, [letter.id])):
+        assert (await ask(member, "shop", request)).count == 0
+    assert await shown(ROOT) == [["pay.card"], ["pay.card"], "pay.card"]
+    taken = await ask(member, "shop", MessageTake(*group, await session_of(member, "shop"), 10))
+    assert ([each.message.topic for each in taken.deliveries], taken.gaps) == (["shop.order"], [])
+    assert (await ask(member, "shop", ConsumerGroupList("moved", revision=before))).groups == []
+    with pytest.raises(NotFound):
+        await ask(member, "shop", ConsumerGroupGet(*group, before))
+    taken = await ask(member, ROOT, MessageTake(*group, session, 10, pattern="pay.>"))
+    assert [each.message.sequence for each in taken.deliveries] == [2]
+
+
+async def test_a_follower_learns_no_topics_of_a_new_pattern(member: Running) -> None:
+    """Its stream ends when the group has moved on to topics that it may not read."""
+    group = "followed", "workers"
+    await allow(member, "follower", DomainPermission("topic:subscribe", "followed", "shop.*"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    person = Person(member, "follower")
+    stream = await person.open(ConsumerGroupFollow(*group))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>"))
+    await ask(member, ROOT, TopicPublish("followed", "pay.card", b"card"))
+    assert isinstance(await person.ended(stream), NotFound)
+    assert person.items[stream].empty()
+    person.leave()
+
+
+async def test_views_of_the_cluster_use_the_namespace_of_the_client(member: Running) -> None:
+    """Unless the call names another."""
+    session = await session_of(member, ROOT)
+    for owner in ("first", "second"):
+        await ask(member, ROOT, LockAcquire("views", "report", session, owner))
+    url = f"http://127.0.0.1:{member.port}"
+    async with Client(url, auth=Password(ROOT, PASSWORD), namespace="views") as client:
+        cluster = client.cluster
+        for namespace, is_found in ((None, True), ("default", False)):
+            found = [
+                (await cluster.search("report", namespace=namespace)).names,
+                (await cluster.waits(namespace=namespace)).awaited,
+                (await cluster.blame(domain="locks", name="report", namespace=namespace)).lines,
+                (await cluster.grants("locks", "report", namespace=namespace)).grants,
+            ]
+            assert list(map(bool, found)) == [is_found] * 4

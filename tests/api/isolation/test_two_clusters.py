@@ -1,0 +1,94 @@
+"""Team A gets the same answers from two clusters that differ only in the data of team B."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from coordinator.api import dispatch
+from coordinator.domains.topics.consumers import rules as group_rules
+from coordinator.operations import search, waits
+from coordinator.state.permissions import core_rules
+from coordinator.state.permissions.rules import Requester, may_use_guard
+from coordinator_sdk.protocol.consumers import ConsumerGroupGet
+from coordinator_sdk.protocol.kv import Guard, LeaseList, Put
+from coordinator_sdk.protocol.requests import StreamRequest
+from coordinator_sdk.protocol.search import NameSearch
+from coordinator_sdk.protocol.tickets import WaitList
+from tests.api.isolation.clusters import pair
+from tests.api.isolation.routes import probe_routes
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+
+
+@pytest.mark.parametrize("is_shared", [False, True], ids=["two namespaces", "one namespace"])
+async def test_no_answer_depends_on_another_team(is_shared: bool, tmp_path: Path) -> None:
+    """Every operation and every route, aimed at own names, at the other team's, and at both."""
+    async with pair(tmp_path, is_shared) as both:
+        await both.probe_streams()
+        others = [kind for kind in both.kinds if not issubclass(kind, StreamRequest)]
+        for kind in sorted(others, key=lambda kind: kind.is_change):
+            await both.probe(kind)
+        paths = await probe_routes(both)
+    if both.differences:
+        pytest.fail("\n".join(both.differences), pytrace=False)
+    assert {"/v1/kv", "/v1/discovery/prometheus"} <= paths
+    assert [kind for kind in both.kinds if both.outcomes[kind] <= {"invalid_request"}] == []
+    assert [kind for kind in both.kinds if "internal" in both.outcomes[kind]] == []
+
+
+def _own_session_is_enough(requester: Requester, guard: Guard | None) -> bool:
+    return may_use_guard(requester._replace(format=5), guard)
+
+
+def _filter_keys_last(patch: pytest.MonkeyPatch) -> None:
+    keys = search._keys
+
+    def among_all(store: Any, intervals: Any, *more: Any) -> Any:
+        for names, scanned in keys(store, [(b"", None)], *more):
+            yield [name for name in names if name.name.startswith("shop")], scanned
+
+    patch.setattr(search, "_keys", among_all)
+
+
+MUTATIONS: dict[str, tuple[type[Any], Any]] = {
+    "an own session allows any guard": (
+        Put,
+        lambda patch: patch.setattr(core_rules, "may_use_guard", _own_session_is_enough),
+    ),
+    "a search filters keys after counting them": (NameSearch, _filter_keys_last),
+    "waits are filtered after counting them": (
+        WaitList,
+        lambda patch: patch.setattr(waits, "_may_read", lambda *arguments: True),
+    ),
+    "a forbidden group is refused, not absent": (
+        ConsumerGroupGet,
+        lambda patch: patch.setattr(group_rules, "_is_hidden", lambda *arguments: False),
+    ),
+    "a group of the past is shown to everybody": (
+        ConsumerGroupGet,
+        lambda patch: patch.setattr(dispatch, "redact", lambda *arguments: arguments[-1]),
+    ),
+    "an empty lease is everybody's": (
+        LeaseList,
+        lambda patch: patch.setattr(core_rules, "_is_foreign", lambda *arguments: False),
+    ),
+}
+
+
+async def test_the_comparison_detects_leaks(tmp_path: Path) -> None:
+    """Each mutation, which undoes one protection, makes answers differ that were equal."""
+    undetected = []
+    async with pair(tmp_path, is_shared=True) as both:
+        for name, (kind, mutate) in MUTATIONS.items():
+            await both.probe(kind)
+            assert not both.differences, "\n".join(both.differences)
+            with pytest.MonkeyPatch.context() as patch:
+                mutate(patch)
+                await both.probe(kind)
+            if not both.differences:
+                undetected.append(name)
+            both.differences.clear()
+    assert undetected == []
