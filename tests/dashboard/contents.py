@@ -100,6 +100,7 @@ def filled(client: Client) -> Iterator[Contents]:
                 client.schedules.run(name)
             while not all(is_at_rest(client, name) for name in ("reports", HOSTILE)):
                 next(changes)
+        client.quotas.set(namespace=HOSTILE, max_bytes=1000)
         client.leases.grant(600)
         yield Contents(lock, client.kv.range("raw").revision)
         lock.release()

@@ -397,3 +397,20 @@ def test_a_message_is_found_by_sequence_time_and_header(tab: Tab, client: Client
     header.press("Enter")
     expect(tab.fact("earlier").get_by_role("listitem")).to_have_count(4)
     expect(first).to_contain_text("m5")
+
+
+def test_namespaces_show_usage_against_quotas(tab: Tab, client: Client) -> None:
+    """The page names limits, kinds and roles, marks what is full, and follows a removal."""
+    client.namespaces.add("shop", max_objects=10)
+    for number in range(9):
+        client.kv.put(f"shop/cache/{number}", "1")
+    client.quotas.set(prefix="shop/cache/", max_objects=9)
+    tab.open("namespaces")
+    shop = tab.content.get_by_role("region", name="shop", exact=True)
+    for text in ("shop-app", "9 of 10 objects", "nearly full"):
+        expect(shop).to_contain_text(text)
+    expect(shop.get_by_role("row", name="keys")).to_contain_text("9")
+    cache = tab.content.get_by_role("region", name="Keys under shop/cache/")
+    expect(cache).to_contain_text("full: writes are refused")
+    client.namespaces.remove("shop")
+    tab.lacks("shop")

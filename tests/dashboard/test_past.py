@@ -11,7 +11,7 @@ from tests.dashboard.contents import Contents
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
-LIVE_ONLY = ("sessions", "watchers", "metrics", "access", "operations")
+LIVE_ONLY = ("sessions", "namespaces", "watchers", "metrics", "access", "operations")
 
 
 def test_pages_show_the_past_as_the_sdk_reads_it(

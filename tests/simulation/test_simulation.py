@@ -44,6 +44,14 @@ def test_logouts_keep_every_promise():
     assert result.counts["logouts"] > 10
 
 
+@pytest.mark.slow
+def test_removals_of_namespaces_keep_every_promise():
+    """A removal ends and leaves nothing of its team, whatever fails meanwhile."""
+    result = simulate(1, Profile(more=("namespaces",)))
+    assert result.violations == []
+    assert result.counts["removed namespaces"] > 3
+
+
 def test_role_rules_keep_every_promise():
     """Every member follows the acknowledged role rules, whatever fails meanwhile."""
     result = simulate(1, Profile(more=("role_rules",)))

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from copy import copy
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.state.keyspace.records import SYSTEM, USER
@@ -15,6 +17,7 @@ from tests.support.namespaces import filling
 
 if TYPE_CHECKING:
     from coordinator.node.node import Node
+    from tests.simulation.record import Record
     from tests.simulation.workload import Workload
 
 TEAM: Final = "removed-team"
@@ -32,6 +35,9 @@ async def add_and_remove(work: Workload, client: Client) -> None:
             continue
         work.sessions.append(session)
         for command in filling(TEAM, session.id):
+            for field in ("value", "payload"):  # The checker of writes needs distinct ones.
+                if hasattr(command, field):
+                    setattr(command, field, b"team %d" % client.rng.getrandbits(60))
             if client.rng.random() < 0.5:
                 with suppress(Refused):
                     await client.change(command)
@@ -59,6 +65,17 @@ def remains(node: Node) -> list[bytes | str] | None:
     ]
 
 
+def without_team(record: Record) -> Record:
+    """Return a run without the team, for the checkers of domains, whose rules a removal ends."""
+    name, rest = systemkey.pack(TEAM), copy(record)
+    rest.revisions = [
+        replace(each, events=[pair for pair in each.events if name not in pair[1].kv.key])
+        for each in record.revisions
+    ]
+    rest.told = [told for told in record.told if getattr(told.body, "namespace", "") != TEAM]
+    return rest
+
+
 def keep_roles(delete_roles: Any) -> Any:
     """The roles stay."""
     return lambda txn, key, progress: False
@@ -69,5 +86,5 @@ DOMAIN = SimulatedDomain(
     lambda record: [],  # The client checks what it reads.
     mistakes={"keep a removed team's roles": (removal, "_delete_roles", keep_roles)},
     clients=1,
-    share=0.1,
+    share=0.05,
 )

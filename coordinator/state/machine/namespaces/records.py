@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import NotFound
+from coordinator_sdk.errors import InvalidRequest, NotFound
 
 if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn, Records
@@ -74,6 +74,16 @@ def read_team(records: Records | DomainTxn, namespace: str) -> Team | None:
     """Read what was made for a namespace; None if it was not set up for a team."""
     stored = records.get(team_key(namespace))
     return None if stored is None else decode_team(stored.value)
+
+
+def check_named(namespace: str) -> None:
+    """Refuse the empty name, under which the cluster keeps sessions and its own records.
+
+    Raises:
+        InvalidRequest: It is empty.
+    """
+    if not namespace:
+        raise InvalidRequest("namespace: must not be empty", field="namespace")
 
 
 def being_removed(namespace: str) -> NotFound:

@@ -73,7 +73,7 @@ def stored_removals(machine: Machine) -> set[str]:
 
 def is_frozen(machine: Machine, command: Any) -> bool:
     """Return whether a command names a namespace that is being removed."""
-    return getattr(command, "namespace", "") in machine.removing
+    return getattr(command, "namespace", None) in machine.removing
 
 
 def is_frozen_key(machine: Machine, key: bytes) -> bool:
@@ -100,6 +100,7 @@ def apply_remove(txn: EntryTxn, command: NamespaceRemove) -> NamespaceRemoveResu
         Conflict: Keys under its prefix belong to another namespace.
     """
     namespace, machine = command.namespace, txn.machine
+    records.check_named(namespace)
     if namespace in machine.removing:
         return NamespaceRemoveResult(txn.revision - 1, changed=True)
     team = records.read_team(txn, namespace)

@@ -38,6 +38,7 @@ def apply_add(txn: EntryTxn, command: NamespaceAdd) -> NamespaceAddResult:
         Exhausted: There are too many roles.
     """
     namespace, auth = command.namespace, txn.machine.auth
+    records.check_named(namespace)
     former = records.read_team(txn, namespace)
     prefix = command.prefix or (folder_name(namespace) if former is None else former.prefix)
     team = Team(prefix, [namespace + role.suffix for role in ROLES])

@@ -1,9 +1,10 @@
-<!-- The namespace selector. Finds the namespaces with a skip scan over the domains' records. -->
+<!-- The namespace selector. Finds the namespaces with a skip scan over the domains' records, if the user may. -->
 <script lang="ts">
   import { fromBase64, toBase64, UNBOUNDED } from "../lib/bytes";
   import { unpack } from "../lib/systemkey";
   import { place } from "../state/place.svelte";
   import { resource } from "../state/resource.svelte";
+  import { session } from "../state/session.svelte";
   import { cluster } from "../state/cluster.svelte";
 
   const LEAPS_MAX = 100;
@@ -13,6 +14,10 @@
   const names = $derived([...new Set(["default", place.namespace, ...(answer.value ?? [])])].sort());
 
   async function find(revision: number): Promise<string[]> {
+    if (!session.may("cluster:admin")) {
+      const { namespaces } = await cluster.client.call("namespaces.list", { limit: LEAPS_MAX });
+      return namespaces.map(({ name }) => name);
+    }
     const namespaces: string[] = [];
     let start = Uint8Array.of(0);
     for (let leaps = 0; leaps < LEAPS_MAX; leaps++) {

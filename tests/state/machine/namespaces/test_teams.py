@@ -6,7 +6,7 @@ from coordinator.state.machine import formats
 from coordinator.state.machine.namespaces.roles import ROLES
 from coordinator.state.permissions.commands import WITHOUT_NAMESPACE
 from coordinator.state.permissions.rights import Rights
-from coordinator_sdk.errors import AlreadyExists, Conflict, UpgradeNeeded
+from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, UpgradeNeeded
 from coordinator_sdk.protocol.auth import ACTIONS, DomainPermission, RoleAdd, RoleDelete, RoleRevoke
 from coordinator_sdk.protocol.kv import Delete, Put
 from coordinator_sdk.protocol.namespaces import NamespaceAdd, NamespaceRemove, folder_name
@@ -95,6 +95,8 @@ def test_existing_keys_become_the_teams() -> None:
 @pytest.mark.parametrize(
     ("command", "error"),
     [
+        (NamespaceAdd(""), InvalidRequest),
+        (NamespaceRemove(""), InvalidRequest),
         (NamespaceAdd("config"), Conflict),
         (NamespaceAdd("pay", "c"), Conflict),
         (NamespaceAdd("pay", "shop"), Conflict),
@@ -102,7 +104,7 @@ def test_existing_keys_become_the_teams() -> None:
         (NamespaceAdd("taken", max_bytes=1), AlreadyExists),
     ],
 )
-def test_a_refused_team_changes_nothing(command: NamespaceAdd, error: type[Exception]) -> None:
+def test_a_refused_team_changes_nothing(command: object, error: type[Exception]) -> None:
     """Keys of others, and roles that somebody else made, are not given to a team."""
     member = upgraded()
     member.execute(NamespaceAdd("shop"))

@@ -5,8 +5,8 @@
   import Cards from "../../ui/Cards.svelte";
   import Usage from "./Usage.svelte";
 
-  const answer = read("namespaces.list", undefined, { everyMs: 5_000 });
-  const quotas = read("quotas.usage", () => ({ namespace: "" }), { everyMs: 5_000 });
+  const answer = read("namespaces.list", undefined, { everyMs: 3_000 });
+  const quotas = read("quotas.usage", () => ({ namespace: "" }), { everyMs: 3_000 });
   const namespaces = $derived(answer.value?.namespaces ?? []);
   const prefixes = $derived(
     (quotas.value?.prefixes ?? []).filter(({ max_bytes, max_objects }) => max_bytes || max_objects),

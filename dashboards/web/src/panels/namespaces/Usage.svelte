@@ -26,9 +26,10 @@
         <p>
           {alone(used)} of {of(limit)}
           {#if share >= 1}<strong class="bad">full: writes are refused</strong>
-          {:else if share >= NEARLY_FULL}<strong class="warn">nearly full</strong>{/if}
+          {:else if share > NEARLY_FULL}<strong class="warn">nearly full</strong>{/if}
         </p>
-        <meter aria-label="Quota of {unit} of {name}" value={share} high={NEARLY_FULL}></meter>
+        <meter aria-label="Quota of {unit} of {name}" value={share} optimum="0" low={NEARLY_FULL} high="0.999"
+        ></meter>
       {:else}
         <p>{of(used)} <span class="dim">without a limit</span></p>
       {/if}
