@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from copy import copy
 from pathlib import Path
 from typing import Any
 
 import pytest
 import pytest_asyncio
+from grpc import StatusCode
+from grpc.aio import AioRpcError
 
 from coordinator.api.login.credentials.limiter import PAIR_BURST
 from coordinator.api.login.credentials.passwords import hash_password
@@ -18,9 +21,17 @@ from coordinator.cli.server.reset_root import reset
 from coordinator.domains import apis
 from coordinator.state.machine import formats
 from coordinator.state.machine.machine import Machine
+from coordinator.state.permissions.authorize import authorize_command
 from coordinator.storage import root_reset_files as files
+from coordinator.wire.command import Envelope
 from coordinator_sdk import Client, Password, PermissionDenied
-from coordinator_sdk.protocol.auth import DomainPermission, RoleGrant, UserChangePassword
+from coordinator_sdk.protocol.auth import (
+    PERMISSION_DENIED,
+    DomainPermission,
+    RoleGrant,
+    UserChangePassword,
+)
+from coordinator_sdk.protocol.kv import Put
 from tests.server.etcd.client import connected
 from tests.support.cluster import guard, together
 from tests.support.users import COST, PASSWORD, Guarded, guarded
@@ -231,3 +242,26 @@ async def test_background_work_names_a_revoked_permission(
         await until(lambda: "can't report its status" in caplog.text and not session.alive)
         assert "needs service:" in caplog.text
         assert "session:open" in session.reason
+
+
+async def test_a_channel_reports_a_missing_permission(house: Guarded) -> None:
+    """A gRPC call whose service may not be looked up does not fail as unavailable."""
+    await house.add_user("caller")
+    async with Client(url_of(house), auth=Password("caller", PASSWORD)) as client:
+        async with client.services.channel("orders") as channel:
+            with pytest.raises(AioRpcError, match="needs service:read") as error:
+                await channel.unary_unary("/Orders/Get")(b"")
+    assert error.value.code() == StatusCode.PERMISSION_DENIED
+
+
+async def test_a_stored_refusal_changes_only_with_format_6(house: Guarded) -> None:
+    """Members of earlier releases store etcd's bare text for a retry, so all members must."""
+    await house.add_user("nobody")
+    machine = house.member.node.machine
+    command = Envelope(6, 0, 0, 0, "nobody", "here", "", "", 0, Put(b"k"), machine.auth.revision)
+    for format in (5, 6):
+        state = copy(machine)
+        state.format = format
+        with pytest.raises(PermissionDenied) as error:
+            authorize_command(state, command)
+        assert (error.value.message == PERMISSION_DENIED) == (format == 5)
