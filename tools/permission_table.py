@@ -8,7 +8,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from coordinator.domains import DOMAINS
-from coordinator.state.permissions.core_rules import CORE_RULES, INTERNAL_COMMANDS
+from coordinator.state.machine.machine import Machine
+from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
 from coordinator_sdk.protocol import auth
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "permissions.md"
@@ -17,7 +18,9 @@ BEGIN, END = "<!-- table: begin -->", "<!-- table: end -->"
 
 def table() -> str:
     """Return the table, generated from the rules that the server enforces."""
-    rules = {kind: rule for kind, rule in CORE_RULES.items() if kind not in INTERNAL_COMMANDS}
+    rules = {
+        kind: rule for kind, rule in Machine(()).rules.items() if kind not in INTERNAL_COMMANDS
+    }
     for domain in DOMAINS:
         rules |= domain.rules
     rows = sorted((str(kind.__struct_config__.tag), rule.needs) for kind, rule in rules.items())

@@ -29,6 +29,7 @@ from coordinator_sdk.protocol.kv import LeaseGrant, Range, SortOrder, SortTarget
 from coordinator_sdk.protocol.latches import LatchArrive
 from coordinator_sdk.protocol.limits import LimitTake
 from coordinator_sdk.protocol.locks import LockAcquire
+from coordinator_sdk.protocol.namespaces import NamespaceRemove
 from coordinator_sdk.protocol.publishing import MessageDraft
 from coordinator_sdk.protocol.requests import StreamRequest
 from coordinator_sdk.protocol.schedules import ScheduleSet
@@ -335,16 +336,17 @@ def changes(operations: Mapping[type[Any], Operation]) -> Iterator[Struct]:
                 fields = [field for field in msgspec.structs.fields(kind) if field.required]
                 numbers = {field.name: 1 for field in fields if field.type is int}
                 known = VALUES | numbers | CHANGED
-                yield kind(
-                    **{f.name: name if f.name in NAMED_BY else known[f.name] for f in fields}
-                )
+                values = {f.name: name if f.name in NAMED_BY else known[f.name] for f in fields}
+                yield kind(**values or {"prefix": name})  # A quota has no required field.
 
 
 async def test_applying_an_entry_reads_a_bounded_number_of_records(large: Small) -> None:
     """Applying any entry reads at most a few thousand records."""
     most: dict[str, int] = {}
     refusals = 0
-    for body in changes(large.app().state.dispatcher.operations):
+    bodies = changes(large.app().state.dispatcher.operations)
+    # The removal of the namespace comes last, because it refuses all others.
+    for body in sorted(bodies, key=lambda each: isinstance(each, NamespaceRemove)):
         CountedRecords.read = 0
         try:
             large.node.execute(body)

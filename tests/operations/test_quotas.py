@@ -20,7 +20,7 @@ async def test_a_team_sees_its_own_usage_and_sets_no_quota(tmp_path: Path):
     """``quota:read`` shows a namespace and its prefixes; the right to read keys shows theirs."""
     async with guarded(tmp_path, domains=apis(), listen_peer_urls=ANY_PORT) as house:
         for namespace, prefix in (("shop", ""), ("pay", ""), ("shop", "shop/"), ("", "app/")):
-            body = {"prefix": prefix, "max_bytes": 1}
+            body: Any = {"prefix": prefix, "max_bytes": 1}
             answer = await house.ask("PUT", f"/v1/quotas?namespace={namespace}", body)
             assert answer.status == 200, answer.body
         await house.add_user("ana", {"domain": {"action": "quota:read", "namespace": "shop"}})

@@ -93,7 +93,8 @@ class Tenant:
             if check is not None:
                 check(request)
 
-        if (request := self.generator.valid(kind, confine_and_check)) is None:
+        request: Any = self.generator.valid(kind, confine_and_check)
+        if request is None:
             return
         result = await self.send(request)
         if isinstance(result, MessagesTaken) and self.rng.random() < 0.5:

@@ -5,7 +5,7 @@ import re
 from coordinator.domains import DOMAINS, apis
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.membership import CHANGES
-from coordinator.state.permissions.core_rules import CORE_RULES, INTERNAL_COMMANDS
+from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
 from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.cluster import ClientRegister
 from tests.support.open_operations import ANYBODY
@@ -14,7 +14,7 @@ from tools.permission_table import PAGE, with_table
 
 def rules() -> dict[type, object]:
     """Give all rules; nothing has two."""
-    found: dict[type, object] = dict(CORE_RULES)
+    found: dict[type, object] = dict(Machine(()).rules)
     for domain in DOMAINS:
         assert not set(found) & set(domain.rules), domain.name
         found |= domain.rules

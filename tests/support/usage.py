@@ -11,6 +11,7 @@ from coordinator.state.quotas import records
 from coordinator.state.quotas.kinds import GRANT_RECORDS, objects
 from coordinator.wire import systemkey
 from coordinator_sdk._config.document import folder_of
+from coordinator_sdk.protocol.quotas import KindUsage
 
 if TYPE_CHECKING:
     from coordinator.state.machine.machine import Machine
@@ -25,9 +26,10 @@ def counters(machine: Machine) -> Amounts:
     amounts: Amounts = {}
     for account in (*machine.usage.namespaces.values(), *machine.usage.prefixes.values()):
         usage = account.view()
-        for kind, each in (("", usage), *((each.kind, each) for each in usage.kinds)):
+        total = KindUsage("", usage.bytes, usage.objects, usage.overhead_bytes)
+        for each in (total, *usage.kinds):
             if any(amount := (each.bytes, each.objects, each.overhead_bytes)):
-                amounts[account.scope, account.name, kind] = amount
+                amounts[account.scope, account.name, each.kind] = amount
         if usage.has_quota:
             amounts[account.scope, account.name] = usage.max_bytes, usage.max_objects
     return amounts

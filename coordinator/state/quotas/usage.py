@@ -253,9 +253,9 @@ class UsageTable:
         self._add(ledger)
         formerly_named = self._named
         self._arrange(owners)
-        for prefix in changed.keys() - owners.prefixes.keys():
+        for prefix in sorted(changed.keys() - owners.prefixes.keys()):
             del self.prefixes[prefix]
-        for name in formerly_named - self._named:
+        for name in sorted(formerly_named - self._named):
             self._forget_if_unused(name)
 
     def _read_quotas(self, keys: Iterable[bytes]) -> dict[tuple[str, str], QuotaRecord | None]:
@@ -285,7 +285,7 @@ class UsageTable:
             for segment, owner in enumerate(owners.owners)
         ]
         """What a key of each segment adds to; None where that depends on the key."""
-        for name in self._named:
+        for name in sorted(self._named):
             self._account(NAMESPACE, name)
 
     def _counters_of(self, owner: Owner | None) -> tuple[Counter, ...]:

@@ -20,6 +20,7 @@ from ..errors import (
     ClusterMismatch,
     CoordinatorError,
     InvalidRequest,
+    NoSpace,
     NotApplied,
     NotFound,
     NotHeld,
@@ -349,8 +350,9 @@ class Registration(WarnsIfUnused):
         return True
 
     def _warn_if_denied(self, consequence: str, error: CoordinatorError) -> None:
-        """Log a missing permission once, however often the request is retried."""
-        if isinstance(error, PermissionDenied) and self._last_denial != (consequence, str(error)):
+        """Log a missing permission or a used-up quota once, however often it is retried."""
+        is_denied = isinstance(error, PermissionDenied | NoSpace)
+        if is_denied and self._last_denial != (consequence, str(error)):
             self._last_denial = consequence, str(error)
             _log.warning("%s %s: %s", self._label, consequence, error)
 

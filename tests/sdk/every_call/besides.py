@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.credentials import Credential
     from coordinator_sdk.leases import LeaseOpening
     from coordinator_sdk.ops import Op
+    from coordinator_sdk.quotas import KindUsage, Usage, UsageListResult
     from coordinator_sdk.sessions import SessionOpening
     from coordinator_sdk.telemetry import Telemetry
     from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
@@ -183,6 +184,11 @@ def choose(instances: dict[str, sdk.Instance]) -> str:
     pick.end(is_error=None)
     show(sdk.Picker.of_hosts(["a:1"], name="a"))
     return picker.hosts()[0]
+
+
+def largest_kind(listed: UsageListResult) -> KindUsage:
+    usage: Usage = listed.namespaces[0]
+    return usage.kinds[0]
 
 
 def state(

@@ -175,7 +175,7 @@ def random_command(rng: Random) -> Any:
     namespace, prefix = rng.choice(("", "x", "y")), rng.choice(("", *PREFIXES))
     return rng.choice(
         (
-            *(put(), put(), put(), Delete(key()), Delete(*sorted((key(), key())))),
+            *(put(), put(), put(), Delete(key()), Delete(key(), key())),
             Txn(success=list({each.key: each for each in (put() for _ in range(20))}.values())),
             QuotaPut(namespace, prefix, rng.choice((None, 0, 3000)), rng.choice((None, 0, 9))),
             QuotaRemove("" if prefix else namespace, prefix),

@@ -1,0 +1,29 @@
+"""What the SDK does when the quota of its namespace is used up."""
+
+from pathlib import Path
+
+import pytest
+
+from coordinator.domains import apis
+from coordinator_sdk import Client
+from coordinator_sdk.protocol.sessions import SessionClose
+from tests.support.member import running
+from tests.support.waiting import until
+
+
+async def test_a_lost_instance_warns_and_returns_once_there_is_room(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+):
+    """The process keeps trying to register, and its log says why that fails."""
+    async with (
+        running(tmp_path, domains=apis(), listen_peer_urls=("http://127.0.0.1:0",)) as member,
+        Client(f"http://127.0.0.1:{member.port}", namespace="shop") as client,
+    ):
+        registration = await client.services.register("api", ttl=1)
+        await client.topics.publish("orders", b"x")
+        await client.quotas.set(max_bytes=1)
+        (instance,) = await client.services.discover("api")
+        await member.node.execute(SessionClose(instance.session))
+        await until(lambda: "can't register again: namespace 'shop' has used up" in caplog.text)
+        await client.quotas.remove()
+        await until(lambda: registration.state == "registered")
