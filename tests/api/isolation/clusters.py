@@ -37,6 +37,7 @@ FEW = 3
 GONE = MANY - 1
 """The number of the objects that team B has removed."""
 PAGES_MAX = 5
+FREE_PORT = ("http://127.0.0.1:0",)
 OPERATOR = 0x30_0000
 """The session of root, which uses the objects of both teams."""
 
@@ -274,7 +275,9 @@ async def pair(folder: Path, is_shared: bool) -> AsyncIterator[Pair]:
     async with contextlib.AsyncExitStack() as stack:
         clusters = []
         for is_rich in (True, False):
-            house = await stack.enter_async_context(guarded(folder / str(is_rich), domains=apis()))
+            house = await stack.enter_async_context(
+                guarded(folder / str(is_rich), domains=apis(), listen_peer_urls=FREE_PORT)
+            )
             clusters.append(Cluster(house, stack, is_shared, is_rich))
             await clusters[-1].fill()
         yield Pair(*clusters)

@@ -44,6 +44,7 @@ FIELD_MASKS: dict[str, Callable[[str, Any], bool]] = {
 }
 TEXT_MASKS = {
     "revision": re.compile(r"(?<=^waiter/)\d+$"),
+    "time": re.compile(r"(?<=retry after )\d+"),
     "token": re.compile(r"(?<=token )\d+"),
     "id": re.compile(r"\b[0-9a-f]{32}\b|(?<=127\.0\.0\.1:)\d+"),
 }

@@ -54,7 +54,11 @@ LONG_MS = 600_000
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Running]:
     """A member with authentication on."""
-    async with guarded(tmp_path_factory.mktemp("isolation"), domains=apis()) as house:
+    async with guarded(
+        tmp_path_factory.mktemp("isolation"),
+        domains=apis(),
+        listen_peer_urls=("http://127.0.0.1:0",),
+    ) as house:
         yield house.member
 
 

@@ -8,15 +8,19 @@ from typing import Any
 import pytest
 
 from coordinator.api import dispatch
+from coordinator.domains.topics import subscriptions
 from coordinator.domains.topics.consumers import rules as group_rules
 from coordinator.operations import search, waits
+from coordinator.state.grants import visibility
 from coordinator.state.permissions import core_rules
 from coordinator.state.permissions.rules import Requester, may_use_guard
 from coordinator_sdk.protocol.consumers import ConsumerGroupGet
 from coordinator_sdk.protocol.kv import Guard, LeaseList, Put
+from coordinator_sdk.protocol.locks import LockList
 from coordinator_sdk.protocol.requests import StreamRequest
 from coordinator_sdk.protocol.search import NameSearch
 from coordinator_sdk.protocol.tickets import WaitList
+from coordinator_sdk.protocol.topics import TopicSubscribers
 from tests.api.isolation.clusters import pair
 from tests.api.isolation.routes import probe_routes
 
@@ -70,6 +74,14 @@ MUTATIONS: dict[str, tuple[type[Any], Any]] = {
     "a group of the past is shown to everybody": (
         ConsumerGroupGet,
         lambda patch: patch.setattr(dispatch, "redact", lambda *arguments: arguments[-1]),
+    ),
+    "a lock names the hidden locks of its holder": (
+        LockList,
+        lambda patch: patch.setattr(visibility, "may_read_grant", lambda *arguments: True),
+    ),
+    "a subscription shows its positions in all topics": (
+        TopicSubscribers,
+        lambda patch: patch.setattr(subscriptions, "_may_operate", lambda *arguments: True),
     ),
     "an empty lease is everybody's": (
         LeaseList,
