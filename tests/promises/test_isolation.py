@@ -28,7 +28,7 @@ async def test_56_the_data_of_another_team_changes_no_answer(size: int, tmp_path
         await allow(first, "shop", KeyPermission(2, b"shop/", b"shop0"), "session:open", *own)
         await ask(first, "shop", SessionOpen(600_000, 1))
         await ask(first, "shop", Put(b"shop/orders"))
-        requests = [
+        requests: list[Any] = [
             Put(b"shop/x", guard=Guard("locks", "default", "pay.orders", 1, 1, "me")),
             NameSearch("orders", limit=1),
             WaitList(),
@@ -49,6 +49,7 @@ async def test_56_the_data_of_another_team_changes_no_answer(size: int, tmp_path
             return found
 
         before = await answers()
+        hidden: Any
         for hidden in (
             SessionOpen(600_000, 2),
             LeaseGrant(600_000, 3),

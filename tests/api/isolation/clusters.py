@@ -259,8 +259,8 @@ class Pair:
             )
         for label, one, other in delivered():
             self.compare(label, one, other)
-        for at, cluster in enumerate(self.clusters, 1):
-            await cluster.wire.perform([Cancel(stream[at]) for stream in streams])
+        await rich.wire.perform([Cancel(id) for _, id, _ in streams])
+        await bare.wire.perform([Cancel(id) for _, _, id in streams])
 
 
 def _flat(items: list[Any]) -> list[Any]:

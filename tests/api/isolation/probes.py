@@ -113,7 +113,10 @@ class Aim:
         team, number = self.linked.team, self.linked.number
         name, key = team.name(number), team.key(number)
         guards = [self.linked.guard(kind, self.session) for kind in GUARDED]
-        writes = [Put(key, b"x", prev_kv=True), Put(self.named.team.key(0), guard=guards[0])]
+        writes: list[Any] = [
+            Put(key, b"x", prev_kv=True),
+            Put(self.named.team.key(0), guard=guards[0]),
+        ]
         return {
             **dict.fromkeys(("revision", "start_revision", "before"), [self.past]),
             **dict.fromkeys(("also", "topics"), [[name]]),
@@ -129,7 +132,7 @@ class Aim:
             "domain": ["locks", "topics", "services", "auth"],
             "guard": guards,
             "holds": [guards[:1]],
-            "compare": [[Compare(key, 0, 0)]],
+            "compare": [[Compare(0, 0, key)]],
             "success": [writes[:1], writes[1:], [Range(key)]],
             "txn": [Txn([], writes[:1]), Txn([], writes[1:])],
             "puts": [writes[:1], writes[1:]],
@@ -155,16 +158,16 @@ def aims(own: Target, other: Target, gone: Target, past: int) -> dict[str, Aim]:
 
 
 @cache
-def _fields_of(kind: type[Any]) -> dict[str, msgspec.structs.FieldInfo]:
+def _fields_of(kind: Any) -> dict[str, msgspec.structs.FieldInfo]:
     return {field.name: field for field in msgspec.structs.fields(kind)}
 
 
 @cache
-def _decoder(kind: type[Any], name: str) -> Any:
+def _decoder(kind: Any, name: str) -> Any:
     return msgspec.msgpack.Decoder(_fields_of(kind)[name].type)
 
 
-def requests_of(kind: type[Any], aim: Aim, password: str) -> Iterator[tuple[str, Any]]:
+def requests_of(kind: Any, aim: Aim, password: str) -> Iterator[tuple[str, Any]]:
     """Yield the requests of a kind for an aim, each with the option that it varies."""
     types = _fields_of(kind)
 
