@@ -28,7 +28,6 @@ from coordinator_sdk.protocol.sessions import (
     SessionOpen,
 )
 
-TTL_MS_MAX: Final = 366 * 86_400_000
 METADATA_BYTES_MAX: Final = 32_768
 KEYS_AT_ONCE: Final = 250
 """How many records of one session are processed in one step."""
@@ -73,8 +72,6 @@ def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
 
 
 def _check_open(op: SessionOpen) -> None:
-    if op.ttl_ms > TTL_MS_MAX:
-        raise invalid("ttl_ms", f"at most {TTL_MS_MAX} ms, a year")
     size = sum(len(name.encode()) + len(value.encode()) for name, value in op.metadata.items())
     if size > METADATA_BYTES_MAX:
         raise invalid("metadata", f"at most {METADATA_BYTES_MAX} bytes of names and values")

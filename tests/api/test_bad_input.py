@@ -125,7 +125,6 @@ RANGES: list[tuple[Struct, str]] = [
     (LeaseGrant(-1), "ttl_ms"),
     (LeaseGrant(9_000_000_000_001), "ttl_ms"),
     (LeaseGrant(1000, -1), "lease"),
-    (SessionOpen(367 * 86_400_000), "ttl_ms"),
     (SessionOpen(1000, metadata=dict.fromkeys("abcdefghi", "x" * 4000)), "metadata"),
     (RoleGrant("r", key=KeyPermission(0, b"k" * 4097)), "key.key"),
 ]
