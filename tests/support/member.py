@@ -111,6 +111,7 @@ async def running(
     """Run a member in a folder, with limits and settings of the test's choice."""
     settings.setdefault("listen_client_urls", ("http://127.0.0.1:0",))
     settings.setdefault("advertise_client_urls", ("http://127.0.0.1:0",))
+    settings.setdefault("listen_peer_urls", ("http://127.0.0.1:0",))
     config = Config(data_dir=str(folder), **settings)
     sockets = listen(config)
     node = Node(config, [domain.domain for domain in domains], RaftEngine())
