@@ -190,6 +190,8 @@ def large() -> Small:
         execute(MessageSettle(NS, WIDE, SESSION, taken.token, back=rejected))
     for _ in range(COUNT // TAKE_MAX):
         execute(MessageTake(NS, WIDE, SESSION, TAKE_MAX, [WIDE]))
+    for number in range(COUNT):
+        execute(TopicPublish(f"team{number}", NAME, b"x"))
     txn = small.node.keyspace.begin()
     for number in range(COUNT):
         txn.put(USER, b"k%05d" % number, b"%05d" % (-number % COUNT), LEASE)

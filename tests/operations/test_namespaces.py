@@ -107,6 +107,7 @@ async def test_bad_names_and_limits_are_refused(cluster: Guarded, root: Client) 
     ):
         with pytest.raises(InvalidRequest):
             await root.namespaces.add(name, **options)
+    assert (await cluster.ask("DELETE", "/v1/namespaces/")).status == 400
     added = await cluster.ask("PUT", "/v1/namespaces/shop/prod", {"max_objects": 5})
     assert added.json["prefix"] == "shop%2Fprod/"
     assert (await cluster.ask("DELETE", "/v1/namespaces/shop/prod")).status == 202

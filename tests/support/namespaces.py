@@ -28,7 +28,8 @@ def filling(namespace: str, session: int, probe: Probe | None = None) -> list[An
     named, folder = (namespace, "x"), folder_name(namespace)
     commands: list[Any] = [ScheduleSet(*named, "1h")]
     for owner in ("first", "second"):
-        claim, waits = (*named, session, owner), {"ticket": owner, "timeout_ms": HOUR_MS}
+        claim = (*named, session, owner)
+        waits: dict[str, Any] = {"ticket": owner, "timeout_ms": HOUR_MS}
         commands += [
             LockAcquire(*claim, also=["y"], **waits),
             LockAcquire(namespace, "shared", session, owner, shared=True, **waits),

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.limits import Budget, RateLimits, Used
     from coordinator_sdk.locks import Lock, Locks, LockSet, Semaphore
     from coordinator_sdk.namespaces import Namespaces
+    from coordinator_sdk.protocol.namespaces import NamespaceAddResult, NamespaceInfo
     from coordinator_sdk.quotas import Quotas
     from coordinator_sdk.schedules import ScheduledRun, Schedules
     from coordinator_sdk.semaphores import Semaphores
@@ -719,8 +720,9 @@ async def use_schedules(schedules: Schedules) -> None:
 
 
 async def use_namespaces(namespaces: Namespaces) -> None:
-    show((await namespaces.add("a", prefix="a/", max_bytes=1, max_objects=1)).roles)
-    show((await namespaces.get("a")).usage)
+    added: NamespaceAddResult = await namespaces.add("a", prefix="a/", max_bytes=1, max_objects=1)
+    info: NamespaceInfo = await namespaces.get("a")
+    show(added.roles, info.usage)
     show(await namespaces.list(prefix="a"))
     show(await namespaces.remove("a", wait=False))
 

@@ -13,6 +13,7 @@ from coordinator_sdk import NewMessage, PlannedMessage, ops, probes
 
 if TYPE_CHECKING:
     from coordinator_sdk._grants.handover import LeaveRequest
+    from coordinator_sdk.protocol.namespaces import NamespaceAddResult, NamespaceInfo
     from coordinator_sdk.sync import (
         KV,
         Auth,
@@ -737,8 +738,9 @@ def use_schedules(schedules: Schedules) -> None:
 
 
 def use_namespaces(namespaces: Namespaces) -> None:
-    show((namespaces.add("a", prefix="a/", max_bytes=1, max_objects=1)).roles)
-    show((namespaces.get("a")).usage)
+    added: NamespaceAddResult = namespaces.add("a", prefix="a/", max_bytes=1, max_objects=1)
+    info: NamespaceInfo = namespaces.get("a")
+    show(added.roles, info.usage)
     show(namespaces.list(prefix="a"))
     show(namespaces.remove("a", wait=False))
 
