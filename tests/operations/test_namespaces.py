@@ -119,6 +119,8 @@ async def test_live_programs_learn_of_a_removal(cluster: Guarded, root: Client) 
         lock, term = app.locks.lock("a"), app.elections.lead("a")
         await lock.acquire()
         await term.campaign()
+        member = app.groups.join("a")
+        await member._acquire()
         registration = await app.services.register("orders", port=1)
         await app.kv.put("shop/k", "1")
         watch = await app.kv.watch("shop/k").__aenter__()
@@ -131,15 +133,16 @@ async def test_live_programs_learn_of_a_removal(cluster: Guarded, root: Client) 
         latch = asyncio.ensure_future(app.groups.latch("a", 2).wait())
         consumer = asyncio.ensure_future(consume())
         await poll(lambda: root.consumers.list())
-        await until(lambda: cluster.member.serving.quotas.streams.total >= 7)
+        await until(lambda: cluster.member.serving.quotas.streams.total >= 8)
         assert await root.namespaces.remove("shop")
         await asyncio.gather(lock.lost.wait(), term.lost.wait(), registration.gone.wait())
-        assert lock.reason_lost == "its namespace was removed"
+        await member.lost.wait()
+        assert lock.reason_lost == member.reason_lost == "its namespace was removed"
         with pytest.raises(AcquireTimeout, match="its namespace was removed"):
             await waiter
         with pytest.raises(NotFound, match="is being removed"):
             await latch
-        with pytest.raises((NotFound, PermissionDenied)):
+        with pytest.raises(NotFound):
             await consumer
         assert (await anext(aiter(watch))).type == EventType.DELETE
         assert len(await root.sessions.list()) == 2

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
-from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
+from coordinator.api.grants import ACQUIRE_ERRORS, NAMESPACE_REMOVED, GrantApi, check_grant
 from coordinator.api.reading import KeyRange, NowView, View
 from coordinator.api.registry import Change, Live
 from coordinator.api.route import Route
@@ -17,6 +17,7 @@ from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.groups import model
 from coordinator.domains.groups.commands import DOMAIN
 from coordinator.domains.groups.views import VIEW
+from coordinator.state.machine.namespaces.records import removal_key
 from coordinator_sdk import errors
 from coordinator_sdk.protocol.groups import (
     GroupArrive,
@@ -62,6 +63,8 @@ def _follow(connection: Connection, id: int, request: GroupFollow) -> None:
         state = model.state(view, namespace, name, ticket)
         if state is None:
             why = VIEW.queue.ticket(view, namespace, name, ticket).reason
+            if not why and view.get(removal_key(namespace)) is not None:
+                why = NAMESPACE_REMOVED
             reason = why or "it has left, or its session has ended"
             raise errors.NotHeld(
                 f"ticket {ticket!r} is no member of group {name!r}: {reason}",

@@ -84,7 +84,7 @@ def keep_roles(delete_roles: Any) -> Any:
 DOMAIN = SimulatedDomain(
     add_and_remove,
     lambda record: [],  # The client checks what it reads.
-    mistakes={"keep a removed team's roles": (removal, "_delete_roles", keep_roles)},
+    mistakes={"keep the roles of a removed team": (removal, "_delete_roles", keep_roles)},
     clients=1,
     share=0.05,
 )
