@@ -15,7 +15,7 @@ from coordinator.state.machine.namespaces import records
 from coordinator.state.machine.namespaces.roles import ROLES
 from coordinator.state.permissions.commands import NAME_BYTES_MAX
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import AlreadyExists, Conflict, NotFound
+from coordinator_sdk.errors import AlreadyExists, Conflict
 from coordinator_sdk.protocol.namespaces import (
     NamespaceAdd,
     NamespaceInfo,
@@ -47,7 +47,7 @@ def operations(node: Node) -> dict[type[Any], Operation]:
             route=Route(
                 "PUT /namespaces/{namespace:path}",
                 "Set a namespace up for a team: its roles, key prefix and quota",
-                raises=(AlreadyExists, Conflict, NotFound),
+                raises=(AlreadyExists, Conflict),
                 example={"max_bytes": 100 << 20},
             ),
         ),

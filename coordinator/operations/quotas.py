@@ -11,7 +11,7 @@ from coordinator.api.registry import Change, Live, Operation
 from coordinator.api.route import Route
 from coordinator.state.quotas.commands import subject_of
 from coordinator.state.quotas.rules import may_see_namespace, may_see_prefix
-from coordinator_sdk.errors import Exhausted
+from coordinator_sdk.errors import Conflict, Exhausted
 from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove, UsageList, UsageListResult
 
 if TYPE_CHECKING:
@@ -44,7 +44,11 @@ def operations() -> dict[type[Any], Operation]:
         ),
         QuotaRemove: Change(
             _check_subject,
-            route=Route("DELETE /quotas", "Remove the quota of a namespace or a key prefix"),
+            route=Route(
+                "DELETE /quotas",
+                "Remove the quota of a namespace or a key prefix",
+                raises=(Conflict,),
+            ),
         ),
         UsageList: Live(
             _list,

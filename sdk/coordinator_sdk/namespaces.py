@@ -44,8 +44,8 @@ class Namespaces(ClientPart):
 
         Raises:
             AlreadyExists: One of its role names is taken by a role that was not created for it.
-            Conflict: The prefix overlaps another namespace's, or the former one still has keys.
-            NotFound: The namespace is being removed.
+            Conflict: The prefix overlaps another namespace's, the former one still has keys, or
+                the namespace is being removed.
         """
         return await self._link.call(NamespaceAdd(name, prefix, max_bytes, max_objects))
 
@@ -58,7 +58,10 @@ class Namespaces(ClientPart):
         name = name or self._namespace
         info = await self._find(name)
         if info is None:
-            raise NotFound(f"there is no namespace {name!r} that you may see", namespace=name)
+            raise NotFound(
+                f"namespace {name!r} has no records, quota or roles, or you may not read its usage",
+                namespace=name,
+            )
         return info
 
     async def remove(self, name: str, *, wait: bool = True) -> bool:

@@ -28,6 +28,7 @@ from coordinator_sdk.errors import Conflict, NotApplied, NotHeld
 from coordinator_sdk.protocol.kv import prefix_end
 from coordinator_sdk.protocol.namespaces import (
     CONFIG_ROOT,
+    NamespaceAdd,
     NamespaceRemove,
     NamespaceRemoveResult,
     folder_name,
@@ -47,8 +48,8 @@ SLICE_MAX = 250
 """Most records, keys or timers that one entry removes."""
 SLICE_BYTES: Final = 1 << 20
 """A slice ends with the record that takes it to this size."""
-PAUSE_MS: Final = 5
-"""Pause between two slices."""
+PAUSE_MS: Final = 25
+"""Pause between two slices; longer than a slice takes, so that most requests wait for none."""
 
 
 # ---------------------------------------------------------------- the frozen namespace
@@ -62,6 +63,8 @@ def refusal(machine: Machine, command: Any) -> NotApplied | None:
     if not is_frozen(machine, command) or type(command) is NamespaceRemove:
         return None
     error = records.being_removed(command.namespace)
+    if type(command) is NamespaceAdd:
+        return Conflict(f"{error.message}: add it again when it is gone", **error.details)
     return NotHeld(error.message, **error.details) if isinstance(command, OwnGrant) else error
 
 

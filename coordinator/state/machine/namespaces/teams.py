@@ -11,8 +11,10 @@ from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.namespaces import records
 from coordinator.state.machine.namespaces.records import Team
 from coordinator.state.machine.namespaces.roles import ROLES
-from coordinator.state.permissions.records import PERMISSIONS_MAX, ROLES_MAX
+from coordinator.state.permissions.records import ROLES_MAX
+from coordinator.state.quotas import commands as quotas
 from coordinator_sdk.errors import AlreadyExists, Conflict, Exhausted
+from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import prefix_end
 from coordinator_sdk.protocol.namespaces import (
     CONFIG_ROOT,
@@ -20,13 +22,14 @@ from coordinator_sdk.protocol.namespaces import (
     NamespaceAddResult,
     folder_name,
 )
-from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove
+from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove, QuotaResult
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from coordinator.state.machine.entry import EntryTxn
     from coordinator.state.permissions.store import AuthStore
+    from coordinator.state.quotas.records import QuotaRecord
 
 
 def apply_add(txn: EntryTxn, command: NamespaceAdd) -> NamespaceAddResult:
@@ -45,10 +48,11 @@ def apply_add(txn: EntryTxn, command: NamespaceAdd) -> NamespaceAddResult:
     _check_roles(auth, namespace, team, former)
     if former is None or former.prefix != prefix:
         _check_prefix(txn, namespace, prefix)
-        if former is not None:
-            _give_up_prefix(txn, namespace, former.prefix)
         txn.put(records.team_key(namespace), records.encode(team))
-    txn.perform(QuotaPut(namespace, "", command.max_bytes, command.max_objects))
+        if former is not None:
+            _move_quota(txn, namespace, former.prefix, prefix)
+    if command.max_bytes is not None or command.max_objects is not None:
+        txn.perform(QuotaPut(namespace, "", command.max_bytes, command.max_objects))
     txn.perform(QuotaPut(namespace, prefix))
     auth_revision = auth.revision
     _write_roles(auth, namespace, team, former)
@@ -56,6 +60,23 @@ def apply_add(txn: EntryTxn, command: NamespaceAdd) -> NamespaceAddResult:
     revision = txn.revision if txn.writes else txn.revision - 1
     has_changed = bool(txn.writes) or auth.revision != auth_revision
     return NamespaceAddResult(revision, has_changed, prefix, team.roles)
+
+
+def apply_quota_remove(txn: EntryTxn, command: QuotaRemove) -> QuotaResult:
+    """Remove a quota, unless it is what makes a team's keys count in its namespace.
+
+    Raises:
+        Conflict: The prefix is that of a team.
+    """
+    quota = _quota_of(txn, command.prefix)
+    team = None if quota is None else records.read_team(txn, quota.namespace)
+    if quota is not None and team is not None and team.prefix == command.prefix:
+        raise Conflict(
+            f"{team.prefix!r} is the key prefix of namespace {quota.namespace!r}, whose keys "
+            "must count in its usage: set the limits of the prefix to 0 instead",
+            prefix=team.prefix,
+        )
+    return quotas.apply_remove(txn, command)
 
 
 def _check_roles(auth: AuthStore, namespace: str, team: Team, former: Team | None) -> None:
@@ -68,9 +89,6 @@ def _check_roles(auth: AuthStore, namespace: str, team: Team, former: Team | Non
         )
     if len(auth.roles) + len(team.roles) - len(existing) > ROLES_MAX:
         raise Exhausted(f"at most {ROLES_MAX} roles", limit="roles")
-    is_moved = former is not None and former.prefix != team.prefix
-    if is_moved and any(len(role.keys) + len(role.domains) >= PERMISSIONS_MAX for role in existing):
-        raise Exhausted(f"a role has at most {PERMISSIONS_MAX} permissions", limit="permissions")
 
 
 def _check_prefix(txn: EntryTxn, namespace: str, prefix: str) -> None:
@@ -101,14 +119,22 @@ def prefix_owners(txn: EntryTxn) -> list[tuple[str, str]]:
     return sorted((prefix, each.quota.namespace) for prefix, each in accounts.items() if each.quota)
 
 
-def _give_up_prefix(txn: EntryTxn, namespace: str, prefix: str) -> None:
-    start = prefix.encode()
+def _move_quota(txn: EntryTxn, namespace: str, former: str, prefix: str) -> None:
+    """Replace the quota of a team's former prefix, which must have no keys, keeping its limits."""
+    start = former.encode()
     if txn.machine.keyspace.stores[USER].first(start, prefix_end(start), 1):
         raise Conflict(
-            f"namespace {namespace!r} still has keys under {prefix!r}: delete them first",
-            prefix=prefix,
+            f"namespace {namespace!r} still has keys under {former!r}: delete them first",
+            prefix=former,
         )
-    txn.perform(QuotaRemove(prefix=prefix))
+    if (quota := _quota_of(txn, former)) is not None:
+        txn.perform(QuotaRemove(prefix=former))
+        txn.perform(QuotaPut(namespace, prefix, quota.max_bytes or None, quota.max_objects or None))
+
+
+def _quota_of(txn: EntryTxn, prefix: str) -> QuotaRecord | None:
+    account = txn.machine.usage.prefixes.get(prefix)
+    return None if account is None else account.quota
 
 
 def _write_roles(auth: AuthStore, namespace: str, team: Team, former: Team | None) -> None:
@@ -121,7 +147,12 @@ def _write_roles(auth: AuthStore, namespace: str, team: Team, former: Team | Non
             for prefix in (team.prefix, CONFIG_ROOT + folder_name(namespace)):
                 auth.role_grant_key(name, role.on_keys(prefix))
         elif former is not None and former.prefix != team.prefix:
-            old = role.on_keys(former.prefix)
-            if old in auth.roles[name].keys:
-                auth.role_revoke_key(name, old.key, old.range_end)
-            auth.role_grant_key(name, role.on_keys(team.prefix))
+            _move_permission(auth, name, former.prefix.encode(), team.prefix.encode())
+
+
+def _move_permission(auth: AuthStore, role: str, former: bytes, prefix: bytes) -> None:
+    """Give a role the access to a new prefix that it had to the former one, if it had any."""
+    for old in tuple(auth.roles[role].keys):
+        if (old.key, old.range_end) == (former, prefix_end(former)):
+            auth.role_revoke_key(role, old.key, old.range_end)
+            auth.role_grant_key(role, KeyPermission(old.access, prefix, prefix_end(prefix)))

@@ -122,7 +122,7 @@ def test_a_half_removed_namespace_is_frozen(monkeypatch: pytest.MonkeyPatch) -> 
     steps = 0
     while member.machine.removing:
         assert isinstance(member.refusal(LockRelease("shop", "x", 2, "first", 1)), NotHeld)
-        assert isinstance(member.refusal(NamespaceAdd("shop")), NotFound)
+        assert isinstance(member.refusal(NamespaceAdd("shop")), Conflict)
         publishes = [member.propose(TopicPublish("shop", "x", b"x")) for _ in range(3)]
         assert member.execute(NamespaceRemove("shop")).changed
         assert all(answer.outcome.error for answer in publishes)

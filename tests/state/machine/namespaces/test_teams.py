@@ -7,9 +7,19 @@ from coordinator.state.machine.namespaces.roles import ROLES
 from coordinator.state.permissions.commands import WITHOUT_NAMESPACE
 from coordinator.state.permissions.rights import Rights
 from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, UpgradeNeeded
-from coordinator_sdk.protocol.auth import ACTIONS, DomainPermission, RoleAdd, RoleDelete, RoleRevoke
+from coordinator_sdk.protocol.auth import (
+    ACTIONS,
+    Access,
+    DomainPermission,
+    KeyPermission,
+    RoleAdd,
+    RoleDelete,
+    RoleGrant,
+    RoleRevoke,
+)
 from coordinator_sdk.protocol.kv import Delete, Put
 from coordinator_sdk.protocol.namespaces import NamespaceAdd, NamespaceRemove, folder_name
+from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove
 from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 
@@ -80,6 +90,50 @@ def test_an_empty_prefix_can_be_replaced() -> None:
     rights = rights_of(member, "shop-app")
     assert (rights.may_write(b"s/k"), rights.may_write(b"shop/k")) == (True, False)
     assert list(member.machine.usage.prefixes) == ["s/"]
+
+
+def test_a_new_prefix_keeps_the_edits_of_roles() -> None:
+    """No role gains access by the move, and none can read the next team with the former prefix."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    reading = KeyPermission(Access.READ, b"shop/", b"shop0")
+    member.execute(RoleGrant("shop-app", key=reading))
+    member.execute(RoleRevoke("shop-read", key=reading))
+    member.execute(NamespaceAdd("shop", "s/"))
+    app = rights_of(member, "shop-app")
+    assert (app.may_read(b"shop/k"), app.may_read(b"s/k")) == (False, True)
+    assert not app.may_write(b"s/k")
+    assert not rights_of(member, "shop-read").may_read(b"s/k")
+
+
+def test_a_new_prefix_keeps_the_limits_of_the_former() -> None:
+    """The request does not name them."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(QuotaPut(prefix="shop/", max_objects=5))
+    member.execute(NamespaceAdd("shop", "s/"))
+    assert member.machine.usage.prefixes["s/"].view().max_objects == 5
+
+
+def test_a_team_without_limits_has_no_quota() -> None:
+    """Its keys count in its usage all the same."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(Put(b"shop/k", b"x"))
+    usage = member.machine.usage.namespaces["shop"].view()
+    assert (usage.has_quota, usage.objects) == (False, 1)
+
+
+def test_removing_a_quota_does_not_detach_the_keys_of_a_team() -> None:
+    """They would escape its quota unnoticed. Other prefixes of the namespace can be detached."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop", max_objects=10))
+    member.execute(QuotaPut("shop", "extra/"))
+    for key in (b"shop/k", b"extra/k"):
+        member.execute(Put(key, b"x"))
+    assert isinstance(member.refusal(QuotaRemove(prefix="shop/")), Conflict)
+    assert member.execute(QuotaRemove(prefix="extra/")).changed
+    assert member.machine.usage.namespaces["shop"].objects == 1
 
 
 def test_existing_keys_become_the_teams() -> None:
