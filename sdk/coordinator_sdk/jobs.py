@@ -19,7 +19,7 @@ from ._connection.calls import note_failure
 from ._grants.grants import Held
 from ._grants.queries import Grants
 from ._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
-from ._streaming.callback_stream import wait_for_item
+from ._streaming.callback_stream import CallbackStream, wait_for_item
 from ._workers import sigterm
 from ._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from ._workers.worker import Worker
@@ -98,6 +98,7 @@ class Run(Held):
         self._slot: Slot | None = None
         self._has_cancelled_work = False
         self._limit_timer: asyncio.TimerHandle | None = None
+        self._own_state: CallbackStream[JobInfo] | None = None
         self._overrun: TimeoutError | None = None
         """The failure of work in a thread that has passed its time limit."""
 
@@ -137,6 +138,7 @@ class Run(Held):
                         continue
                     if self._token:
                         self._occupy_slot()
+                        self._follow_own_state()
                         return
                     if job.runner is not None:
                         job = await self._wait_for_runner(job.runner, deadline)
@@ -310,6 +312,8 @@ class Run(Held):
             return
         if self._limit_timer is not None:
             self._limit_timer.cancel()
+        if self._own_state is not None:
+            self._link.close_stream(self._own_state)
         try:
             if self._finish_request is None or self._overrun is not None:
                 self._abandon()
@@ -363,8 +367,21 @@ class Run(Held):
 
     # ------------------------------------------------------------- losing
 
+    def _follow_own_state(self) -> None:
+        """Lose the run if it ends while its session lasts, as when its namespace is removed."""
+
+        def on_state(job: JobInfo) -> None:
+            if job.runner is None or job.runner.token != self._token:
+                self.session_lost("the cluster has ended it")
+
+        def on_error(error: Exception) -> None:
+            _log.debug("job %r is not followed; its session still is: %s", self.name, error)
+
+        self._own_state = CallbackStream(JobFollow(self._namespace, self.name), on_state, on_error)
+        self._link.open(self._own_state, NO_TIMEOUT)
+
     def session_lost(self, reason: str) -> None:
-        """Handle the loss of the session: lose the run, and cancel the work."""
+        """Lose the run, and cancel the work."""
         if self.lost.is_set():
             return
         self.reason_lost = reason

@@ -10,7 +10,14 @@ import pytest
 from coordinator.api.registry import ListQuery, Query
 from coordinator.domains import apis
 from coordinator.state.machine.namespaces import removal
-from coordinator_sdk import AcquireTimeout, Client, InvalidRequest, NotFound, PermissionDenied
+from coordinator_sdk import (
+    AcquireTimeout,
+    Client,
+    InvalidRequest,
+    JobLost,
+    NotFound,
+    PermissionDenied,
+)
 from coordinator_sdk.credentials import Password
 from coordinator_sdk.protocol.kv import EventType
 from coordinator_sdk.protocol.namespaces import NamespaceList
@@ -111,6 +118,21 @@ async def test_bad_names_and_limits_are_refused(cluster: Guarded, root: Client) 
     added = await cluster.ask("PUT", "/v1/namespaces/shop/prod", {"max_objects": 5})
     assert added.json["prefix"] == "shop%2Fprod/"
     assert (await cluster.ask("DELETE", "/v1/namespaces/shop/prod")).status == 202
+
+
+async def test_a_removal_cancels_a_running_job(root: Client) -> None:
+    """Otherwise it would go on beside the next run, once the name is used again."""
+    has_started = asyncio.Event()
+
+    async def work() -> None:
+        has_started.set()
+        await asyncio.Event().wait()
+
+    job = asyncio.ensure_future(root.jobs.once("migrate", work))
+    await has_started.wait()
+    await root.namespaces.remove("shop")
+    with pytest.raises(JobLost):
+        await asyncio.wait_for(job, 20)
 
 
 async def test_live_programs_learn_of_a_removal(cluster: Guarded, root: Client) -> None:
