@@ -75,9 +75,12 @@ class Scheduler(beat.Scheduler):
 
     Attributes:
         ttl: Seconds after which a dead beat is replaced.
+        key_prefix: The prefix of the keys with the last run times; a team chooses one that its
+            role may write.
     """
 
     ttl: float = 10.0
+    key_prefix: str = "celery/beat/"
     max_interval = 5
 
     def __init__(self, app: Any, *args: Any, **options: Any) -> None:
@@ -100,7 +103,7 @@ class Scheduler(beat.Scheduler):
         """Return the key with an entry's last run time; an empty ``entry`` yields their prefix."""
         # Elections belong to a namespace, keys do not.
         parts = (quote(place, safe="") for place in (client.namespace, self.app.main or "celery"))
-        return "/".join(("celery/beat", *parts, entry))
+        return self.key_prefix + "/".join((*parts, entry))
 
     @property
     def info(self) -> str:

@@ -287,15 +287,17 @@ class Broker(AsyncBroker):
 
 
 class ResultBackend(AsyncResultBackend[ResultT]):
-    """Stores results and progress for a limited time, in keys under ``taskiq/results/``."""
+    """Stores results and progress for a limited time, in keys under a prefix."""
 
-    def __init__(self, keep: Duration = DAY) -> None:
+    def __init__(self, keep: Duration = DAY, *, prefix: str = "taskiq/results/") -> None:
         """Prepare a backend; nothing is sent yet.
 
         Args:
             keep: How long a result is kept at least; it is kept twice as long at most.
+            prefix: The prefix of the keys; a team chooses one that its role may write.
         """
         self._keep = check_seconds(keep, "keep")
+        self._prefix = prefix
         self._client = self.make_client()
         self._lease, self._lease_until = 0, 0.0
 
@@ -314,7 +316,7 @@ class ResultBackend(AsyncResultBackend[ResultT]):
     async def set_result(self, task_id: str, result: TaskiqResult[ResultT]) -> None:
         """Store a result, or an error in its place if it is too large or not serializable."""
         try:
-            await self._store(_key(task_id), result.model_dump_json())
+            await self._store(self._key(task_id), result.model_dump_json())
         except (ValueError, TypeError, RequestTooLarge) as error:
             _log.warning("the result of task %s cannot be stored: %s", task_id, error)
             failure = TaskiqResult[None](
@@ -323,15 +325,15 @@ class ResultBackend(AsyncResultBackend[ResultT]):
                 execution_time=result.execution_time,
                 error=ValueError(f"the task has run, but its result cannot be stored: {error}"),
             )
-            await self._store(_key(task_id), failure.model_dump_json())
+            await self._store(self._key(task_id), failure.model_dump_json())
 
     async def set_progress(self, task_id: str, progress: TaskProgress[Any]) -> None:
         """Store the progress of a task."""
-        await self._store(_progress_key(task_id), progress.model_dump_json())
+        await self._store(self._progress_key(task_id), progress.model_dump_json())
 
     async def get_progress(self, task_id: str) -> TaskProgress[Any] | None:
         """Read the progress of a task; None if it has reported none."""
-        stored = await self._client.kv.get(_progress_key(task_id))
+        stored = await self._client.kv.get(self._progress_key(task_id))
         return None if stored is None else TaskProgress[Any].model_validate_json(stored.value)
 
     async def _store(self, key: str, value: str) -> None:
@@ -346,7 +348,7 @@ class ResultBackend(AsyncResultBackend[ResultT]):
 
     async def is_result_ready(self, task_id: str) -> bool:
         """Return whether there is a result."""
-        return await self._client.kv.get(_key(task_id)) is not None
+        return await self._client.kv.get(self._key(task_id)) is not None
 
     async def get_result(self, task_id: str, with_logs: bool = False) -> TaskiqResult[ResultT]:
         """Read a result.
@@ -354,15 +356,13 @@ class ResultBackend(AsyncResultBackend[ResultT]):
         Raises:
             ResultGetError: There is no result yet, or it has expired.
         """
-        stored = await self._client.kv.get(_key(task_id))
+        stored = await self._client.kv.get(self._key(task_id))
         if stored is None:
             raise ResultGetError
         return TaskiqResult[Any].model_validate_json(stored.value)
 
+    def _key(self, task_id: str) -> str:
+        return f"{self._prefix}{task_id}"
 
-def _key(task_id: str) -> str:
-    return f"taskiq/results/{task_id}"
-
-
-def _progress_key(task_id: str) -> str:
-    return f"{_key(task_id)}/progress"
+    def _progress_key(self, task_id: str) -> str:
+        return f"{self._key(task_id)}/progress"

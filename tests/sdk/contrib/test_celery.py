@@ -117,6 +117,18 @@ def test_namespaces_have_beats_of_their_own(
         assert client.kv.get(fleet.key.replace("default", "staging%2Feu")) is not None
 
 
+def test_a_team_keeps_the_run_times_under_its_prefix(
+    server: CoordinatorProcess, fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its roles allow no other keys."""
+    monkeypatch.setattr(contrib.Scheduler, "key_prefix", "shop/beat/")
+    with Client(server.url) as client:
+        client.kv.put(fleet.key.replace("celery/beat/", "shop/beat/"), HOUR_AGO.isoformat())
+        until_it_leads(fleet.beat())
+        assert fleet.sent() == [f"{fleet.app.main}.report"]
+        assert client.kv.get(fleet.key) is None
+
+
 def test_a_new_entry_has_its_first_run_after_its_interval(
     server: CoordinatorProcess, fleet: Fleet
 ) -> None:

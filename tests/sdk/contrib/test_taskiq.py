@@ -280,6 +280,36 @@ async def test_results_are_stored_after_their_lease_has_ended() -> None:
             await client.leases.revoke(stored.lease)
 
 
+async def test_a_team_runs_tasks_with_its_generated_role(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Results and progress are stored under its key prefix."""
+
+    class ShopBroker(Broker):
+        def make_client(self) -> Client:
+            return Client(namespace="shop")
+
+    with running() as member:
+        async with Client(member.url) as setup:
+            await setup.namespaces.add("shop")
+            await setup.auth.add_user("orders", "a password for tests")
+            await setup.auth.grant_role("orders", "shop-app")
+            await setup.auth.init("a password for root")
+        monkeypatch.setenv("COORDINATOR_ENDPOINTS", member.url)
+        monkeypatch.setenv("COORDINATOR_USER", "orders")
+        monkeypatch.setenv("COORDINATOR_PASSWORD", "a password for tests")
+        broker = ShopBroker().with_result_backend(ResultBackend(prefix="shop/results/"))
+        send = broker.register_task(lambda: 42, task_name="answer")
+        await broker.startup()
+        working = asyncio.create_task(run_receiver_task(broker))
+        try:
+            task = await send.kiq()
+            assert (await task.wait_result(0.01, 30)).return_value == 42
+            assert await task.get_progress() is None
+        finally:
+            working.cancel()
+            await asyncio.wait([working])
+            await broker.shutdown()
+
+
 async def test_a_sender_that_may_only_publish_holds_its_tasks(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
