@@ -47,6 +47,14 @@ def test_quotas_are_set_listed_and_removed(ctl: Ctl) -> None:
         assert ctl.run("quota", *words).returncode in (1, 128)
 
 
+def test_a_quota_that_raises_the_alert_is_marked(ctl: Ctl) -> None:
+    """The alert sends the operator to this listing."""
+    ctl.ok("quota", "set", "--prefix", "near/", "--max-bytes", "1000")
+    ctl.ok("put", "near/a", "x" * 700)
+    [row] = [row for row in ctl.ok("quota", "ls").splitlines() if "near/" in row]
+    assert row.endswith("nearly full")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("typed", "status"), [("y", 1), ("asked", 0)])
 def test_a_terminal_is_asked_for_the_name(ctl: Ctl, typed: str, status: int) -> None:

@@ -34,13 +34,13 @@ def register(metrics: Metrics, node: Node) -> None:
 
     metrics.gauge(
         "coordinator_usage_bytes",
-        "Bytes that count in the quotas of namespaces, of all namespaces together.",
+        "Bytes that count against quotas, summed over all namespaces.",
         lambda: by_kind("bytes"),
         ("kind",),
     )
     metrics.gauge(
         "coordinator_usage_objects",
-        "Objects that count in the quotas of namespaces, of all namespaces together.",
+        "Objects that count against quotas, summed over all namespaces.",
         lambda: by_kind("objects"),
         ("kind",),
     )
@@ -69,11 +69,10 @@ def render_by_name(node: Node, count: int) -> str:
             ]
             limits = {name: getattr(usage, f"max_{unit}") for name, usage in shown.items()}
             limited = by_label(scope, {name: limit for name, limit in limits.items() if limit})
-            about = f"The {unit} that a {scope}"
-            _add(metrics, f"coordinator_{scope}_{unit}", f"{about} has.", used, (scope, "kind"))
-            _add(
-                metrics, f"coordinator_{scope}_max_{unit}", f"{about} may have.", limited, (scope,)
-            )
+            about = f"Stored {unit} of a {scope}, by kind."
+            _add(metrics, f"coordinator_{scope}_{unit}", about, used, (scope, "kind"))
+            about = f"Limit on the {unit} of a {scope}."
+            _add(metrics, f"coordinator_{scope}_max_{unit}", about, limited, (scope,))
     return metrics.render()
 
 

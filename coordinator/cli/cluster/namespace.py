@@ -21,14 +21,19 @@ def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("namespace", "namespaces of teams: roles, key prefix and usage")
     adding = group.command("add", add_team, "<name>", "create a team's roles, key prefix and quota")
-    adding.epilog = "Run again, it changes only what is given, and creates roles that are missing."
-    adding.add_argument("--prefix", default="", help="prefix of its keys [the name and a slash]")
+    adding.epilog = (
+        "If the namespace exists, this applies the given flags and recreates missing roles."
+    )
+    adding.add_argument("--prefix", default="", help="the team's key prefix [<name>/]")
     quota.limit_flags(adding)
     summary = "list the namespaces with their usage and quota"
     group.command("ls", ls, "[prefix]", summary, formats=tables.FORMATS)
-    group.command("show", show, "[name]", "show the usage by kind, the quota and the roles")
+    group.command("show", show, "[name]", "show a namespace's usage, quota and roles")
     removing = group.command("rm", remove, "<name>", "remove a namespace with all its contents")
-    removing.epilog = "The cluster completes a removal by itself, even if this command is stopped."
+    removing.epilog = (
+        "This also deletes its keys, configuration documents, quota and roles. The cluster "
+        "completes the removal even if this command is interrupted."
+    )
     removing.add_argument("--force", action="store_true", help="do not ask for confirmation")
 
 
@@ -41,7 +46,7 @@ async def add_team(context: Context) -> None:
             name, prefix=flags.prefix, max_bytes=flags.max_bytes, max_objects=flags.max_objects
         )
         info = await client.namespaces.get(name)
-    state = "is set up" if result.changed else "was set up already"
+    state = "is set up" if result.changed else "is unchanged"
     value = output.plain(info) | {"changed": result.changed}
     output.answer(context, value, *map(output.clean, (f"namespace {name} {state}", *_lines(info))))
 

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 TITLES: Final = ("BYTES", "OBJECTS", "BY KIND")
 """The titles of the columns that `cells` fills."""
+_NEARLY_FULL: Final = 0.8
+"""The share of a limit above which the alert fires, too."""
 _TARGET: Final = "<namespace> | --prefix <key prefix>"
 
 
@@ -21,20 +23,28 @@ def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("quota", "quotas of namespaces and key prefixes")
     group.command("ls", ls, "", "list the quotas with their usage", formats=tables.FORMATS)
-    setting = group.command("set", change, _TARGET, "set limits; those not given stay")
-    setting.epilog = "With both a namespace and --prefix, the keys also count in the namespace."
+    setting = group.command("set", change, _TARGET, "set the limits of a namespace or key prefix")
+    setting.epilog = (
+        "Omitted limits are unchanged. With both a namespace and --prefix, the limits apply to "
+        "the prefix, and its keys also count in the namespace."
+    )
     limit_flags(setting)
-    removing = group.command("rm", remove, _TARGET, "remove a quota; what it counted stays")
+    removing = group.command("rm", remove, _TARGET, "remove a quota, without deleting data")
     for parser in (setting, removing):
-        parser.add_argument("--prefix", default="", help="the keys with this prefix")
+        parser.add_argument("--prefix", default="", help="the key prefix that the quota covers")
 
 
 def limit_flags(parser: Parser) -> None:
     """Add the flags that set a quota."""
     parser.add_argument(
-        "--max-bytes", type=size_bytes, metavar="SIZE", help="such as 100MiB; 0 for no limit"
+        "--max-bytes",
+        type=size_bytes,
+        metavar="SIZE",
+        help="size limit, such as 100MiB; 0 for none",
     )
-    parser.add_argument("--max-objects", type=integer, help="keys, messages etc.; 0 for no limit")
+    parser.add_argument(
+        "--max-objects", type=integer, help="limit on keys, messages and other objects; 0 for none"
+    )
 
 
 def size(number: int) -> str:
@@ -56,9 +66,10 @@ def objects_used(usage: Usage) -> str:
 
 
 def state(usage: Usage) -> str:
-    """Return ``full`` if a limit is reached, else ``ok``."""
-    is_full = 0 < usage.max_bytes <= usage.bytes or 0 < usage.max_objects <= usage.objects
-    return "full" if is_full else "ok"
+    """Return ``full``, ``nearly full`` or ``ok``, by the limit that is closest to being reached."""
+    pairs = (usage.bytes, usage.max_bytes), (usage.objects, usage.max_objects)
+    ratio = max((used / limit for used, limit in pairs if limit), default=0.0)
+    return "full" if ratio >= 1 else "nearly full" if ratio > _NEARLY_FULL else "ok"
 
 
 def cells(usage: Usage) -> tuple[str, str, str]:
