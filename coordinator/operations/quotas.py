@@ -34,7 +34,7 @@ def operations() -> dict[type[Any], Operation]:
                 "PUT /quotas",
                 "Set the quota of a namespace or a key prefix",
                 raises=(Exhausted,),
-                example={"namespace": "shop", "max_bytes": 104_857_600},
+                example={"prefix": "shop/", "max_bytes": 104_857_600},
                 descriptions={
                     "namespace": "With `prefix`: the namespace in which its keys count as well.",
                     "max_bytes": "0 for no limit; unchanged if omitted.",

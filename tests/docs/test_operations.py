@@ -91,4 +91,6 @@ def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None
         if kind in REQUESTS
     }
     assert (3, "latches") in needed
-    assert {(f, module) for f, module in needed if f"reference/{module}.md" not in rows[f]} == set()
+    pages = {module: f"reference/{module}.md" for _, module in needed}
+    pages["auth"] = "howto/authentication.md"
+    assert {(f, module) for f, module in needed if pages[module] not in rows[f]} == set()

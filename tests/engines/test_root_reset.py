@@ -54,9 +54,8 @@ async def test_all_replicas_accept_the_new_password(engine: list[str], tmp_path:
             await client.kv.put("kept", "1")
             await client.auth.init("lost")
         command = [sys.executable, "-m", "coordinator", "reset-root-password", "--no-interactive"]
-        await asyncio.to_thread(
-            subprocess.run, [*command, "--data-dir", second.data_dir], input=b"new\n", check=True
-        )
+        command += ["--data-dir", str(second.data_dir)]
+        await asyncio.to_thread(subprocess.run, command, input=b"new\n", check=True)
         for replica in (first, second):
             async with Client(replica.url, auth=Password("root", "new")) as root:
                 assert await root.kv.get("kept")

@@ -160,6 +160,16 @@ async def _operate_group(user: Client, root: Client) -> None:
     await user.consumers.remove("g")
 
 
+@feature(
+    "consumers",
+    "remove a group that the same user has created, unless another user has made it hold",
+)
+async def _remove_own_group(user: Client, root: Client) -> None:
+    await user.consumers.set("g", NAME)
+    await user.consumers.remove("g")
+    assert not await root.consumers.list()
+
+
 @feature("consumers", "list dead letters, and replay or drop them")
 async def _operate_letters(user: Client, root: Client) -> None:
     await root.topics.publish(NAME, b"1")

@@ -93,8 +93,8 @@ async def test_incremental_tallies_equal_a_recount(tmp_path: Path, seed: int) ->
         counted = gauges(node, anew)
         assert gauges(node, list(followed.tallies)) == counted
         assert any(line.startswith('coordinator_holders{domain="locks"}') for line in counted)
-        held = render_largest([t for t in anew if t.domain == "locks"], 5)
-        assert held == render_largest([t for t in followed.tallies if t.domain == "locks"], 5)
+        held = render_largest([t for t in anew if t.domain == "locks"], (), 5)
+        assert held == render_largest([t for t in followed.tallies if t.domain == "locks"], (), 5)
 
 
 async def test_a_failing_tally_loses_only_its_own_figures(

@@ -59,6 +59,7 @@ class Followed:
         record = records.group_record(self.machine, NS, GROUP)
         assert record is not None
         monkeypatch.setattr(feed, "NowView", lambda keyspace: keyspace)
+        monkeypatch.setattr(feed, "authorize", lambda node, caller, request: None)
         node = SimpleNamespace(keyspace=self.machine, turns=SimpleNamespace(soon=self.later.append))
         served = SimpleNamespace(
             namespace=NS,
@@ -69,8 +70,11 @@ class Followed:
         self.group = FollowedGroup(cast("Any", served), GROUP, record)
 
     def join(self, id: int) -> Follower:
-        connection = SimpleNamespace(send=lambda ids, item: self.told.append((id, item.topics)))
-        follower = Follower(cast("Any", connection), id, 1, self.group)
+        connection = SimpleNamespace(
+            node=None, caller=None, send=lambda ids, item: self.told.append((id, item.topics))
+        )
+        request = ConsumerGroupFollow(NS, GROUP, id)
+        follower = Follower(cast("Any", connection), id, 1, self.group, request)
         self.group.join(follower)
         return follower
 

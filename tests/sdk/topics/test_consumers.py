@@ -772,7 +772,9 @@ async def test_all_members_adopt_a_changed_ack_within(workers: list[Client]) -> 
         async with second.topics.consume(**usual, ack_within=1) as late:
             message = await anext(early)
             await kept.extend()  # From now on it has that time, too.
-            again = {(await anext(late)).sequence for _ in range(3)}
+            again: set[int] = set()
+            while len(again) < 3:  # One of them may time out here as well, before the last comes.
+                again.add((await anext(late)).sequence)
             assert {kept.sequence, message.sequence} < again
             assert (kept.lost.is_set(), message.lost.is_set()) == (True, True)
         async with second.topics.consume(**usual, ack_within=60):
