@@ -551,12 +551,11 @@ class Node:
 
     def is_ready(self) -> bool:
         """Return whether reads and writes can be served."""
-        return (
-            self._booted is not None
-            and self.refusal is None
-            and self.failure is None
-            and self.replica.standing.lead != 0
-        )
+        if self._booted is None or self.refusal is not None or self.failure is not None:
+            return False
+        # Until a new member has published its format, the newest commands are refused.
+        own = self.machine.members.get(self.member_id)
+        return own is not None and own.is_started and self.replica.standing.lead != 0
 
     # Callbacks of the loop and the cluster view.
 
