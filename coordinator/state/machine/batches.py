@@ -109,6 +109,8 @@ def apply_batch(
     outcomes = machine.requests.outcomes_of(envelope.client)
     if plain is None or not _can_begin(machine, envelope, outcomes):
         return None
+    if kind is not Put and not machine.requests.has_room_for_batch:
+        return None
     if envelope.clock_ms != machine.clock_ms:
         # The clock only advances here, which is harmless if `Machine.apply` gets the entry later.
         machine.advance_clock(envelope.clock_ms)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import zlib
 from dataclasses import dataclass, field
+from heapq import heapreplace
 from itertools import takewhile
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
@@ -38,6 +39,12 @@ CLIENT_BYTES_MAX = 8 << 20
 """Limit on the kept results of one client; the oldest are dropped first."""
 TABLE_BYTES_MAX = 64 << 20
 """The same for all clients together."""
+_FAIR_FORMAT = 6
+"""From this cluster format on, a full table drops the results of the users that have the most."""
+_FREED_SHARE = 8
+"""It then frees its limit divided by this, because finding those users takes time."""
+BATCH_RESULT_BYTES_MAX = RECORDS_PER_CLIENT * 1024
+"""The most that the results of a batch add to the table."""
 
 
 class Outcome(Struct, gc=False):
@@ -321,7 +328,12 @@ class RequestTable:
         if raw:
             self._hold(client, outcomes, len(raw))
             if format >= _TRACKING_FORMAT:
-                self._make_room(client, outcomes)
+                self._make_room(client, outcomes, format)
+
+    @property
+    def has_room_for_batch(self) -> bool:
+        """Whether a batch can't fill the table; all members must overflow at the same entry."""
+        return self._bytes + BATCH_RESULT_BYTES_MAX <= TABLE_BYTES_MAX
 
     def outcomes_of(self, client: int) -> ClientOutcomes | None:
         """Return a client's outcomes, to add to them directly; call `used` afterwards."""
@@ -342,20 +354,38 @@ class RequestTable:
         self.used(client, outcomes, index)
         self._hold(client, outcomes, size)
         if format >= _TRACKING_FORMAT:
-            self._make_room(client, outcomes)
+            self._make_room(client, outcomes, format)
 
     def _hold(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
         self._clients_with_results[client] = None
         outcomes.bytes += size
         self._bytes += size
 
-    def _make_room(self, client: int, outcomes: ClientOutcomes) -> None:
+    def _make_room(self, client: int, outcomes: ClientOutcomes, format: int) -> None:
         """Drop the oldest results until the client, and then the table, is within its limit."""
         if outcomes.bytes > CLIENT_BYTES_MAX:
             self._truncate(client, outcomes, CLIENT_BYTES_MAX)
+        if self._bytes > TABLE_BYTES_MAX and format >= _FAIR_FORMAT:
+            self._truncate_largest_users(TABLE_BYTES_MAX - TABLE_BYTES_MAX // _FREED_SHARE)
         while self._bytes > TABLE_BYTES_MAX:
             oldest = next(iter(self._clients_with_results))
             self._truncate(oldest, self._clients[oldest], 0)
+
+    def _truncate_largest_users(self, size_max: int) -> None:
+        """Drop the oldest results of whichever user has the most, down to ``size_max`` bytes."""
+        clients: dict[str, list[int]] = {}
+        for client in reversed(self._clients_with_results):
+            clients.setdefault(self._clients[client].actor, []).append(client)
+        largest = sorted(
+            (-sum(self._clients[client].bytes for client in own), actor)
+            for actor, own in clients.items()
+        )
+        while self._bytes > size_max:
+            negated_bytes, actor = largest[0]
+            oldest = clients[actor].pop()
+            outcomes = self._clients[oldest]
+            heapreplace(largest, (negated_bytes + outcomes.bytes, actor))
+            self._truncate(oldest, outcomes, 0)
 
     def _truncate(self, client: int, outcomes: ClientOutcomes, size_max: int) -> None:
         """Drop a client's oldest results, keeping their outcomes, down to ``size_max`` bytes."""

@@ -104,3 +104,15 @@ def test_results_are_bounded(member: SteppedMember, monkeypatch: pytest.MonkeyPa
     assert [is_kept(DAEMON, number) for number in (2, 3)] == [True, True]
     assert knows(member, DAEMON)
     assert member.machine.requests._bytes == member.reloaded().requests._bytes < 7000
+
+
+def test_one_user_does_not_displace_the_results_of_another(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A full table drops the results of the user that has the most, although they are newer."""
+    monkeypatch.setattr(requests, "TABLE_BYTES_MAX", 7000)
+    table = requests.RequestTable({})
+    body = Delete(b"a", prev_kv=True)
+    for client in range(1, 10):
+        table.register(client, client, "ana" if client == 1 else "bob", FORMAT)
+        table.record(client, 1, 0, body, requests.Outcome(1, bytes(1000)), client, FORMAT)
+    found = {client: table.find(client, 1, body) for client in range(1, 10)}
+    assert [client for client, stored in found.items() if stored.truncated] == [2, 3, 4]
