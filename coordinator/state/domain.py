@@ -99,6 +99,10 @@ class DomainTxn(Protocol):
         """The quota of the keyspace."""
 
     @property
+    def reserve_start_bytes(self) -> int:
+        """The size of the live records at which the reserve begins; at least the quota."""
+
+    @property
     def live_bytes(self) -> int:
         """The size of all live records, with this entry's changes so far."""
 
@@ -145,7 +149,7 @@ class DomainTxn(Protocol):
         """Return the error for a namespace that has reached its quota by now; None if it has not.
 
         Only timers, hooks and essential commands need to ask: others are checked by their effect.
-        With ``overhead_of``, it concerns the allowance for the overhead of that kind instead.
+        With ``overhead_of``, it says instead whether that kind may have no more overhead.
         """
 
     def perform(self, command: Any) -> Any:
@@ -207,6 +211,8 @@ class DomainCommand:
             bounded by the share of that session's user. A command that is neither this nor
             consuming may use the reserve above the quota; see `coordinator.state.growth`.
         frees_space: Whether it starts a deletion, so that no bound on growth may refuse it.
+        share_weight: For a session-bound command: the most bytes that it stores for each byte that
+            is attached to the session. It is refused that much sooner.
     """
 
     apply: Callable[[DomainTxn, Any], Any]
@@ -216,6 +222,7 @@ class DomainCommand:
     plain: Callable[[PlainView], PlainWriter] | None = None
     is_session_bound: bool = False
     frees_space: bool = False
+    share_weight: int = 1
 
 
 @dataclass(frozen=True)

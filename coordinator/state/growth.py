@@ -2,6 +2,7 @@
 
 * What creates lasting data is refused once the quota is used up.
 * What finishes accepted work, such as the outcome of a job, may use a *reserve* above the quota.
+  If the quota was lowered below the live records, the reserve lies above those.
 * What ends with a session is not refused for the quota. Each user has a *share* for it instead.
 
 `coordinator.state.machine.bounds` enforces the last two for all commands.
@@ -40,8 +41,8 @@ def session_bytes(quota_bytes: int, *, is_root: bool) -> int:
 
 def is_reserve_used(txn: DomainTxn) -> bool:
     """Return whether live records have used up both the quota and the reserve."""
-    quota = txn.quota_bytes
-    return txn.format >= FORMAT and txn.live_bytes >= quota + reserve_bytes(quota)
+    end = txn.reserve_start_bytes + reserve_bytes(txn.quota_bytes)
+    return txn.format >= FORMAT and txn.live_bytes >= end
 
 
 def is_quota_used(txn: DomainTxn) -> bool:

@@ -90,7 +90,7 @@ class FakeMachine(FakeView):
         self.watchers: list[Callable[[int, list[Event]], None]] = []
         self.events: list[Event] = []
         self.life = 0
-        self.quota_bytes = 2 << 30
+        self.quota_bytes = self.reserve_start_bytes = 2 << 30
         self.live_bytes = 0
         self.refuses_growth = False
         self.user_keys: dict[bytes, bytes] = {}

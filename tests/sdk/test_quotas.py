@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.domains import apis
+from coordinator.state.quotas.accounts import ALLOWANCE_BYTES_MIN
 from coordinator_sdk import Client
 from coordinator_sdk.protocol.sessions import SessionClose
 from tests.support.member import running
@@ -23,6 +24,10 @@ async def test_a_lost_instance_warns_and_returns_once_there_is_room(
         await client.topics.publish("orders", b"x")
         await client.quotas.set(max_bytes=1)
         (instance,) = await client.services.discover("api")
+        # Only the allowance for overhead can refuse it.
+        counters = member.node.machine.usage.namespaces["shop"]
+        for counter in (counters, counters.of_kind("instances")):
+            counter.overhead_bytes += ALLOWANCE_BYTES_MIN
         await member.node.execute(SessionClose(instance.session))
         await until(lambda: "can't register again: namespace 'shop' has used up" in caplog.text)
         await client.quotas.remove()

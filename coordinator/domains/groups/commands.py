@@ -21,6 +21,10 @@ from coordinator_sdk.protocol.groups import (
     GroupTicket,
 )
 
+MEMBER_WEIGHT = 8
+"""Only one of a membership's five records is attached to the session. The others outlast it until
+the rank is reassigned, and two of them have the name of a barrier."""
+
 _OWN = allowed("lock:acquire", owners=MEMBERS.sessions)
 _OWN_TICKET = allowed("lock:acquire", owners=MEMBERS.sessions, otherwise="lock:force-release")
 _READ = allowed("lock:acquire", "lock:read")
@@ -28,7 +32,9 @@ _READ = allowed("lock:acquire", "lock:read")
 DOMAIN = Domain(
     MEMBERS.domain,
     commands={
-        GroupJoin: DomainCommand(MEMBERS.acquire, _OWN, since=3, is_session_bound=True),
+        GroupJoin: DomainCommand(
+            MEMBERS.acquire, _OWN, since=3, is_session_bound=True, share_weight=MEMBER_WEIGHT
+        ),
         GroupLeave: DomainCommand(MEMBERS.release, _OWN, since=3),
         GroupRemove: DomainCommand(MEMBERS.remove, _OWN_TICKET, since=3),
         GroupArrive: DomainCommand(MEMBERS.arrive, _OWN, since=3),

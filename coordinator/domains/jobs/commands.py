@@ -9,7 +9,7 @@ from coordinator.domains.jobs.model import RUNNERS, RunRecord
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
-from coordinator.state.quotas.kinds import Accounting, objects
+from coordinator.state.quotas.kinds import Accounting, objects, size_with
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NotFound
 from coordinator_sdk.protocol.jobs import (
@@ -25,6 +25,8 @@ from coordinator_sdk.protocol.jobs import (
     JobStartResult,
 )
 from coordinator_sdk.protocol.kv import KeyValue
+
+USAGE_KIND = "jobs"
 
 
 class _Claim(Struct):
@@ -49,7 +51,8 @@ def apply_start(txn: DomainTxn, command: JobStart) -> JobStartResult:
     job = model.job_view(txn, namespace, name)
     if job.state == DONE:
         return JobStartResult(0, job)
-    if job.runner is None and (refusal := txn.quota_refusal(namespace)):
+    refusal = txn.quota_refusal(namespace) or txn.quota_refusal(namespace, USAGE_KIND)
+    if job.runner is None and refusal is not None:
         raise refusal
     ticket = f"{session:x}.{command.owner}"
     claim = _Claim(namespace, name, session, command.owner, ticket)
@@ -79,6 +82,8 @@ def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
         host=holder.host,
         pid=holder.pid,
         expire_after_ms=command.expire_after_ms,
+        # The work is done: refusing its outcome would have it done again.
+        is_overhead=txn.quota_refusal(command.namespace) is not None,
     )
     txn.put(key, model.encode(record))
     if record.expire_after_ms:
@@ -144,6 +149,10 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
             txn.set_timer(record.key, expire_after_ms)
 
 
+def _counted_bytes(record: KeyValue) -> int:
+    return 0 if model.decode(record.value).is_overhead else size_with(record, len(record.value))
+
+
 MAY_RUN = allowed("job:run", owners=RUNNERS.sessions)
 
 DOMAIN = Domain(
@@ -163,5 +172,5 @@ DOMAIN = Domain(
     },
     on_timer=on_timer,
     on_return=on_return,
-    accounting=Accounting(kinds={"job": objects("jobs")}),
+    accounting=Accounting(kinds={"job": objects(USAGE_KIND, _counted_bytes)}),
 )

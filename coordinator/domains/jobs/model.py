@@ -43,7 +43,10 @@ RUNNERS = ExclusiveQueue("jobs", JobResult)
 
 
 class RunRecord(Struct, array_like=True):
-    """An ended run: failed if ``error`` is not empty, else done with ``outcome``."""
+    """An ended run: failed if ``error`` is not empty, else done with ``outcome``.
+
+    ``is_overhead`` says that its namespace had reached its quota when it ended.
+    """
 
     token: int
     started_ms: int
@@ -55,6 +58,7 @@ class RunRecord(Struct, array_like=True):
     host: str
     pid: int
     expire_after_ms: int = 0
+    is_overhead: bool = False
 
 
 def end_run(txn: DomainTxn, claim: JobFinish) -> KeyValue:

@@ -9,8 +9,9 @@ from msgspec import Struct
 
 from coordinator.domains.limits.budgets import BUDGETS
 from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.grants.permits import resized_bytes
 from coordinator.state.permissions.rules import allowed, listing
-from coordinator.state.quotas.kinds import Accounting, overhead
+from coordinator.state.quotas.kinds import Accounting, objects, overhead
 from coordinator_sdk.protocol.limits import (
     LimitCancel,
     LimitCharge,
@@ -56,7 +57,10 @@ DOMAIN = Domain(
     on_removal=BUDGETS.on_removal,
     on_return=BUDGETS.on_return,
     accounting=Accounting(
-        kinds={"limit": overhead("rate limits"), "due": overhead("rate limits", namespace_at=3)},
+        kinds={
+            "limit": objects("rate limits", resized_bytes),
+            "due": overhead("rate limits", namespace_at=3),
+        },
         essential=(LimitSettle, LimitCancel, LimitRemove),
     ),
 )

@@ -55,5 +55,5 @@ DOMAIN = Domain(
     on_lease_end=LOCKS.on_lease_end,
     on_timer=_HAND_OVER.on_timer,
     on_removal=LOCKS.on_removal,
-    accounting=Accounting(kinds={"limit": None}),
+    accounting=Accounting(kinds={"limit": None}, exempt=(LockAcquire, LockRelease)),
 )

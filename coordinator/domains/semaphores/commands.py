@@ -10,9 +10,10 @@ from msgspec import Struct
 
 from coordinator.domains.semaphores.model import SEMAPHORES
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.grants.permits import resized_bytes
 from coordinator.state.grants.visibility import hiding_others
 from coordinator.state.permissions.rules import allowed, listing
-from coordinator.state.quotas.kinds import Accounting, overhead
+from coordinator.state.quotas.kinds import Accounting, objects
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
     SemaphoreCancel,
@@ -54,7 +55,7 @@ DOMAIN = Domain(
     on_timer=SEMAPHORES.on_timer,
     on_removal=SEMAPHORES.on_removal,
     accounting=Accounting(
-        kinds={"limit": overhead("semaphores")},
+        kinds={"limit": objects("semaphores", resized_bytes)},
         essential=(SemaphoreAcquire, SemaphoreRelease, SemaphoreCancel, SemaphoreRemove),
     ),
 )

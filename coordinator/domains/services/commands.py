@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from msgspec import Struct, msgpack
+from msgspec import Struct, msgpack, structs
 
 from coordinator.domains.services import model, status
 from coordinator.state import growth
@@ -31,6 +31,9 @@ from coordinator_sdk.protocol.services import (
 
 _REGISTERED = {*ServiceRegister.__struct_fields__} & {*Instance.__struct_fields__} - {"session"}
 """The fields that an instance copies from its registration."""
+USAGE_KIND = "instances"
+SHORT_REASON_LENGTH = 80
+"""How much of the reason for a status is kept once the namespace has no room for overhead."""
 _OWNERSHIP_FORMAT = 2
 """From this format on, a request's session must own the instance, and maintenance set by an
 operator (a request without a session) outlasts the registration."""
@@ -155,6 +158,8 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
     # An operator can end the maintenance of an absent instance.
     if record is None and (command.session or sources.operator != MAINTENANCE):
         raise _not_found(command)
+    if txn.quota_refusal(command.namespace, USAGE_KIND):  # A status is never refused.
+        command = _with_short_reasons(command)
     status.apply_status(sources, command)
     has_changed = status.store_overrides(txn, names, sources)
     if record is not None and instance is not None:
@@ -163,6 +168,17 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
             txn.put(record.key, value, record.lease)
             has_changed = True
     return ServiceResult(txn.revision if has_changed else txn.revision - 1, changed=has_changed)
+
+
+def _with_short_reasons(command: ServiceSetStatus) -> ServiceSetStatus:
+    report = command.report
+    if report is not None:
+        report = structs.replace(
+            report,
+            reason=report.reason[:SHORT_REASON_LENGTH],
+            check_reason=report.check_reason[:SHORT_REASON_LENGTH],
+        )
+    return structs.replace(command, reason=command.reason[:SHORT_REASON_LENGTH], report=report)
 
 
 def _not_found(command: ServiceSetStatus) -> NotFound:
@@ -317,10 +333,19 @@ _MANAGES = allowed("service:register", on="service", owners=_owners, otherwise="
 
 
 def _registered_bytes(record: KeyValue) -> int:
-    """Count an instance without its status, which must be able to change at the quota."""
+    """Count a permanent instance without its status, which must be able to change at the quota.
+
+    One with a session is overhead, so that a service can restart while the quota is used up.
+    """
+    if record.lease:
+        return 0
     instance = model.decode_instance(record.value)
     described = instance.address, instance.tags, instance.metadata, instance.zone, instance.version
     return size_with(record, len(msgpack.encode((*described, instance.probe))))
+
+
+def _probe_bytes(record: KeyValue) -> int:
+    return 0 if record.lease else size_with(record, len(record.value))
 
 
 DOMAIN = Domain(
@@ -349,10 +374,10 @@ DOMAIN = Domain(
     on_return=status.restart_sweep,
     accounting=Accounting(
         kinds={
-            "instance": objects("instances", _registered_bytes),
-            "probe": parts("instances", namespace_at=3),
-            "maintenance": overhead("instances"),
-            "override": overhead("instances"),
+            "instance": objects(USAGE_KIND, _registered_bytes),
+            "probe": parts(USAGE_KIND, _probe_bytes, namespace_at=3),
+            "maintenance": overhead(USAGE_KIND),
+            "override": overhead(USAGE_KIND),
         },
         essential=(ServiceDeregister, ServiceSetStatus),
     ),

@@ -67,8 +67,8 @@ ACCOUNTING: Final = Accounting(
         "overdue": overhead("planned messages"),
         "group": objects(consumers.USAGE_KIND, _group_bytes),
         **dict.fromkeys(_GROUP_STATE, overhead(consumers.USAGE_KIND)),
-        "dead": objects("dead letters", _dead_bytes),
-        "kept": objects("dead letters", _replayed_bytes),
+        "dead": objects(consumers.DEAD_USAGE_KIND, _dead_bytes),
+        "kept": objects(consumers.DEAD_USAGE_KIND, _replayed_bytes),
     },
     essential=(
         TopicDelete,

@@ -35,6 +35,7 @@ from coordinator.state.grants.grant_records import (
     waiter_fields,
 )
 from coordinator.state.grants.queue import GrantQueue
+from coordinator.state.quotas.kinds import size_with
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, LimitDiffers, NotHeld, WouldDeadlock
 from coordinator_sdk.protocol.tickets import (
@@ -276,6 +277,11 @@ class PermitQueue(GrantQueue):
                 txn.put(key, value)
         else:
             txn.delete(key)
+
+
+def resized_bytes(record: KeyValue) -> int:
+    """Count a limit that an operator has set; any other ends with its use, and is overhead."""
+    return 0 if decode_limit(record.value).named else size_with(record, 0)
 
 
 class SemaphoreQueue(PermitQueue):

@@ -36,19 +36,19 @@ ADDING_ACCESS: Final = (
 def bounded(command: DomainCommand) -> Apply:
     """Return the function that applies a domain's command within its bound."""
     if command.is_session_bound:
-        return within_share(command.apply)
+        return within_share(command.apply, command.share_weight)
     if command.is_consuming or command.frees_space or command.rule is None:
         return command.apply
     return within_reserve(command.apply)
 
 
-def within_share(apply: Apply) -> Apply:
+def within_share(apply: Apply, weight: int = 1) -> Apply:
     """Make a command fail if it takes the user of its session beyond that user's share."""
 
     def apply_within_share(txn: EntryTxn, command: Any) -> Any:
         result = apply(txn, command)
         if txn.machine.keyspace.leases.record_bytes > growth.SESSION_BYTES_MIN:
-            _check_share(txn, command.session, is_finishing=False)
+            _check_share(txn, command.session, is_finishing=False, weight=weight)
         return result
 
     return apply_within_share
@@ -60,6 +60,8 @@ def within_reserve(apply: Apply) -> Apply:
     def apply_within_reserve(txn: EntryTxn, command: Any) -> Any:
         result = apply(txn, command)
         if txn.keys.grown_bytes > 0:
+            machine = txn.machine
+            machine.inherited_bytes = min(machine.inherited_bytes, machine.keyspace.live_bytes)
             _check_share(txn, getattr(command, "session", 0), is_finishing=True)
             # A counter that gains a digit is no new record.
             if growth.is_reserve_used(txn) and _lasting_growth(txn) >= OVERHEAD_BYTES:
@@ -69,7 +71,7 @@ def within_reserve(apply: Apply) -> Apply:
     return apply_within_reserve
 
 
-def _check_share(txn: EntryTxn, session: int, *, is_finishing: bool) -> None:
+def _check_share(txn: EntryTxn, session: int, *, is_finishing: bool, weight: int = 1) -> None:
     """Refuse growth beyond a user's share; work that it has begun may use half as much again."""
     machine = txn.machine
     leases = machine.keyspace.leases
@@ -81,7 +83,7 @@ def _check_share(txn: EntryTxn, session: int, *, is_finishing: bool) -> None:
     if owner.record_bytes <= growth.SESSION_BYTES_MIN or txn.keys.grown_bytes <= 0:
         return
     is_root = not owner.name or machine.auth.is_root(owner.name)
-    share = growth.session_bytes(machine.quota_bytes, is_root=is_root)
+    share = growth.session_bytes(machine.quota_bytes // weight, is_root=is_root)
     if owner.record_bytes > (share + share // 2 if is_finishing else share):
         whose = f"user {owner.name!r}" if owner.name else "clients without a user"
         raise Exhausted(

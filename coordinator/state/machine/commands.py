@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any, cast
 
+from coordinator.state import growth
 from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.keyspace import execute
 from coordinator.state.keyspace.check import check_id
@@ -229,8 +230,11 @@ def apply_timeline_begin(txn: EntryTxn, command: TimelineBegin) -> None:
 
 def apply_quota_set(txn: EntryTxn, command: QuotaSet) -> None:
     """Set the quota for all members."""
-    txn.machine.quota_bytes = command.quota_bytes
-    txn.machine.note_effect(command)
+    machine = txn.machine
+    if txn.format >= growth.FORMAT and command.quota_bytes < machine.quota_bytes:
+        machine.inherited_bytes = txn.live_bytes
+    machine.quota_bytes = command.quota_bytes
+    machine.note_effect(command)
 
 
 def apply_alarm_set(txn: EntryTxn, command: AlarmSet) -> None:

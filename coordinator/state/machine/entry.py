@@ -74,6 +74,11 @@ class EntryTxn:
         return self.machine.quota_bytes
 
     @property
+    def reserve_start_bytes(self) -> int:
+        """The size of the live records at which the reserve begins; at least the quota."""
+        return max(self.machine.quota_bytes, self.machine.inherited_bytes)
+
+    @property
     def live_bytes(self) -> int:
         """The size of all live records, with this entry's changes so far."""
         return self.machine.keyspace.live_bytes + self.keys.grown_bytes

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from coordinator.state import growth
 from coordinator.state.domain import Domain, Meta
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
@@ -110,6 +111,8 @@ class Machine:
         self.consuming: frozenset[type[Any]] = frozenset(commands.CONSUMING)
         self.essential = set(commands.ESSENTIAL)
         """The commands that no quota of a namespace or prefix refuses."""
+        self.exempt: set[type[Any]] = set()
+        """The commands whose changes count for no namespace or prefix."""
         self.domain_of: dict[type[Any], str] = {}
         """The name of the domain of each command and query that has one."""
         self.rules = CORE_RULES | QUOTA_RULES
@@ -165,6 +168,9 @@ class Machine:
         self.clock_ms = 0
         self.clock_jump = ClockJump()
         self.quota_bytes = DEFAULT_QUOTA_BYTES
+        self.inherited_bytes = 0
+        """The size of live records that the quota found when it was lowered, or when it got its
+        reserve. It follows them down, and the reserve begins no lower."""
         self.format = OLDEST
         """The cluster's format: the newest that every member understands."""
         self.hash_chain = HashChain()
@@ -179,6 +185,7 @@ class Machine:
     def _add_domain(self, domain: Domain) -> None:
         self.rules |= domain.rules
         self.essential.update(domain.accounting.essential)
+        self.exempt.update(domain.accounting.exempt)
         self.domain_of |= dict.fromkeys((*domain.commands, *domain.rules), domain.name)
         for kind, command in domain.commands.items():
             self.applies[kind] = bounds.bounded(command)
@@ -228,6 +235,7 @@ class Machine:
             "chain": self.chain,
             "differs_from": self.differs_from,
             "quota_bytes": self.quota_bytes,
+            "inherited_bytes": self.inherited_bytes,
             "format": self.format,
             "clients_registered": self.requests.registered,
             "conf_state": _encode(self.conf_state),
@@ -254,6 +262,7 @@ class Machine:
         self.hash_chain.restart(meta["chain"])
         self.differs_from = meta.get("differs_from", 0)
         self.quota_bytes = meta["quota_bytes"]
+        self.inherited_bytes = meta.get("inherited_bytes", 0)
         self.format = meta.get("format", OLDEST)
         self.requests.registered = meta.get("clients_registered", 0)
         self.conf_state = msgspec.msgpack.decode(meta["conf_state"], type=ConfState)
@@ -316,7 +325,10 @@ class Machine:
             if (is_at_quota or self.alarms) and kind in self.consuming and self.refuses_growth:
                 raise NoSpace(NO_SPACE, limit="quota")
             result = self.applies[kind](txn, body)
-            if kind is not Put or not self.usage.charge_put(txn.keys.events[0][1]):
+            if kind is Put:
+                if not self.usage.charge_put(txn.keys.events[0][1]):
+                    txn.charge(may_refuse=True)
+            elif kind not in self.exempt:
                 txn.charge(may_refuse=kind not in self.essential)
         except Exception as error:
             return self._fail(entry, envelope, txn, error)
@@ -560,6 +572,8 @@ class Machine:
     def raise_format(self) -> None:
         """Raise the cluster's format to the newest that all members know now."""
         former, self.format = self.format, formats.raised(self)
+        if former < growth.FORMAT <= self.format:
+            self.inherited_bytes = self.keyspace.live_bytes
         if former < _NOSPACE_FORMAT <= self.format:
             # NOSPACE takes effect now: a forgotten alarm must not suddenly block all writes.
             for alarm in [alarm for alarm in self.alarms if alarm[1] == NOSPACE]:

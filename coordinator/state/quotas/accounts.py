@@ -12,7 +12,9 @@ from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.quotas import KindUsage, Usage
 
 ALLOWANCE_BYTES_MIN: Final = 1 << 20
-"""Each kind may have as much overhead as the quota has bytes, but at least this much."""
+"""A namespace may have as much overhead as its quota has bytes, but at least this much."""
+KIND_ALLOWANCE_SHARE: Final = 16
+"""Each kind may have the allowance divided by this, however much the other kinds have."""
 UNLIMITED: Final = sys.maxsize
 
 
@@ -81,13 +83,16 @@ class Account(Counter):
 
     @property
     def allowance_bytes(self) -> int:
-        """The limit on the overhead of each kind."""
+        """The limit on the overhead."""
         return max(self.byte_limit, ALLOWANCE_BYTES_MIN)
 
-    def overhead_of(self, title: str) -> int:
-        """Return the overhead of a kind, in bytes."""
-        counter = self.kinds.get(title)
-        return 0 if counter is None else counter.overhead_bytes
+    def is_allowance_used(self, title: str, added_bytes: int = 0) -> bool:
+        """Return whether the overhead of a kind, with some more of it, must not grow."""
+        counter, allowance = self.kinds.get(title, Counter()), self.allowance_bytes
+        return (
+            self.overhead_bytes + added_bytes >= allowance
+            and counter.overhead_bytes + added_bytes >= allowance // KIND_ALLOWANCE_SHARE
+        )
 
     def _by_kind(self) -> list[tuple[str, Counter]]:
         kinds: dict[str, Counter] = {KEYS.title: self} if self.scope == PREFIX else self.kinds
@@ -117,10 +122,15 @@ class Account(Counter):
         text = f"has used up its quota of {limit} {unit}; most of it is taken by {kind}"
         return self._error(text, kind, {f"max_{unit}": limit})
 
-    def overhead_refusal(self, kind: str) -> NoSpace:
-        """Return the error for the allowance of a kind."""
+    def overhead_refusal(self) -> NoSpace:
+        """Return the error for the allowance."""
         limit = self.allowance_bytes
-        text = f"has used up the {limit} bytes that its quota allows for the overhead of {kind}"
+        sizes = [(counter.overhead_bytes, title) for title, counter in self._by_kind()]
+        _, kind = max(sizes, default=(0, "this request"))
+        text = (
+            f"has used up the {limit} bytes that its quota allows for overhead; "
+            f"most of it is taken by {kind}"
+        )
         return self._error(text, kind, {"max_overhead_bytes": limit})
 
     def _error(self, text: str, kind: str, limit: dict[str, int]) -> NoSpace:

@@ -42,9 +42,9 @@ def objects(title: str, measure: Measure | None = None) -> RecordKind:
     return RecordKind(title, True, True, measure)
 
 
-def parts(title: str, namespace_at: int = 0) -> RecordKind:
+def parts(title: str, measure: Measure | None = None, namespace_at: int = 0) -> RecordKind:
     """Declare records that add counted bytes to an object."""
-    return RecordKind(title, True, False, None, namespace_at)
+    return RecordKind(title, True, False, measure, namespace_at)
 
 
 def overhead(title: str, namespace_at: int = 0) -> RecordKind:
@@ -70,7 +70,9 @@ class Accounting:
             not listed count as objects, under the name of the domain.
         essential: Its commands that no quota refuses. They must not add counted bytes or objects
             without asking `DomainTxn.quota_refusal`. That holds for timers and hooks too.
+        exempt: Its commands that change only exempt records, so that nothing needs to be counted.
     """
 
     kinds: Mapping[str, RecordKind | None] = field(default_factory=dict)
     essential: Collection[type[Any]] = ()
+    exempt: Collection[type[Any]] = ()

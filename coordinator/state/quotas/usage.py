@@ -140,8 +140,8 @@ class UsageTable:
             if owner.namespace == namespace and overhead_of in ("", owner.kind.title):
                 change.add(amount)
         if overhead_of:
-            used = account.overhead_of(overhead_of) + change.overhead_bytes
-            return None if used < account.allowance_bytes else account.overhead_refusal(overhead_of)
+            is_used = account.is_allowance_used(overhead_of, change.overhead_bytes)
+            return account.overhead_refusal() if is_used else None
         if account.bytes + change.bytes >= account.byte_limit:
             return account.refusal("bytes")
         if account.objects + change.objects >= account.object_limit:
@@ -175,8 +175,8 @@ class UsageTable:
             if change.objects > 0 and account.objects >= account.object_limit:
                 raise account.refusal("objects")
         for (account, title), size in overheads.items():
-            if size > 0 and account.overhead_of(title) >= account.allowance_bytes:
-                raise account.overhead_refusal(title)
+            if size > 0 and account.is_allowance_used(title):
+                raise account.overhead_refusal()
 
     def _add(self, ledger: Ledger) -> None:
         for (kind, namespace, prefixes), amount in ledger.amounts.items():

@@ -254,7 +254,7 @@ def test_accepted_work_is_finished_within_the_reserve(cluster: Cluster):
     cluster.do(ConsumerGroupSet(NS, "g", "t"))
     cluster.fill(CEILING - 100_000)
     cluster.do(finishes[0])
-    cluster.set_quota(QUOTA // 2)
+    cluster.do(SessionOpen(HOUR_MS, 10, metadata={"m": "x" * 50_000}))
     for body in (finishes[1], LimitCharge(NS, "l", 1, 1000, 1, 1), MessageTake(NS, "g", ANA)):
         with pytest.raises(NoSpace):
             cluster.do(body)
@@ -262,6 +262,27 @@ def test_accepted_work_is_finished_within_the_reserve(cluster: Cluster):
     cluster.do(LockRelease(NS, "l", ANA, "o", token))
     cluster.do(Delete(b"filler"))
     cluster.do(finishes[1])
+
+
+@pytest.mark.parametrize("cause", ["lowered quota", "upgrade"])
+def test_the_reserve_lies_above_records_that_the_quota_has_inherited(cause: str):
+    """So the backlog can be consumed, also after a restart. It follows the records down."""
+    member = upgraded()
+    member.open_session(ANA, HOUR_MS)
+    member.execute(TopicPublish(NS, "t", b""))
+    for name in "gh":
+        member.execute(ConsumerGroupSet(NS, name, "t", "earliest", hold=True))
+    member.execute(Put(b"filler", b"f" * CEILING))
+    if cause == "upgrade":
+        member.machine.format = 5
+    member.execute(QuotaSet(QUOTA))
+    member.machine.raise_format()
+    member.restart(saves=True)
+    assert member.execute(MessageTake(NS, "g", ANA)).deliveries
+    member.execute(Delete(b"filler"))
+    assert member.execute(MessageTake(NS, "h", ANA)).deliveries
+    member.execute(Put(b"filler", b"f" * CEILING))
+    assert isinstance(member.refusal(MessageTake(NS, "g", ANA)), NoSpace)
 
 
 def test_no_index_is_built_while_the_reserve_is_used_up(cluster: Cluster):
@@ -341,6 +362,16 @@ def test_the_sessions_of_one_user_have_a_share_of_the_quota(cluster: Cluster, wh
     for session in list(keyspace.leases.by_id):
         cluster.do(SessionClose(session), ROOT)
     assert keyspace.leases.record_bytes == 0
+
+
+def test_memberships_of_groups_stay_within_the_share(cluster: Cluster):
+    """Most of their records are not attached to the session."""
+    quota = 8 * QUOTA
+    cluster.set_quota(quota)
+    with pytest.raises(Exhausted):  # noqa: PT012
+        for name in map(str, range(10_000)):
+            cluster.do(GroupJoin(NS, name, ANA, "o", ticket="t"))
+    assert cluster.size < growth.session_bytes(quota, is_root=False)
 
 
 def test_a_value_that_grows_counts_and_a_release_makes_room(cluster: Cluster):

@@ -11,10 +11,13 @@ import pytest
 from coordinator.domains import DOMAINS
 from coordinator.state.machine.batches import apply_batch
 from coordinator.state.machine.machine import Machine
+from coordinator.state.quotas.usage import UsageTable
 from coordinator.wire.command import FORMAT, Envelope
 from coordinator.wire.raft import ConfState, Entry
 from coordinator_sdk.protocol.kv import Put
+from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.quotas import QuotaPut
+from tests.support.stepped import SteppedMember
 
 PUTS = 64
 
@@ -66,3 +69,12 @@ def test_accounting_is_at_most_a_twentieth_of_a_put(repository: Path, row: str, 
     cost = byte_codes(0, is_batched=is_batched)
     assert 0 < cost <= int(whole.replace(",", "")) / 20
     assert byte_codes(100, is_batched=is_batched) == cost
+
+
+def test_locks_are_not_accounted(monkeypatch: pytest.MonkeyPatch):
+    """Their records are exempt, so looking for their owners would be wasted."""
+    member = SteppedMember()
+    session = member.open_session(5)
+    monkeypatch.delattr(UsageTable, "charge")
+    token = member.execute(LockAcquire("shop", "x", session, "me", "t")).token
+    member.execute(LockRelease("shop", "x", session, "me", token))

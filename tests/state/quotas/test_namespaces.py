@@ -6,10 +6,10 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.schedules import model as schedules
-from coordinator.domains.topics.consumers.open_group import BURY_RETRY_MS
-from coordinator.domains.topics.consumers.records import group_record
+from coordinator.domains.topics.consumers.open_group import BURIED_PER_ENTRY, BURY_RETRY_MS
+from coordinator.domains.topics.consumers.records import group_record, is_stopped
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
-from coordinator.state.quotas.accounts import ALLOWANCE_BYTES_MIN, Account
+from coordinator.state.quotas.accounts import ALLOWANCE_BYTES_MIN, KIND_ALLOWANCE_SHARE, Account
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.consumers import (
@@ -22,9 +22,10 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.discovery import DiscoveryNew
-from coordinator_sdk.protocol.jobs import JobFinish, JobStart
+from coordinator_sdk.protocol.jobs import JobFinish, JobForget, JobStart
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.latches import LatchArrive
+from coordinator_sdk.protocol.limits import LimitResize
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.quotas import QuotaPut
@@ -34,8 +35,13 @@ from coordinator_sdk.protocol.schedules import (
     ScheduleRun,
     ScheduleSet,
 )
-from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
-from coordinator_sdk.protocol.services import ServiceDeregister, ServiceRegister, ServiceSetStatus
+from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreResize
+from coordinator_sdk.protocol.services import (
+    Probe,
+    ServiceDeregister,
+    ServiceRegister,
+    ServiceSetStatus,
+)
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.topics import (
     EARLIEST,
@@ -86,7 +92,9 @@ class Team(SteppedMember):
 
     def use_up_allowance(self, kind: str) -> None:
         """Pretend that other objects of this kind have a lot of overhead."""
-        self.machine.usage.namespaces[NS].of_kind(kind).overhead_bytes += ALLOWANCE_BYTES_MIN
+        account = self.machine.usage.namespaces[NS]
+        for counter in (account, account.of_kind(kind)):
+            counter.overhead_bytes += ALLOWANCE_BYTES_MIN
 
 
 @pytest.fixture
@@ -104,7 +112,8 @@ def team() -> Team:
         ConsumerGroupSet(NS, "new", "orders"),
         ConsumerGroupSet(NS, "workers", headers={"kind": "new"}),
         ScheduleSet(NS, "nightly", "1s"),
-        ServiceRegister(NS, "api", SESSION, "a"),
+        SemaphoreResize(NS, "pool", 3),
+        LimitResize(NS, "calls", 1, 1000, 1),
         ServiceRegister(NS, "api", 0, "a", permanent=True),
         LatchArrive(NS, "start", "me", 2),
         JobStart(NS, "migrate", SESSION, "me"),
@@ -173,16 +182,54 @@ def test_a_topic_at_its_retention_limit_takes_messages(team: Team):
 
 
 def test_dead_letters_stop_at_the_quota(team: Team):
-    """Within one entry too; the rest are counted as dropped. A replayed letter is never lost."""
+    """Within one entry too; the rest wait. A replayed letter is never lost."""
     team.join("workers")
     team.execute(QuotaPut(NS, max_bytes=team.account.bytes + 1))
     team.reject_all("workers")
-    assert (team.group("workers").dead, team.group("workers").dropped) == (1, 2)
+    assert (team.group("workers").dead, team.group("workers").overflow) == (1, 2)
     used = team.fill()
     team.execute(DeadLetterReplay(NS, "workers"))
     assert team.account.bytes == used
     team.reject_all("workers")
     assert (team.group("workers").dead, team.account.bytes) == (1, used)
+
+
+def test_failed_messages_wait_for_room_while_the_group_goes_on(team: Team):
+    """They become dead letters once there is room, even if no consumer is left."""
+    for _ in range(BURIED_PER_ENTRY + 1):
+        team.execute(TopicPublish(NS, "orders", b""))
+    team.join("workers")
+    used = team.fill()
+    for _ in range(11):
+        team.reject_all("workers")
+    group, failed = team.group("workers"), BURIED_PER_ENTRY + 4
+    assert (group.overflow, group.dropped, is_stopped(group)) == (failed, 0, False)
+    assert team.account.bytes == used
+    team.execute(QuotaPut(NS, max_bytes=0, max_objects=0))
+    team.advance(2 * BURY_RETRY_MS + 1000)
+    assert (team.group("workers").dead, team.group("workers").waiting) == (failed, 0)
+
+
+def test_failed_messages_wait_only_within_the_allowance(team: Team):
+    """Beyond it they are counted as dropped, and the group still goes on."""
+    team.join("workers")
+    team.fill()
+    taken = team.take("workers", 1)
+    team.execute(
+        MessageSettle(NS, "workers", SESSION, taken.token, back=[GivenBack(0, is_dead=True)])
+    )
+    team.use_up_allowance("consumer groups")
+    team.reject_all("workers")
+    assert (team.group("workers").overflow, team.group("workers").dropped) == (0, 3)
+
+
+def test_the_reasons_of_dead_letters_stay_within_the_allowance(team: Team):
+    """They may be much larger than the messages, which alone are counted."""
+    team.join("workers")
+    team.execute(QuotaPut(NS, max_bytes=100_000))
+    team.use_up_allowance("dead letters")
+    team.reject_all("workers")
+    assert (team.group("workers").dead, team.group("workers").overflow) == (0, 3)
 
 
 def test_a_holding_group_waits_for_room(team: Team):
@@ -207,12 +254,56 @@ def test_a_planned_message_is_published_and_adds_nothing(team: Team, id: str):
     assert (team.account.bytes <= used, team.account.objects) == (True, objects)
 
 
-def test_an_outcome_counts(team: Team):
-    """A job that began below the quota can't store its outcome beyond it."""
-    token = team.execute(JobStart(NS, "migrate", SESSION, "me")).token
+def test_a_job_that_has_started_stores_its_outcome(team: Team):
+    """So it does not run again. Beyond the quota, the outcome is overhead."""
+    tokens = {name: team.execute(JobStart(NS, name, SESSION, "me")).token for name in "ab"}
+    team.execute(JobFinish(NS, "a", SESSION, "me", tokens["a"], outcome=b"1"))
+    used = team.fill()
+    team.execute(JobFinish(NS, "b", SESSION, "me", tokens["b"], outcome=b"2"))
+    assert team.execute(JobStart(NS, "b", SESSION, "me")).job.last.outcome == b"2"
+    assert (team.account.bytes, team.account.kinds["jobs"].objects) == (used, 1)
+    team.execute(JobForget(NS, "b"))
+    assert team.account.kinds["jobs"].overhead_bytes == 0
+
+
+def test_no_job_starts_while_its_outcome_might_find_no_room(team: Team):
+    """That is so once the allowance is used up, even below the quota."""
+    team.execute(QuotaPut(NS, max_bytes=100_000))
+    team.use_up_allowance("jobs")
+    assert isinstance(team.refusal(JobStart(NS, "migrate", SESSION, "me")), NoSpace)
+
+
+def test_a_service_restarts_at_the_quota(team: Team):
+    """Instances with a session are overhead, and so are their probes."""
+    used = team.fill()
+    team.execute(ServiceRegister(NS, "api", SESSION, "a"))
+    team.execute(ServiceRegister(NS, "api", SESSION, "b", "127.0.0.1", 1, probe=Probe("tcp")))
+    assert team.account.bytes == used
+    team.use_up_allowance("instances")
+    assert isinstance(team.refusal(ServiceRegister(NS, "api", SESSION, "c")), NoSpace)
+
+
+def test_a_status_changes_beyond_the_allowance_with_a_short_reason(team: Team):
+    """A long one is many times the counted size of its instance."""
+    team.execute(ServiceRegister(NS, "api", 0, "a", permanent=True))
     team.fill()
-    finish = JobFinish(NS, "migrate", SESSION, "me", token, outcome=b"1")
-    assert isinstance(team.refusal(finish), NoSpace)
+    team.use_up_allowance("instances")
+    before = team.machine.keyspace.live_bytes
+    team.execute(ServiceSetStatus(NS, "api", "a", "maintenance", reason="x" * 4000))
+    assert 0 < team.machine.keyspace.live_bytes - before < 1000
+
+
+def test_all_kinds_share_the_allowance(team: Team):
+    """Each still has a small part of its own."""
+    team.fill()
+    team.use_up_allowance("schedules")
+    metadata = {"m": "x" * (ALLOWANCE_BYTES_MIN // KIND_ALLOWANCE_SHARE)}
+    team.execute(ServiceRegister(NS, "api", SESSION, "a", metadata=metadata))
+    error = team.refusal(ServiceRegister(NS, "api", SESSION, "b"))
+    assert error.message == (
+        f"namespace 'shop' has used up the {ALLOWANCE_BYTES_MIN} bytes that its quota allows for "
+        "overhead; most of it is taken by schedules"
+    )
 
 
 def test_schedules_run_and_their_history_yields(team: Team):

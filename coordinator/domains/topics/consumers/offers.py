@@ -54,7 +54,7 @@ def offers(
             yield Offer(f"{kind} {rest}", (first.key, first.mod_revision, group.alone), count)
     if group.overflow:
         yield Offer("overflow", (group.overflow, group.hold), 1)
-    elif own.is_surveyed:
+    if own.is_surveyed and not records.is_stopped(group):
         yield from _unread(view, namespace, name, group, own, wanted)
 
 

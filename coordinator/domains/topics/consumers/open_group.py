@@ -396,10 +396,10 @@ class OpenGroup:
         self.requeue(item)
 
     def _add_dead_letter(self, item: Item) -> None:
-        """Keep a message as a dead letter; a holding group without room for it stops."""
+        """Keep a message as a dead letter, or let it wait for room; a holding group then stops."""
         if not self.is_current:
             self._add_dead_letter_before_6(item)
-        elif (self.record.hold and self.record.overflow) or not self._bury(item):
+        elif records.is_stopped(self.record) or not self._bury(item):
             self.hold(item)
             self.txn.put(self.new_key("overflow"), self.encode([item]))
             self.record.overflow += 1
@@ -413,10 +413,12 @@ class OpenGroup:
             self.txn.delete(stored.key)
             self.record.overflow -= 1
             self.record.waiting -= 1
-        self.has_more |= self.record.overflow > 0
+        if self.record.overflow:
+            self.has_more = True
+            self.txn.set_timer(self.key("bury"), BURY_RETRY_MS)
 
     def _bury(self, item: Item) -> bool:
-        """Settle a message as a dead letter or a gap; False if that would lose a held message."""
+        """Settle a message as a dead letter or a gap; False if it must wait for room."""
         txn, record = self.txn, self.record
         message = self.message_of(item)
         if message is None:
@@ -424,11 +426,18 @@ class OpenGroup:
             return True
         size = len(message.value) + len(item.reason) + DEAD_OVERHEAD_BYTES
         # A replayed letter has been counted all along.
-        is_over_quota = not item.is_kept and txn.quota_refusal(self.namespace) is not None
+        is_over_quota = not item.is_kept and bool(
+            txn.quota_refusal(self.namespace)
+            or txn.quota_refusal(self.namespace, records.DEAD_USAGE_KIND)
+        )
         # Letters leave half of the reserve above the quota to the consumers that free space.
-        left = txn.quota_bytes + growth.reserve_bytes(txn.quota_bytes) // 2 - txn.live_bytes
+        left = txn.reserve_start_bytes + growth.reserve_bytes(txn.quota_bytes) // 2 - txn.live_bytes
         growth_max = size if item.is_kept else max(0, left)
-        if record.hold and (is_over_quota or size > growth_max):
+        if record.hold:
+            must_wait = is_over_quota or size > growth_max
+        else:  # It keeps delivering, so only the allowance bounds the messages that wait.
+            must_wait = is_over_quota and not txn.quota_refusal(self.namespace, records.USAGE_KIND)
+        if must_wait:
             txn.set_timer(self.key("bury"), BURY_RETRY_MS)
             return False
         if record.hold and not self._has_room(record.dead, record.dead_bytes + size):

@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 DOMAIN: Final = topics.DOMAIN
+DEAD_USAGE_KIND: Final = "dead letters"
 USAGE_KIND: Final = "consumer groups"
 BATCHES_COUNTED: Final = 1000
 """Most batches that are read to count the messages in flight; there may be more."""
@@ -297,6 +298,11 @@ def active_patterns(group: ConsumerGroupRecord) -> list[str]:
     return [each.pattern for each in group.patterns if not each.is_dormant] or [group.pattern]
 
 
+def is_stopped(group: ConsumerGroupRecord) -> bool:
+    """Return whether a group delivers no new messages until its dead letters have room."""
+    return group.hold and group.overflow > 0
+
+
 def default_pattern(group: ConsumerGroupRecord) -> str:
     """Return the pattern of the consumers that name none."""
     return next((each.pattern for each in group.patterns if each.is_default), group.pattern)
@@ -428,7 +434,7 @@ def group_view(
         dead_bytes=group.dead_bytes,
         dropped=group.dropped,
         missed=group.missed,
-        is_stopped=group.overflow > 0,
+        is_stopped=is_stopped(group),
     )
 
 

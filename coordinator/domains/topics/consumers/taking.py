@@ -71,7 +71,7 @@ class Selection:
             group_patterns.tidy(group)
         if not pattern.is_surveyed:
             group.has_more = True
-        elif not record.overflow and not (refusal and (record.alone or record.waiting)):
+        elif not records.is_stopped(record) and not (refusal and (record.alone or record.waiting)):
             self._take_new(pattern)
             self.is_rationed = refusal is not None and bool(self.items)
 
