@@ -3778,8 +3778,8 @@ class Namespaces:
 
         Raises:
             AlreadyExists: One of its role names is taken by a role that was not created for it.
-            Conflict: The prefix overlaps another namespace's, or the former one still has keys.
-            NotFound: The namespace is being removed.
+            Conflict: The prefix overlaps another namespace's, the former one still has keys, or
+                the namespace is being removed.
         """
     def get(self, name: str = "") -> NamespaceInfo:
         """Read a namespace with its usage and quota; by default the client's.

@@ -366,7 +366,7 @@ def send_once(scheduler: Scheduler) -> sync.Client:
 
 
 def share_tasks(broker: Broker, results: ResultBackend[int]) -> list[sdk.Client]:
-    Broker(queue="a", tries=1, ttl=1).with_result_backend(ResultBackend(keep=1))
+    Broker(queue="a", tries=1, ttl=1).with_result_backend(ResultBackend(keep=1, prefix="a"))
     return [broker.make_client(), results.make_client()]
 
 
