@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
+    from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
     from coordinator.storage.backup import BackupStatus
 
@@ -53,9 +54,8 @@ async def snapshot(request: Request) -> Response:
     It contains every change acknowledged before the request; a member that can't ensure that
     refuses. One backup is made at a time.
     """
-    authorize_backup(request.app.state.node, await caller_of(request))
     backups: Backups = request.app.state.backups
-    status, file = await backups.make()
+    status, file = await backups.make(await caller_of(request))
     headers = {
         "content-length": str(status.size_bytes),
         "content-disposition": f'attachment; filename="snapshot-{status.revision}.db"',
@@ -74,23 +74,27 @@ class Backups:
         self._node = node
         self._lock = asyncio.Lock()
 
-    async def make(self) -> tuple[BackupStatus, BinaryIO]:
-        """Make a backup that holds every change acknowledged so far.
+    async def make(self, caller: Caller) -> tuple[BackupStatus, BinaryIO]:
+        """Make a backup for a caller; it holds every change acknowledged so far.
 
         Returns:
             Its status, and its file, which is open and already unlinked; close it with
             `close_unlinked`.
 
         Raises:
+            Unauthenticated: The caller has to log in.
+            PermissionDenied: The caller has no permission.
             Exhausted: Another one is being made.
             Unavailable: This member can't confirm that it is up to date.
             NoSpace: The disk is full.
             CoordinatorError: The backup failed for another reason.
         """
+        authorize_backup(self._node, caller)
         if self._lock.locked():
             raise errors.Exhausted("another backup is being made; try again later", limit="backups")
         async with self._lock:
             await fresh_within_timeout(self._node)
+            authorize_backup(self._node, caller)  # It may just have learned of a revocation.
             return await _save(self._node, backup_path(self._node.config.data_dir))
 
 

@@ -8,7 +8,6 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.login.authorization import authorize_backup
 from coordinator.net.grpc.classes import encoded
 from coordinator.operations.alarms import hash_at, raised_alarms, set_alarm
 from coordinator.operations.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
@@ -140,12 +139,11 @@ class MaintenanceService(EtcdService):
         call.reply(self.headers.now() + encoded(answer))
 
     def _snapshot(self, call: Call, m: Message) -> None:
-        authorize_backup(self.node, call.caller)
         call.spawn(0, self._send_backup(call))
 
     async def _send_backup(self, call: Call) -> None:
         """Stream a backup file, which ends with the SHA-256 of its content."""
-        status, file = await self.shared.backups.make()
+        status, file = await self.shared.backups.make(call.caller)
         left = status.size_bytes
         try:
             while chunk := await asyncio.to_thread(file.read, PORTION_BYTES):
