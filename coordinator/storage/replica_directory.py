@@ -11,6 +11,7 @@ Anything that is missing or damaged here is restored from the shared log.
 """
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 from coordinator.storage.errors import DirectoryForeign
@@ -53,6 +54,8 @@ class ReplicaDirectory(DataDirectory):
         refuse_foreign(folder)
         with os_errors(f"opening data directory {folder}"):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with suppress(PermissionError):  # A mounted volume may belong to another user.
+                files.make_directory(str(folder))
             directory = cls(folder, lock_directory(folder), files)
             try:
                 directory._load_identity()

@@ -2,21 +2,30 @@
 
 The command writes a request; the running member removes it, and writes the result. Whoever removes
 the request decides its fate, so a request that the command withdraws is never carried out.
+
+The command locks the directory while it waits. So commands take turns, and the member can tell that
+one was killed. A request counts only if it belongs to the member's own user, whatever the mode of
+the directory.
 """
 
 from __future__ import annotations
 
+import fcntl
 import os
 import tempfile
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from pathlib import Path
 
 REQUEST: Final = "root-password.request"
 RESULT: Final = "root-password.result"
+STATE: Final = "state.db"
+"""A file that every member has, and that belongs to the user who runs it."""
 
 
 class ResetRequest(msgspec.Struct, frozen=True):
@@ -25,7 +34,7 @@ class ResetRequest(msgspec.Struct, frozen=True):
     Attributes:
         id: A random text that its result repeats.
         password_hash: The hash of the new password.
-        expires_ms: Unix time from which it is ignored, in case the command could not withdraw it.
+        expires_ms: Unix time from which it is ignored, because the command has stopped waiting.
         author: The user of the operating system who asks.
     """
 
@@ -40,6 +49,27 @@ class ResetResult(msgspec.Struct, frozen=True):
 
     id: str
     error: str = ""
+
+
+@contextmanager
+def try_lock(folder: Path) -> Iterator[bool]:
+    """Lock a data directory for one reset; yield False if it is locked already."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            is_locked = True
+        except BlockingIOError:
+            is_locked = False
+        yield is_locked
+    finally:
+        os.close(descriptor)
+
+
+def is_awaited(folder: Path) -> bool:
+    """Return whether a command waits for a result."""
+    with try_lock(folder) as was_free:
+        return not was_free
 
 
 def write_request(folder: Path, request: ResetRequest) -> None:
@@ -57,16 +87,20 @@ def withdraw_request(folder: Path) -> bool:
 
 
 def take_request(folder: Path) -> ResetRequest | None:
-    """Read and remove the request; None if it was withdrawn.
+    """Read and remove the request; None if it was withdrawn, or belongs to another user.
 
     Raises:
         OSError: It cannot be read.
         msgspec.DecodeError: It is malformed, and has been removed.
     """
     try:
-        content = (folder / REQUEST).read_bytes()
+        descriptor = os.open(folder / REQUEST, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     except FileNotFoundError:
         return None
+    with open(descriptor, "rb") as file:
+        if os.fstat(descriptor).st_uid != os.geteuid():
+            return None
+        content = file.read()
     return msgspec.json.decode(content, type=ResetRequest) if withdraw_request(folder) else None
 
 
@@ -88,12 +122,12 @@ def take_result(folder: Path, id: str) -> ResetResult | None:
 
 
 def _write(path: Path, content: msgspec.Struct) -> None:
-    """Write a private file atomically, so that the owner of its directory can read it."""
+    """Write a private file atomically, so that it belongs to the user who runs the member."""
     descriptor, part = tempfile.mkstemp(prefix=f"{path.name}.", dir=path.parent)
     try:
         with open(descriptor, "wb") as file:
             if os.geteuid() == 0:
-                os.fchown(descriptor, path.parent.stat().st_uid, -1)
+                os.fchown(descriptor, (path.parent / STATE).stat().st_uid, -1)
             file.write(msgspec.json.encode(content))
         os.replace(part, path)
     except OSError:

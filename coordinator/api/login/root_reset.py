@@ -57,11 +57,16 @@ class RootReset:
     async def _serve(self) -> None:
         try:
             request = await asyncio.to_thread(files.take_request, self._folder)
-            if request is not None:
-                result = files.ResetResult(request.id, await self._reset(request))
+            if request is None:
+                return
+            result = files.ResetResult(request.id, await self._reset(request))
+            if await self._is_awaited():
                 await asyncio.to_thread(files.write_result, self._folder, result)
         except (OSError, msgspec.DecodeError) as error:
             audit.warning("a request to reset root's password was not answered: %s", error)
+
+    async def _is_awaited(self) -> bool:
+        return await asyncio.to_thread(files.is_awaited, self._folder)
 
     async def _reset(self, request: files.ResetRequest) -> str:
         """Change the password; return the error, or an empty text after a success."""
@@ -69,7 +74,7 @@ class RootReset:
         origin = f"reset-root-password by {request.author} on member {node.name}"
         try:
             await fresh(node)
-            if self._clock_ms() >= request.expires_ms:
+            if self._clock_ms() >= request.expires_ms or not await self._is_awaited():
                 return EXPIRED
             command = UserChangePassword(ROOT, password_hash=request.password_hash)
             revision = node.machine.auth.revision

@@ -8,12 +8,15 @@ import pwd
 import secrets
 import time
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from coordinator.cli import terminal
 from coordinator.cli.errors import CommandError
 from coordinator.cli.values import seconds
 from coordinator_sdk.errors import InvalidRequest
+
+if TYPE_CHECKING:
+    from coordinator.storage.root_reset_files import ResetRequest
 
 POLL_SECONDS: Final = 0.05
 
@@ -45,10 +48,11 @@ def run(arguments: argparse.Namespace) -> int:
     """
     from coordinator.api.login.credentials import passwords
     from coordinator.cli.access.user import new_password
+    from coordinator.storage import root_reset_files as files
 
     folder = Path(arguments.data_dir)
     try:
-        if "state.db" not in os.listdir(folder):
+        if files.STATE not in os.listdir(folder):
             raise CommandError(f"--data-dir {folder}: is not the data directory of a member")
         password = new_password("root", arguments.interactive)
         passwords.check_password(password)
@@ -70,9 +74,21 @@ def reset(folder: Path, password_hash: str, timeout: float) -> None:
     """
     from coordinator.storage import root_reset_files as files
 
+    deadline = time.monotonic() + timeout
     expires_ms = round((time.time() + timeout) * 1000)
     request = files.ResetRequest(secrets.token_hex(16), password_hash, expires_ms, _own_name())
-    deadline = time.monotonic() + timeout
+    while True:
+        with files.try_lock(folder) as is_locked:
+            if is_locked:
+                return _ask_member(folder, request, deadline, timeout)
+        if time.monotonic() >= deadline:
+            raise CommandError("another reset is in progress; this one has changed nothing")
+        time.sleep(POLL_SECONDS)
+
+
+def _ask_member(folder: Path, request: ResetRequest, deadline: float, timeout: float) -> None:
+    from coordinator.storage import root_reset_files as files
+
     files.write_request(folder, request)
     try:
         while (result := files.take_result(folder, request.id)) is None:
@@ -84,7 +100,8 @@ def reset(folder: Path, password_hash: str, timeout: float) -> None:
     if result is None and is_withdrawn:
         raise CommandError(
             f"no member took the request within {timeout:g} s, so the password is unchanged: "
-            f"start the member of {folder}, with release 0.6.0 or later"
+            f"start the member of {folder}, with release 0.6.0 or later, "
+            "and run this command as the member's user"
         )
     if result is None:
         raise CommandError(
