@@ -59,9 +59,9 @@ def test_a_user_changes_its_own_password(ctl: Ctl) -> None:
     assert "User: ann" in ctl.ok("--user", "ann:new", "user", "get", "ann")
 
 
-def test_a_member_that_refuses_writes_is_unhealthy(ctl: Ctl) -> None:
-    """Also for a user who may not read the alarms."""
-    assert ctl.run(*ADMIN, "endpoint", "health").returncode == 0
+def test_health_warns_of_a_member_that_refuses_writes(ctl: Ctl) -> None:
+    """Also a user who may not read the alarms is warned; a liveness probe still passes."""
+    assert "NOSPACE" not in ctl.run(*ADMIN, "endpoint", "health").stderr
     with Client(ctl.endpoint, auth=Password("root", "secret")) as root:
         root.kv.put("large", bytes(1 << 20))
         with pytest.raises(NoSpace):
@@ -69,4 +69,4 @@ def test_a_member_that_refuses_writes_is_unhealthy(ctl: Ctl) -> None:
         done = ctl.run(*ADMIN, "endpoint", "health", "-w", "json")
         root.kv.delete("large")
     [result] = json.loads(done.stdout)
-    assert (done.returncode, result["health"], "NOSPACE" in result["error"]) == (1, False, True)
+    assert (done.returncode, result["health"], "NOSPACE" in done.stderr) == (0, True, True)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from coordinator.cli import fields, output, tables
 from coordinator.cli.errors import ERROR, REFUSALS, message_of, message_with_hint
 from coordinator.cli.values import integer
-from coordinator_sdk import TLS, ConnectFailed, CoordinatorError, NoSpace, PermissionDenied
+from coordinator_sdk import TLS, CoordinatorError, PermissionDenied
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -141,10 +141,10 @@ def _why_not_ready(context: Context, endpoint: str) -> str:
 
 
 async def _check_health(context: Context, client: Client) -> float:
-    """Return the duration of a linearizable read.
+    """Return the duration of a linearizable read, and warn if the member refuses writes.
 
-    Raises:
-        NoSpace: The member refuses writes.
+    Such a member is healthy, as for etcdctl 3.4: it serves reads and locks, and restarting it
+    would free no space.
     """
     begun = time.monotonic()
     try:
@@ -153,7 +153,7 @@ async def _check_health(context: Context, client: Client) -> float:
         pass  # A refusal also proves that the member answers.
     took = time.monotonic() - begun
     if await asyncio.to_thread(_lacks_space, context, client.endpoint):
-        raise NoSpace("Active Alarm(s): NOSPACE")  # The text of etcdctl.
+        output.notify(f"Warning: {client.endpoint} has the alarm NOSPACE, and refuses new data")
     return took
 
 
@@ -167,7 +167,7 @@ def _lacks_space(context: Context, endpoint: str) -> bool:
         with error:
             return b"NOSPACE" in error.read()
     except OSError as error:
-        raise ConnectFailed(f"its alarms could not be read: {error}") from None
+        output.notify(f"Warning: the alarms of {endpoint} could not be read: {error}")
     return False
 
 
