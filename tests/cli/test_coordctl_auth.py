@@ -21,6 +21,12 @@ from tests.support.ctl import Ctl, environment
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 RECORDED = Path(__file__).parent / "cases" / "users.jsonl"
+NEEDS = {
+    "--user ann:new get foo": "read on the key 'foo'",
+    "--user ann:new user list": "auth:admin",
+    "--user ann:new auth disable": "the role root",
+}
+"""The recorded refusals, each with the missing permission that coordctl adds to etcdctl's text."""
 CHEAP = ["--password-cost", "10"]
 SECRET = "hunter2-and-more"
 ROOT = ("--user", f"root:{SECRET}")
@@ -72,8 +78,9 @@ def test_users_and_roles_are_as_with_etcdctl() -> None:
     with running(options=CHEAP) as server:
         for case in cases:
             code, out, err = run_at(server.url, *case["args"], stdin=case.get("stdin", ""))
-            # Unlike etcdctl, coordctl goes on to name a missing permission.
-            got = (code, without_header(out), re.sub(r"(?<=permission denied): needs .*", "", err))
+            got = (code, without_header(out), err)
+            if needs := NEEDS.get(" ".join(case["args"])):
+                case["stderr"] = case["stderr"].replace("\n", f": needs {needs}\n")
             want = tuple(case.get(name, "") or "" for name in ("exit", "stdout", "stderr"))
             if got != (want[0] or 0, *want[1:]):
                 wrong.append((case["args"], want, got))

@@ -74,6 +74,8 @@ def test_stored_controls_do_not_reach_a_terminal(server: CoordinatorProcess) -> 
     ctl.ok("config", "put", "controls", json.dumps({"text": CONTROLS}))
     assert ctl.ok("get", "controls") == f"controls\n{CONTROLS}\n"
     assert not set(CONTROLS) & set(ctl.ok("config", "diff", "controls"))
+    ctl.ok("config", "put", "controls", json.dumps({"text": "a\x85b\u2028c"}))
+    assert '+  "text": "a\\u0085b\u2028c"\n' in ctl.ok("config", "diff", "controls")
     printed = on_terminal(ctl, "get", "controls")
     assert "\\u009b" in printed
     assert not set(CONTROLS) & set(printed)

@@ -134,7 +134,7 @@ async def diff(context: Context) -> None:
     names = [each for each in {**old, **new} if old.get(each, ...) != new.get(each, ...)]
     fields = {each: {"from": old.get(each), "to": new.get(each)} for each in names}
     lines = difflib.unified_diff(
-        _text(old).splitlines(), _text(new).splitlines(), title, new_title, lineterm=""
+        _text(old).split("\n"), _text(new).split("\n"), title, new_title, lineterm=""
     )
     value = {"name": name, "from": title, "to": new_title, "fields": fields}
     output.answer(context, value, *lines)
