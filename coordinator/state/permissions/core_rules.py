@@ -3,7 +3,7 @@
 Keys follow etcd. A transaction needs the rights for all its compares and for the operations of both
 branches. Asking for previous values needs the right to read them. Attaching a key to a lease, or
 revoking the lease, needs the right to write all keys attached to it. Unlike in etcd, a lease
-belongs to the user who granted it, and others reach it only through its keys.
+belongs to the user who granted it, and others reach it only through keys that they share.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from coordinator.state.keyspace.execute import walk
 from coordinator.state.keyspace.leases import PLAIN, SESSION, StoredLease
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.permissions.records import KEY_SCOPE, allows_backups
-from coordinator.state.permissions.rights import rights_of_user
+from coordinator.state.permissions.rights import KeyIntervals, rights_of_user
 from coordinator.state.permissions.rules import (
     ISOLATION_FORMAT,
     KNOWN,
@@ -41,6 +41,8 @@ from coordinator_sdk.protocol.auth import ROOT
 
 if TYPE_CHECKING:
     from coordinator.state.permissions.store import AuthStore
+
+_ALL_KEYS = KeyIntervals([(b"\0", None)])
 
 # ---------------------------------------------------------------- keys
 
@@ -121,12 +123,19 @@ def _may_attach(requester: Requester, op: kv.Put) -> bool:
     lease = requester.keyspace.leases.get(op.lease)
     if lease is None:
         return True
-    if requester.format >= ISOLATION_FORMAT and _is_foreign(requester, lease):
-        owner = rights_of_user(requester.auth, lease.owner.name)
-        # A user who may write no key at all grants its leases for others to use.
-        if owner is None or (owner.writable and not owner.may_write(op.key)):
-            return False
+    is_foreign = requester.format >= ISOLATION_FORMAT and _is_foreign(requester, lease)
+    if is_foreign and not _attachable(requester, lease).covers(op.key):
+        return False
     return _may_control_lease(requester, lease)
+
+
+def _attachable(requester: Requester, lease: StoredLease) -> KeyIntervals:
+    """Return the keys that other users may attach to a lease."""
+    owner = rights_of_user(requester.auth, lease.owner.name)
+    if owner is None:
+        return KeyIntervals()
+    # A user who may write no key at all grants its leases for others to use.
+    return _ALL_KEYS if owner.is_root or not owner.writable else owner.writable
 
 
 def _may_revoke(requester: Requester, op: kv.LeaseRevoke) -> bool:
@@ -139,11 +148,16 @@ def _may_revoke(requester: Requester, op: kv.LeaseRevoke) -> bool:
 
 
 def _shares_lease(requester: Requester, lease: StoredLease) -> bool:
-    """Return whether a lease is the requester's, or has a key that it may read or write."""
-    rights = requester.rights
-    return not _is_foreign(requester, lease) or any(
-        rights.may_read(key) or rights.may_write(key) for key in lease.keys[USER]
-    )
+    """Return whether a lease is the requester's, or has a key that it may read or write.
+
+    An empty lease is shared with whoever could attach a key to it.
+    """
+    if not _is_foreign(requester, lease):
+        return True
+    rights, keys = requester.rights, lease.keys[USER]
+    if not keys:
+        return _attachable(requester, lease).overlaps(rights.writable)
+    return any(rights.may_read(key) or rights.may_write(key) for key in keys)
 
 
 def _may_keep_alive(requester: Requester, op: kv.LeaseKeepAlive) -> bool:
@@ -175,13 +189,17 @@ def _may_read_keys(requester: Requester, lease: StoredLease) -> bool:
 
 
 def _hide_leases(requester: Requester, op: kv.LeaseList, result: kv.LeaseListResult) -> None:
-    result.leases[:] = [
-        info
-        for info in result.leases
-        if (lease := requester.keyspace.leases.get(info.lease)) is not None
-        and _may_read_keys(requester, lease)
-        and _shares_lease(requester, lease)
-    ]
+    def is_shown(lease: StoredLease | None) -> bool:
+        if lease is None:
+            return False
+        if lease.owner.name == requester.actor:
+            return True
+        # The id of an empty lease is all that another user needs to attach a key.
+        is_private = _is_foreign(requester, lease) and not lease.keys[USER]
+        return not is_private and _may_read_keys(requester, lease)
+
+    leases = requester.keyspace.leases
+    result.leases[:] = [info for info in result.leases if is_shown(leases.get(info.lease))]
 
 
 def _may_get_session(requester: Requester, op: sessions.SessionGet) -> bool:
@@ -241,11 +259,23 @@ def is_reserved_role(store: AuthStore, name: str) -> bool:
     return name == ROOT or (role is not None and any(map(allows_backups, role.domains)))
 
 
+def _is_reserved_user(store: AuthStore, name: str) -> bool:
+    user = store.users.get(name)
+    roles = user.roles if user is not None else ()
+    return name == ROOT or any(is_reserved_role(store, role) for role in roles)
+
+
 def _may_change_user(requester: Requester, op: Any) -> bool:
-    """Only root may change a user with a reserved role, or grant such a role."""
-    user = requester.auth.users.get(op.user)
-    roles = [getattr(op, "role", ""), *(user.roles if user is not None else ())]
-    is_reserved = op.user == ROOT or any(is_reserved_role(requester.auth, role) for role in roles)
+    """Only root may change a user with a reserved role, or grant such a role.
+
+    A certificate name that equals such a user's name would take that user's certificate away.
+    """
+    store, users = requester.auth, [op.user]
+    if requester.format >= ISOLATION_FORMAT:
+        users += getattr(op, "certificate_names", ())
+    is_reserved = is_reserved_role(store, getattr(op, "role", "")) or any(
+        _is_reserved_user(store, name) for name in users
+    )
     return requester.rights.is_root if is_reserved else _is_admin(requester)
 
 
@@ -304,10 +334,13 @@ def _may_blame(requester: Requester, op: audit.Blame) -> bool:
     """Whoever may read something may also see who changed it."""
     if op.domain == "auth":
         return _is_admin(requester)
-    return _may_read_history(requester, op) if op.domain else requester.rights.may_read(op.key)
+    if op.domain == "consumers" and requester.rights.may_some("topic:subscribe", op.namespace):
+        return True  # The answer leaves out the time in which the group had other topics.
+    return may_read_whole_history(requester, op) if op.domain else requester.rights.may_read(op.key)
 
 
-def _may_read_history(requester: Requester, op: audit.Blame | audit.GrantHistory) -> bool:
+def may_read_whole_history(requester: Requester, op: audit.Blame | audit.GrantHistory) -> bool:
+    """Return whether a requester may see all changes that were made under an object's name."""
     rights, domain = requester.rights, op.domain
     if domain == "consumers":
         # A group may have consumed any topic in the past, whatever its patterns are now.
@@ -357,7 +390,7 @@ _ABOUT_READABLE = (
 )
 _SYSTEM = "; system keys: `cluster:admin`"
 _LEASE_USE = "`lease:use`, or to write any key"
-_SHARED = "own lease, or a right to one of its keys"
+_SHARED = "own lease, a right to one of its keys, or to attach its first"
 _ADMIN = allowed("auth:admin", on="")
 _ADMIN_OR_ROOT = "`auth:admin`; the role `root` if it concerns `root` or `backup:save`"
 _ABOUT_USER = Rule(_ADMIN_OR_ROOT, _may_change_user)
@@ -398,7 +431,7 @@ CORE_RULES: dict[type[Any], Rule] = {
         f"{_LEASE_USE}; {_SHARED}; with `keys` to read all its keys", _may_see_lease
     ),
     kv.LeaseList: Rule(
-        _LEASE_USE + "; shows leases all of whose keys may be read, of empty ones only the own",
+        _LEASE_USE + "; shows own leases, and others with keys that may all be read",
         _may_use_leases,
         _hide_leases,
     ),
@@ -436,7 +469,7 @@ CORE_RULES: dict[type[Any], Rule] = {
         "`auth:admin`",
         _may_blame,
     ),
-    audit.GrantHistory: Rule("to read the object, or `cluster:read`", _may_read_history),
+    audit.GrantHistory: Rule("to read the object, or `cluster:read`", may_read_whole_history),
     tickets.WaitList: listing("lock:read", "awaited"),
     search.NameSearch: Rule("any right; finds what may be listed or read", _may_do_anything),
     auth.AuthEnable: _ROOT_ONLY,
@@ -468,13 +501,12 @@ CORE_RULES: dict[type[Any], Rule] = {
     auth.RoleRuleDelete: _ABOUT_ROLE,
     auth.RoleRuleList: _ADMIN,
     auth.ApiKeyCreate: Rule(
-        "to be the user, not limited to a role or API key; or `auth:admin` (the role `root` if it "
-        "concerns `root`)",
+        "to be the user, not limited to a role or API key; or " + _ADMIN_OR_ROOT,
         _may_create_key,
     ),
     auth.ApiKeyRevoke: Rule(
         "to be its user, and either to use this key or not to be limited to a role or API key; or "
-        "`auth:admin` (the role `root` if it concerns `root`)",
+        + _ADMIN_OR_ROOT,
         _may_revoke_key,
     ),
     auth.ApiKeyList: Rule("to be the user; or `auth:admin`", _may_see_user),

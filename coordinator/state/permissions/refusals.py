@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.permissions.rights import Rights
-from coordinator.state.permissions.rules import may_use_guard
+from coordinator.state.permissions.rules import may_read_grant, may_use_guard
 from coordinator.state.permissions.store import AuthStore
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
@@ -50,9 +50,21 @@ def refusal_of(rule: Rule, requester: Requester, request: Any) -> PermissionDeni
     recorder = _Recorder(requester.rights, usable_guards)
     auth, keyspace = _empty_state()
     passes = rule.allows(requester._replace(rights=recorder, auth=auth, keyspace=keyspace), request)
-    missing = [] if passes else recorder.missing
+    missing = _missing_for_guards(requester, request) if passes else recorder.missing
     needs = " or ".join(map(_describe, missing)) or _quote_rule(rule, request)
     return PermissionDenied(f"{PERMISSION_DENIED}: needs {needs}", missing=missing)
+
+
+def _missing_for_guards(requester: Requester, request: Any) -> list[Permission]:
+    """Return the permission that allows the first guard of another user's session, if any."""
+    for guard in _guards(request):
+        if not may_use_guard(requester, guard):
+            recorder = _Recorder(requester.rights, set())
+            may_read_grant(
+                requester._replace(rights=recorder), guard.kind, guard.namespace, guard.name
+            )
+            return recorder.missing
+    return []
 
 
 class _Recorder(Rights):
@@ -90,6 +102,8 @@ class _Recorder(Rights):
         return super().may_anywhere(action) or self._lacks(action)
 
     def _lacks(self, action: str, **place: str | bytes) -> bool:
+        if action.startswith("cluster:"):
+            place = {}  # It is granted for the whole cluster.
         permission = {"action": action} | {
             field: _shown(value) for field, value in place.items() if value
         }

@@ -87,6 +87,10 @@ class KeyIntervals:
         last = self._ends[at]
         return last is None or (end is not None and end <= last)
 
+    def overlaps(self, other: KeyIntervals) -> bool:
+        """Return whether some key is in both sets."""
+        return any(map(self.covers, other._starts)) or any(map(other.covers, self._starts))
+
     def covers_all(self, keys: Iterable[bytes]) -> bool:
         """Return whether all these keys are in the set."""
         names = list(keys)
