@@ -29,6 +29,7 @@ from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
     Internal,
+    NotFound,
     PermissionDenied,
     Unauthenticated,
     UnknownOperation,
@@ -372,7 +373,7 @@ class Connection(Responder):
                 continue
             try:
                 authorize(self.node, self.caller, request)
-            except PermissionDenied as refusal:
+            except (PermissionDenied, NotFound) as refusal:  # A rule may hide its object.
                 self.fail(id, reason or refusal)
             except CoordinatorError:
                 self.fail(id, reason or PermissionDenied(PERMISSION_DENIED))

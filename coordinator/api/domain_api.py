@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from coordinator.api.totals.tally import Tally
     from coordinator.node.node import Node
     from coordinator.state.domain import Domain
+    from coordinator.state.permissions.rules import Requester
 
 _NO_EVENTS = DomainEvents()
 
@@ -35,6 +36,8 @@ class DomainApi:
         events: Its contribution to the member's event log and findings.
         parts: Its sub-resources that have their own list and page, such as consumer groups. Maps
             each one's name to its record kinds; the first kind holds the objects' names.
+        history_starts: For the parts that are not authorized by their names: given a requester, a
+            namespace and a name, returns the first revision of the history that it may see, if any.
     """
 
     domain: Domain
@@ -45,6 +48,9 @@ class DomainApi:
     searchable_kinds: Sequence[str] = ()
     events: DomainEvents = _NO_EVENTS
     parts: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    history_starts: Mapping[str, Callable[[Requester, str, str], int | None]] = field(
+        default_factory=dict
+    )
 
     @cached_property
     def routers(self) -> tuple[APIRouter, ...]:

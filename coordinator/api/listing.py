@@ -135,7 +135,11 @@ class Lister:
         fields: dict[str, Any] = {"revision": view.revision} if self._has_revision else {}
         items: list[Any] = []
         size, size_of = 0, self._listing.size_of
-        for batch in self._listing.items(view, body):
+        if requester is not None and self._listing.items_for is not None:
+            batches = self._listing.items_for(view, body, requester)
+        else:
+            batches = self._listing.items(view, body)
+        for batch in batches:
             if requester is not None and batch:
                 shown = self._answer_type(**fields, **{field: batch})
                 batch = getattr(redact(node, requester, body, shown), field)

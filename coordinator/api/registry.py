@@ -167,6 +167,8 @@ class ListQuery(_Operation):
             also paged by size; a page ends with the batch that fills it.
         is_cached: Whether to cache recent answers. Only for frequent queries whose answer depends
             on nothing but the records in ``ranges``.
+        items_for: Replaces ``items`` while authentication is on, if hidden records must be left
+            out before an item is computed. Also takes the requester.
     """
 
     items: Callable[[View, Any], Iterator[list[Any]]]
@@ -176,6 +178,7 @@ class ListQuery(_Operation):
     leased_by: str = ""
     size_of: Callable[[Any], int] | None = None
     is_cached: bool = False
+    items_for: Callable[[View, Any, Requester], Iterator[list[Any]]] | None = None
 
 
 Operation = Change | Query | Live | ListQuery

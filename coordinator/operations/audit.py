@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_choice, invalid
+from coordinator.api.login.authorization import authorize
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.permissions.audit_log import AUTH_KEPT, AuditRecord
+from coordinator.state.permissions.core_rules import may_read_whole_history
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.audit import Blame, BlameLine, BlameResult
 
@@ -48,6 +50,8 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
         for name, kinds in domain.parts.items()
     }
 
+    starts = {name: start for domain in domains for name, start in domain.history_starts.items()}
+
     def check(op: Blame) -> None:
         if bool(op.key) == bool(op.domain):
             raise invalid("key", "either a key or a domain is needed")
@@ -55,7 +59,11 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
             check_choice("domain", op.domain, (*names, *parts, AUTH))
 
     async def serve(connection: Connection, id: int, op: Blame) -> None:
-        result = await blame(connection.node, op, parts)
+        node, since = connection.node, 0
+        requester = authorize(node, connection.caller, op) if op.domain in starts else None
+        if requester is not None and not may_read_whole_history(requester, op):
+            since = starts[op.domain](requester, op.namespace, op.name) or node.revision + 1
+        result = await blame(node, op, parts, since)
         connection.answer(id, connection.node.revision, result)
 
     route = Route(
@@ -69,8 +77,8 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
     return {Blame: Live(serve, check, fresh=True, route=route)}
 
 
-async def blame(node: Node, op: Blame, parts: Parts) -> BlameResult:
-    """Find the changes that a request asks for, and who made them, in the kept history."""
+async def blame(node: Node, op: Blame, parts: Parts, since: int = 0) -> BlameResult:
+    """Find the changes that a request asks for, and their authors, from revision ``since`` on."""
     limit = min(op.limit or LINES_MAX, LINES_MAX)
     if op.domain == AUTH:
         return await _blame_auth(node, op, limit)
@@ -79,7 +87,7 @@ async def blame(node: Node, op: Blame, parts: Parts) -> BlameResult:
     before = op.before or keyspace.revision + 1
     newest = await newest_in_turns(node, changes, limit + 1, before, CHANGES_PER_TURN)
     first = keyspace.compact_revision
-    newest = [change for change in newest if change[0] >= first]
+    newest = [change for change in newest if change[0] >= max(first, since)]
     authors = await authors_of(node, [change[0] for change in newest])
     lines = [
         _line(revision, kind, what, authors[revision]) for revision, _, kind, what in newest[:limit]

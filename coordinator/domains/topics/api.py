@@ -15,6 +15,7 @@ from coordinator.domains.topics import model, selection
 from coordinator.domains.topics.commands import AGE_TICK_MIN_MS, DOMAIN
 from coordinator.domains.topics.consumers.commands import KINDS as CONSUMER_KINDS
 from coordinator.domains.topics.consumers.operations import OPERATIONS as CONSUMERS
+from coordinator.domains.topics.consumers.rules import history_start
 from coordinator.domains.topics.consumers.totals import ConsumerTally
 from coordinator.domains.topics.create_route import serve_create
 from coordinator.domains.topics.events import EVENTS
@@ -288,4 +289,5 @@ API = DomainApi(
     searchable_kinds=("topic",),
     events=EVENTS,
     parts={"consumers": ("group", *CONSUMER_KINDS)},
+    history_starts={"consumers": history_start},
 )

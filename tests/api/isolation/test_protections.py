@@ -7,17 +7,21 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from msgspec.structs import astuple
 
 from coordinator.domains import apis
 from coordinator_sdk import Client
 from coordinator_sdk.credentials import Password
-from coordinator_sdk.errors import GuardFailed, NotFound, PermissionDenied
+from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, PermissionDenied
 from coordinator_sdk.protocol import auth
+from coordinator_sdk.protocol.audit import Blame
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupFollow,
     ConsumerGroupGet,
     ConsumerGroupList,
+    ConsumerGroupRemove,
+    ConsumerGroupRewind,
     ConsumerGroupSet,
     DeadLetterDrop,
     DeadLetterList,
@@ -41,7 +45,7 @@ from coordinator_sdk.protocol.kv import (
 from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
-from coordinator_sdk.protocol.topics import TopicPublish
+from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
 from tests.api.people import ROOT, Person, allow, ask
 from tests.support.member import Running
 from tests.support.users import PASSWORD, guarded
@@ -104,19 +108,99 @@ async def test_a_holder_needs_no_right_to_read_for_its_guard(member: Running) ->
 async def test_a_lease_stays_in_the_control_of_its_owner(member: Running) -> None:
     """Others can't find, renew or end it, or attach a key that its owner may not write."""
     await allow(member, "owner", keys(b"owner/"), keys(b"both/"))
-    await allow(member, "other", keys(b"other/"), keys(b"both/"))
+    await allow(member, "other", keys(b"other/"))
     await ask(member, "owner", LeaseGrant(LONG_MS, 7))
     assert (await ask(member, "other", LeaseList())).leases == []
     takes = Put(b"other/1", lease=7)
     for request in (takes, LeaseRevoke(7), LeaseKeepAlive([7]), LeaseTimeToLive(7)):
         with pytest.raises(PermissionDenied):
             await ask(member, "other", request)
+    await allow(member, "other", keys(b"both/"))
     await ask(member, "other", Put(b"both/1", lease=7))
     assert (await ask(member, "other", LeaseKeepAlive([7]))).ttls_ms == [LONG_MS]
     with pytest.raises(PermissionDenied):
         await ask(member, "other", takes)
     await ask(member, "owner", Put(b"owner/1", lease=7))
     assert (await ask(member, "owner", LeaseRevoke(7))).deleted == 2
+
+
+@pytest.mark.parametrize("granter", ["mate", ROOT])
+async def test_an_empty_lease_can_be_passed_on(member: Running, granter: str) -> None:
+    """Whoever could attach its first key may renew, look up and revoke it, but not list it."""
+    for user in ("mate", "recipient"):
+        await allow(member, user, keys(b"service/"))
+    lease = (await ask(member, granter, LeaseGrant(LONG_MS))).lease
+    assert (await ask(member, "recipient", LeaseList())).leases == []
+    for request in (LeaseKeepAlive([lease]), LeaseTimeToLive(lease), LeaseRevoke(lease)):
+        await ask(member, "recipient", request)
+
+
+async def test_an_own_lease_is_listed_whatever_its_keys(member: Running) -> None:
+    """Even one that its owner may not read."""
+    await allow(member, "lender", "lease:use")
+    lease = (await ask(member, "lender", LeaseGrant(LONG_MS))).lease
+    await ask(member, ROOT, Put(b"hidden", lease=lease))
+    assert [each.lease for each in (await ask(member, "lender", LeaseList())).leases] == [lease]
+
+
+async def test_refusals_name_permissions_as_they_are_granted(member: Running) -> None:
+    """Another user's guard needs the right to read; ``cluster:read`` has no namespace or name."""
+    await allow(member, "taker", keys(b"t"), DomainPermission("lock:acquire", "guards", "z"))
+    guard = Guard("locks", "guards", "z", 1, await session_of(member, ROOT), "me")
+    read = {"action": "lock:read", "namespace": "guards", "name": "z"}
+    for request, missing in (
+        (Put(b"t", guard=guard), [read]),
+        (Blame(domain="locks", namespace="guards", name="z"), [read, {"action": "cluster:read"}]),
+    ):
+        with pytest.raises(PermissionDenied) as refused:
+            await ask(member, "taker", request)
+        assert refused.value.details["missing"] == missing
+
+
+async def test_totals_of_a_group_count_only_readable_messages(member: Running) -> None:
+    """So do the answers to a drop and a rewind."""
+    group = "totals", "workers"
+    await allow(member, "heir", DomainPermission("topic:*", "totals", "shop.*"))
+    session = await session_of(member, ROOT)
+    for topic in ("pay.card", "shop.order"):
+        await ask(member, ROOT, ConsumerGroupSet(*group, topic, ack_within_ms=LONG_MS))
+        for _ in range(4):
+            await ask(member, ROOT, TopicPublish("totals", topic, b"x"))
+        token = (await ask(member, ROOT, MessageTake(*group, session, 3, begin=3))).token
+        back = [GivenBack(0, is_dead=True), GivenBack(1, delay_ms=LONG_MS)]
+        await ask(member, ROOT, MessageSettle(*group, session, token, back=back))
+        await ask(member, ROOT, TopicDelete("totals", topic))
+        await ask(member, ROOT, MessageTake(*group, session, 1))
+    for user, count in ((ROOT, 2), ("heir", 1)):
+        info = await ask(member, user, ConsumerGroupGet(*group))
+        assert [info.under_way, info.waiting, info.dead, info.missed] == [count] * 4
+        assert (await ask(member, user, ConsumerGroupList("totals"))).groups == [info]
+    with pytest.raises(Conflict, match="has 1 dead"):
+        await ask(member, "heir", ConsumerGroupRewind(*group, "earliest"))
+    assert astuple(await ask(member, "heir", DeadLetterDrop(*group)))[1:] == (1, 0)
+    await ask(member, "heir", ConsumerGroupRewind(*group, "earliest"))
+    for user, dropped in ((ROOT, 1), ("heir", 0)):
+        info = await ask(member, user, ConsumerGroupGet(*group))
+        assert (info.dead, info.dead_bytes, info.dropped) == (0, 0, dropped)
+
+
+async def test_a_team_reads_the_history_of_its_group_in_a_shared_namespace(member: Running) -> None:
+    """But not that of the time in which the group, or its name, had another team's topics."""
+    group = "history", "workers"
+    await allow(member, "historian", DomainPermission("topic:subscribe", "history", "shop.*"))
+    blame = Blame(domain="consumers", namespace="history", name="workers")
+
+    async def revisions() -> list[int]:
+        return [line.revision for line in (await ask(member, "historian", blame)).lines]
+
+    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>"))
+    assert await revisions() == []
+    moved = await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    assert await revisions() == [moved.revision]
+    await ask(member, ROOT, ConsumerGroupRemove(*group))
+    created = await ask(member, "historian", ConsumerGroupSet(*group, "shop.old"))
+    changed = await ask(member, "historian", ConsumerGroupSet(*group, "shop.new"))
+    assert await revisions() == [changed.revision, created.revision]
 
 
 async def test_messages_of_a_former_pattern_are_authorized_by_their_topic(member: Running) -> None:
@@ -155,15 +239,18 @@ async def test_messages_of_a_former_pattern_are_authorized_by_their_topic(member
     assert [each.message.sequence for each in taken.deliveries] == [2]
 
 
-async def test_a_follower_learns_no_topics_of_a_new_pattern(member: Running) -> None:
+@pytest.mark.parametrize("cause", ["publish", "change of roles"])
+async def test_a_follower_learns_no_topics_of_a_new_pattern(member: Running, cause: str) -> None:
     """Its stream ends when the group has moved on to topics that it may not read."""
-    group = "followed", "workers"
+    group = "followed", cause.replace(" ", "-")
     await allow(member, "follower", DomainPermission("topic:subscribe", "followed", "shop.*"))
     await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
     person = Person(member, "follower")
     stream = await person.open(ConsumerGroupFollow(*group))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>"))
-    await ask(member, ROOT, TopicPublish("followed", "pay.card", b"card"))
+    topic = f"pay.{group[1]}"
+    await ask(member, ROOT, ConsumerGroupSet(*group, topic))
+    publish = TopicPublish("followed", topic, b"card")
+    await ask(member, ROOT, publish if cause == "publish" else auth.RoleAdd("unrelated"))
     assert isinstance(await person.ended(stream), NotFound)
     assert person.items[stream].empty()
     person.leave()

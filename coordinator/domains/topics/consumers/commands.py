@@ -126,7 +126,9 @@ def _set_with_patterns(
     is_changed = group.save()
     differences = [] if old is None else _differences(old, record)
     if old is not None and command.joins and old.pattern != record.pattern:
-        differences[0] = f"pattern is {record.pattern!r}, in addition to {old.pattern!r}"
+        differences[0] = f"pattern is {record.pattern!r}"
+        if txn.sender_may("topic:subscribe", command.namespace, old.pattern):
+            differences[0] += f", in addition to {old.pattern!r}"
     revision = txn.revision if is_changed else txn.revision - 1
     return ConsumerGroupSetResult(
         revision, is_changed, record.ack_within_ms, differences, record.tries
@@ -161,16 +163,18 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
 
     Raises:
         NotFound: There is no such group.
-        Conflict: It has dead letters, which would be lost.
+        Conflict: It has dead letters that the sender may operate, which would be lost.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     former = group.record.created_revision
-    if group.record.dead:
+    if dead := _count_operable(group):
         raise Conflict(
-            f"consumer group {command.name!r} has {group.record.dead} dead letters: replay or drop "
-            "them first",
+            f"consumer group {command.name!r} has {dead} dead letters: replay or drop them first",
             name=command.name,
         )
+    # What is left is hidden from the sender, who could also remove it with the whole group.
+    group.record.dropped += group.record.dead
+    group.record.dead = group.record.dead_bytes = group.record.dead_room = 0
     start = _start_of(txn, command)
     _stop_timers(group)
     group.record = rewound_group(group.record, txn.revision - 1, start, command.since_ms)
@@ -416,8 +420,16 @@ def _operable(group: OpenGroup, letters: Iterable[KeyValue]) -> Iterator[KeyValu
     """Skip the letters of former patterns on which the sender has no ``topic:operate``."""
     may = cache(partial(group.txn.sender_may, "topic:operate", group.namespace))
     for stored in letters:
-        if not group.is_current or may(records.decode_dead(stored.value).item.topic):
+        if not group.is_current or may(records.decode_dead_head(stored.value).item.topic):
             yield stored
+
+
+def _count_operable(group: OpenGroup) -> int:
+    """Return the number of dead letters that the sender may operate."""
+    may = partial(group.txn.sender_may, "topic:operate", group.namespace)
+    if not group.is_current or all(map(may, records.former_patterns(group.record))):
+        return group.record.dead
+    return sum(1 for _ in _operable(group, _oldest_letters(group)))
 
 
 def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:
@@ -431,7 +443,7 @@ def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResu
         group.record.dead_room = group.record.dead_bytes
     group.save()
     revision = group.txn.revision if letters else group.txn.revision - 1
-    return DeadLetterResult(revision, len(letters), group.record.dead)
+    return DeadLetterResult(revision, len(letters), _count_operable(group))
 
 
 # ---------------------------------------------------------------- sessions and timers

@@ -32,7 +32,10 @@ MOVED_PER_ENTRY: Final = 100
 
 def start(group: OpenGroup) -> None:
     """Give a new group, or one of an earlier format, its first pattern."""
-    _add(group, group.record.pattern).is_default = True
+    record = group.record
+    if record.waiting or record.dead or group.txn.scan(*group.all_of("batch"), limit=1):
+        record.former = [records.ALL_TOPICS]
+    _add(group, record.pattern).is_default = True
 
 
 def find(group: OpenGroup, pattern: str) -> GroupPattern:
@@ -63,10 +66,10 @@ def replace_all(group: OpenGroup, pattern: str) -> None:
 def restart(group: OpenGroup) -> None:
     """Index all patterns afresh, after a rewind or a change of the header filter."""
     for old in list(group.record.patterns):
-        _remove(group, old)
+        _stop(group, old)
         new = _add(group, old.pattern)
         new.is_default, new.is_attended = old.is_default, old.is_attended
-        new.absences = old.absences
+        new.absences, new.dropped, new.missed = old.absences, old.dropped, old.missed
 
 
 def change_filter(group: OpenGroup) -> None:
@@ -102,6 +105,14 @@ def _add(group: OpenGroup, pattern: str) -> GroupPattern:
 
 
 def _remove(group: OpenGroup, pattern: GroupPattern) -> None:
+    record = group.record
+    former = sorted({*record.former, pattern.pattern})
+    record.former = former if len(former) <= PATTERNS_MAX else [records.ALL_TOPICS]
+    record.narrowed_revision = group.txn.revision
+    _stop(group, pattern)
+
+
+def _stop(group: OpenGroup, pattern: GroupPattern) -> None:
     group.record.patterns.remove(pattern)
     group.record.removed_patterns.append(pattern.id)
     backlog.stop_reading(group, pattern)

@@ -363,12 +363,19 @@ class OpenGroup:
     def report_missed(self, gap: TopicGap, count: int) -> None:
         """Count messages that were removed before they were handled, and keep their gap."""
         self.record.missed += count
+        if (pattern := self._pattern_of(gap.topic)) is not None:
+            pattern.missed += count
         self._add_gap(gap)
 
     def miss(self, item: Item) -> None:
         """Settle a message that has been removed from its topic, as a gap."""
         self.report_missed(TopicGap(item.topic, item.sequence + 1, item.sequence - 1), 1)
         self.settle([item])
+
+    def _pattern_of(self, topic: str) -> records.GroupPattern | None:
+        """Return the newest pattern that matches a topic."""
+        patterns = reversed(self.record.patterns)
+        return next((each for each in patterns if topics.matches(each.pattern, topic)), None)
 
     def _add_gap(self, gap: TopicGap) -> None:
         gaps = self.record.gaps
@@ -493,6 +500,8 @@ class OpenGroup:
 
     def _report_dropped(self, item: Item) -> None:
         self.record.dropped += 1
+        if (pattern := self._pattern_of(item.topic)) is not None:
+            pattern.dropped += 1
         self._add_gap(TopicGap(item.topic, item.sequence + 1, item.sequence - 1))
 
     def _add_dead_letter_before_6(self, item: Item) -> None:

@@ -12,7 +12,7 @@ from coordinator.api.registry import Change, ListQuery, Live, Operation, Query
 from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_record
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics.consumers import progress, records
+from coordinator.domains.topics.consumers import progress, records, rules, visible_totals
 from coordinator.domains.topics.consumers.commands import LETTERS_MAX
 from coordinator.domains.topics.consumers.feed import serve_follow
 from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE
@@ -178,6 +178,24 @@ def _find(view: View, namespace: str, name: str) -> records.ConsumerGroupRecord:
 def _get(view: View, request: ConsumerGroupGet) -> ConsumerGroupInfo:
     group = _find(view, request.namespace, request.name)
     return records.group_view(view, request.namespace, request.name, group)
+
+
+def _get_for(view: View, request: ConsumerGroupGet, requester: Requester) -> ConsumerGroupInfo:
+    info = _get(view, request)
+    rules.hide_group(requester, request, info)
+    for _ in visible_totals.recount(view, requester, info, bool(request.revision)):
+        pass
+    return info
+
+
+def _list_for(
+    view: View, request: ConsumerGroupList, requester: Requester
+) -> Iterator[list[ConsumerGroupInfo]]:
+    for batch in records.group_list(view, request):
+        for info in batch:
+            for _ in visible_totals.recount(view, requester, info, bool(request.revision)):
+                yield []
+        yield batch
 
 
 def _get_ranges(request: ConsumerGroupGet) -> list[KeyRange]:
@@ -363,11 +381,13 @@ OPERATIONS: dict[type[Any], Operation] = {
     ConsumerGroupList: ListQuery(
         records.group_list,
         ranges=_list_ranges,
+        items_for=_list_for,
         route=Route("GET /consumers", "List the consumer groups"),
     ),
     ConsumerGroupGet: Query(
         _get,
         ranges=_get_ranges,
+        answer_for=_get_for,
         route=Route("GET /consumers/{name:path}", "Read a consumer group", raises=(NotFound,)),
     ),
     ConsumerGroupRemove: Change(

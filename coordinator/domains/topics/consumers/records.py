@@ -78,6 +78,7 @@ SETTINGS: Final[dict[str, Any]] = {
     "backoff_max_ms": 300_000,
 }
 """The settings of a group, with their defaults."""
+ALL_TOPICS: Final = ">"
 _ITEM_FIELDS_BEFORE_6: Final = 10
 
 Place = tuple[int, int]
@@ -96,6 +97,8 @@ class GroupPattern(Struct, array_like=True, gc=False):
         is_attended: Whether a consumer has taken from it since the last check.
         absences: Number of consecutive checks that found it without a consumer.
         was_surveyed: Whether its index was complete when the header filter changed.
+        dropped: Its part in the group's count of that name.
+        missed: Likewise.
     """
 
     pattern: str
@@ -107,6 +110,8 @@ class GroupPattern(Struct, array_like=True, gc=False):
     is_attended: bool = True
     absences: int = 0
     was_surveyed: bool = False
+    dropped: int = 0
+    missed: int = 0
 
     @property
     def is_dormant(self) -> bool:
@@ -142,6 +147,9 @@ class ConsumerGroupRecord(Struct, array_like=True):
             ``dead_bytes`` since letters were last replayed or dropped on request.
         creator: The user who created it; empty if that is not known.
         held_by: The user who last switched ``hold`` on.
+        former: Patterns that cover all topics of the patterns that it has lost; it may still have
+            messages of these.
+        narrowed_revision: When it last lost a pattern.
     """
 
     pattern: str
@@ -173,6 +181,8 @@ class ConsumerGroupRecord(Struct, array_like=True):
     dead_room: int = 0
     creator: str = ""
     held_by: str = ""
+    former: list[str] = []
+    narrowed_revision: int = 0
 
 
 class Item(Struct, array_like=True, gc=False, omit_defaults=True):
@@ -216,10 +226,20 @@ class DeadRecord(Struct, array_like=True, gc=False):
     size: int = 0
 
 
+class DeadHead(Struct, array_like=True, gc=False):
+    """A `DeadRecord` whose message is not copied."""
+
+    item: Item
+    died_ms: int
+    message: msgspec.Raw
+    size: int = 0
+
+
 encode = msgspec.msgpack.Encoder().encode
 decode_group = msgspec.msgpack.Decoder(ConsumerGroupRecord).decode
 decode_items = msgspec.msgpack.Decoder(list[Item]).decode
 decode_dead = msgspec.msgpack.Decoder(DeadRecord).decode
+decode_dead_head = msgspec.msgpack.Decoder(DeadHead).decode
 decode_size = msgspec.msgpack.Decoder(int).decode
 _decode_cursor = msgspec.msgpack.Decoder(int | tuple[int, Place]).decode
 _encode_group = record_encoder(ConsumerGroupRecord, fields=14)
@@ -291,6 +311,14 @@ def no_pattern(name: str) -> NotFound:
 def patterns_of(group: ConsumerGroupRecord) -> list[str]:
     """Return all patterns of a group."""
     return [each.pattern for each in group.patterns] or [group.pattern]
+
+
+def former_patterns(group: ConsumerGroupRecord) -> list[str]:
+    """Return patterns for the other topics of which a group may have messages.
+
+    Formats before 6 do not record them.
+    """
+    return group.former if group.patterns else [ALL_TOPICS]
 
 
 def active_patterns(group: ConsumerGroupRecord) -> list[str]:

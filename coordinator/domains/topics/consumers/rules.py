@@ -7,6 +7,7 @@ group did not exist.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.domains.topics.consumers import records
@@ -68,18 +69,47 @@ def _of_group(check: Callable[[Requester, Any, Group], bool]) -> Callable[[Reque
         ):
             if not isinstance(request, ConsumerGroupSet):
                 raise records.no_group(request.name)
-            if not request.pattern:  # With one, it would create the group, whose name is taken.
-                raise records.no_pattern(request.name)
+            raise name_taken(request.name) if request.pattern else records.no_pattern(request.name)
         return False
 
     return allows
+
+
+def name_taken(name: str) -> PermissionDenied:
+    """Return the error for creating a group under a hidden group's name; it reveals only that."""
+    text = f"the name {name!r} is taken by a consumer group of topics on which you lack"
+    return PermissionDenied(f"{PERMISSION_DENIED}: {text} topic:subscribe", missing=[])
+
+
+def may_read_pattern(requester: Requester, namespace: str, pattern: str) -> bool:
+    """Return whether a requester may subscribe to all topics of a pattern."""
+    return _may(requester, "topic:subscribe", namespace, pattern)
+
+
+def history_start(requester: Requester, namespace: str, name: str) -> int | None:
+    """Return the revision since which a group has had only topics that a requester may read.
+
+    None if it has others now, or does not exist.
+    """
+    stored = requester.get(records.key("group", namespace, name))
+    if stored is None:
+        return None
+    group, may_read = (
+        records.decode_group(stored.value),
+        partial(may_read_pattern, requester, namespace),
+    )
+    if not all(map(may_read, records.patterns_of(group))):
+        return None
+    if all(map(may_read, group.former)):
+        return stored.create_revision
+    return max(stored.create_revision, group.narrowed_revision)
 
 
 def _may_subscribe(requester: Requester, request: Any, patterns: list[str]) -> bool:
     """Return whether a requester may subscribe to patterns; without any, to some topic."""
     if not patterns:
         return requester.rights.may_some("topic:subscribe", request.namespace)
-    return all(_may(requester, "topic:subscribe", request.namespace, each) for each in patterns)
+    return all(may_read_pattern(requester, request.namespace, each) for each in patterns)
 
 
 def _may_read(requester: Requester, request: Any, group: Group) -> bool:
@@ -88,7 +118,7 @@ def _may_read(requester: Requester, request: Any, group: Group) -> bool:
 
 
 def _may_get(requester: Requester, request: Any, group: Group) -> bool:
-    """At a past revision, `_hide_group` decides by the patterns of that time."""
+    """At a past revision, `hide_group` decides by the patterns of that time."""
     if group is None or request.revision:
         return _may_subscribe(requester, request, [])
     return _may_subscribe(requester, request, records.active_patterns(group))
@@ -220,11 +250,13 @@ def _hide(requester: Requester, request: Any, result: Any) -> None:
     result.groups[:] = [group for group in result.groups if _redact(requester, request, group)]
 
 
-def _hide_group(requester: Requester, request: ConsumerGroupGet, info: ConsumerGroupInfo) -> None:
+def hide_group(requester: Requester, request: ConsumerGroupGet, info: ConsumerGroupInfo) -> None:
+    """Remove the patterns that a requester may not read; raise if it may not see the group."""
     if _is_hidden(requester, request.namespace, info.patterns or [info.pattern]):
         raise records.no_group(request.name)
     if not _redact(requester, request, info):
-        raise PermissionDenied(PERMISSION_DENIED)
+        needs = _ALL_TOPICS.replace("`", "")
+        raise PermissionDenied(f"{PERMISSION_DENIED}: needs {needs}", missing=[])
 
 
 def _redact(requester: Requester, request: Any, info: Any) -> bool:
@@ -236,7 +268,7 @@ def _redact(requester: Requester, request: Any, info: Any) -> bool:
             requester, request, records.active_patterns(group)
         )
     patterns = info.patterns or [info.pattern]
-    readable = [each for each in patterns if _may(requester, "topic:subscribe", namespace, each)]
+    readable = [each for each in patterns if may_read_pattern(requester, namespace, each)]
     if readable == patterns:
         return True
     group = None if request.revision else _group(requester, namespace, info.name)
@@ -269,14 +301,14 @@ REMOVE: Final = Rule(
     _of_group(_may_remove),
 )
 SET: Final = Rule(
-    "as for the group; `topic:operate`, too, to hold retention; `topic:publish` alone to make the "
+    f"{_ALL_TOPICS}; `topic:operate`, too, to hold retention; `topic:publish` alone to make the "
     "group named after a topic hold it",
     _of_group(_may_set),
 )
-COMPLETE: Final = Rule("as for the group, and for each write", _of_group(_may_complete))
+COMPLETE: Final = Rule(f"{_OWN_TOPICS}; and what each write needs", _of_group(_may_complete))
 
 QUERIES: Final[dict[type[Any], Rule]] = {
-    ConsumerGroupGet: Rule(_ALL_TOPICS, _of_group(_may_get), _hide_group),
+    ConsumerGroupGet: Rule(_ALL_TOPICS, _of_group(_may_get)),
     ConsumerGroupList: Rule(
         "`topic:subscribe`; shows what it is allowed on",
         lambda requester, request: requester.rights.may_some("topic:subscribe", request.namespace),
