@@ -292,3 +292,29 @@ def test_a_user_changes_their_own_password(tab: Tab, guarded: ClusterProcess) ->
     tab.shows("nightly")
     with Client(*guarded.urls, auth=Password("changer", "second")) as changer:
         assert changer.auth.whoami().user == "changer"
+
+
+def test_a_team_starts_in_its_own_namespace(tab: Tab, guarded: ClusterProcess) -> None:
+    """In the default one, every page would be a refusal."""
+    proof = Password("root", ROOT_PASSWORD)
+    with Client(*guarded.urls, auth=proof, namespace="shop", connect_timeout=60) as root:
+        root.namespaces.add("shop")
+        root.auth.add_user("clerk", VIEWER_PASSWORD)
+        root.auth.grant_role("clerk", "shop-read")
+        with root.locks.lock("stocktaking"):
+            tab.page.goto(f"{tab.url}/#/locks")
+            log_in(tab, "clerk", VIEWER_PASSWORD)
+            expect(tab.page.get_by_role("main")).to_contain_text("stocktaking")
+
+
+def test_the_overview_of_a_team_has_no_empty_cards(tab: Tab, guarded: ClusterProcess) -> None:
+    """It names the missing permission, instead of figures that never load."""
+    with Client(*guarded.urls, auth=Password("root", ROOT_PASSWORD), connect_timeout=60) as root:
+        root.namespaces.add("pay")
+        root.auth.add_user("cashier", VIEWER_PASSWORD)
+        root.auth.grant_role("cashier", "pay-read")
+    tab.page.goto(f"{tab.url}/?namespace=pay")
+    log_in(tab, "cashier", VIEWER_PASSWORD)
+    tab.shows("need the permission cluster:read", "No instance is registered")
+    for title in ("Raft log", "Stored", "Throughput"):
+        expect(tab.content).not_to_contain_text(title)

@@ -4,7 +4,7 @@
  * The query holds what is the same on every page, the fragment the page and what it shows.
  */
 
-const DEFAULT_NAMESPACE = "default";
+export const DEFAULT_NAMESPACE = "default";
 const HOME = "overview";
 /** Parameters that go in the query, not in the fragment. */
 const GLOBAL_PARAMETERS = ["namespace", "rev"];

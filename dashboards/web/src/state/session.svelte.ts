@@ -5,11 +5,12 @@ import { Refusal } from "../lib/client";
 import { CSRF_HEADER, logIn, logOut } from "../lib/login";
 import type { Action, Bytes, DomainPermission, KeyPermission } from "../lib/protocol";
 import { cluster } from "./cluster.svelte";
-import { place } from "./place.svelte";
+import { DEFAULT_NAMESPACE, place } from "./place.svelte";
 
 /** A login is renewed after half to three quarters of its remaining time. */
 const RENEWAL = { from: 0.5, upTo: 0.75 };
 const RENEW_RETRY_MS = 30_000;
+const WITHOUT_NAMESPACE = /^(session|lease|cluster|auth|backup|discovery):/;
 const TIMER_MIN_MS = 1_000;
 const TIMER_MAX_MS = 2 ** 31 - 1;
 
@@ -53,10 +54,22 @@ class Session {
       this.#renewIn((this.expiresMs && this.expiresMs - Date.now()) * randomIn(RENEWAL));
       this.rights = answer.domains;
       this.keyRights = answer.keys;
+      if (!this.isKnown) this.#enterOwnNamespace();
       this.isKnown = true;
     } catch {
       // Keep the previous values; the cluster authorizes every request anyway.
     }
+  }
+
+  /** Leave the default namespace if the user has no permission in it, but names another. */
+  #enterOwnNamespace(): void {
+    if (!this.isOn || this.isRoot || place.namespace !== DEFAULT_NAMESPACE) return;
+    const namespaces = this.rights
+      .filter((right) => !WITHOUT_NAMESPACE.test(right.action))
+      .map((right) => right.namespace ?? "*");
+    if (namespaces.some((pattern) => covers(pattern, DEFAULT_NAMESPACE))) return;
+    const [own] = namespaces.filter((pattern) => pattern && !pattern.endsWith("*")).sort();
+    if (own) place.enter(own);
   }
 
   /**
