@@ -14,18 +14,18 @@ from coordinator.api.checks import TEXT_BYTES_MAX, refuse_controls
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_count, invalid
 from coordinator.api.login.authentication import Authenticator, now_ms
-from coordinator.api.login.authorization import authorize
+from coordinator.api.login.authorization import authorize, check_credential
 from coordinator.api.login.caller import Caller
 from coordinator.api.login.credentials.credentials import api_key_text, new_api_secret
 from coordinator.api.login.credentials.passwords import check_password
 from coordinator.api.registry import Change, Live, Operation, chosen_id
+from coordinator.api.retries import was_decided
 from coordinator.api.route import Route
 from coordinator.node.node import Node
 from coordinator.operations import login, role_rules
 from coordinator.state.permissions.commands import check_action, check_lengths, check_names
 from coordinator.state.permissions.rights import (
     caller_roles,
-    check_not_logged_out,
     restriction_of,
 )
 from coordinator_sdk.errors import (
@@ -280,7 +280,8 @@ async def _prepare_password_change(
     """
     current, op.current_password = op.current_password, ""
     node, caller = connection.node, connection.caller
-    if current and node.machine.auth.enabled:
+    # The retry of a decided change gets the stored outcome; its password is no longer the current.
+    if current and node.machine.auth.enabled and not was_decided(connection, id):
         if op.user != caller.actor:
             raise invalid("current_password", "only for a change of the caller's own password")
         try:
@@ -391,7 +392,7 @@ def _key_list(node: Node, caller: Caller, op: auth.ApiKeyList) -> ApiKeyListResu
 def _identity(node: Node, caller: Caller, op: auth.WhoAmI) -> Identity:
     """Describe a caller: its user, roles, permissions and the expiry of its token."""
     store = node.machine.auth
-    check_not_logged_out(store, caller.actor, caller.scope)
+    check_credential(node, caller)
     roles = caller_roles(store, caller.actor, caller.scope)
     held_roles = [store.roles[role] for role in roles if role in store.roles]
     return Identity(

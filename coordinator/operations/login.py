@@ -11,6 +11,7 @@ from coordinator.api.http.credentials import cookie_header, origin_of, request_c
 from coordinator.api.http.errors import JSON_TYPE, answer_error
 from coordinator.api.http.routes import answer_json, documented, new_router
 from coordinator.api.login.authentication import Authenticator, now_ms
+from coordinator.api.login.authorization import check_credential
 from coordinator.api.route import Route
 from coordinator.state.permissions.rights import caller_roles, restriction_of
 from coordinator_sdk.errors import (
@@ -46,7 +47,8 @@ async def serve_reauthenticate(
     """Re-authenticate a connection with a token or an API key."""
     if not op.token:
         raise invalid("token", INVALID_TOKEN)
-    await authenticator.identify_linearizable(op.token, connection.caller.origin)
+    identified = await authenticator.identify_linearizable(op.token, connection.caller.origin)
+    check_credential(connection.node, identified)
     connection.authenticate(authenticator, op.token)
     connection.end_unauthorized_streams()
     caller, store = connection.caller, connection.node.machine.auth

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from ._base.arguments import Duration, check_seconds, key_range, to_str_list
 from ._parts.part import ClientPart
-from .errors import Conflict, InvalidRequest
+from .errors import Conflict, InvalidRequest, NotApplied
 from .protocol.auth import (
     AUTH_NOT_ENABLED,
     Access,
@@ -175,7 +175,13 @@ class Auth(ClientPart):
         """
         prover = self._link.prover
         current = current_password or prover.password_of(user)
-        revision = await self._change(UserChangePassword(user, password, current_password=current))
+        change = UserChangePassword(user, password, current_password=current)
+        prover.expect_password(user, password)
+        try:
+            revision = await self._change(change)
+        except NotApplied:
+            prover.expect_password(user, "")
+            raise
         prover.replace_password(user, password)
         return revision
 

@@ -7,12 +7,14 @@ the state machine when they are applied; before the log, only anonymous ones are
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.state.permissions import authorize as access
 from coordinator.state.permissions.core_rules import BACKUP
 from coordinator.state.permissions.refusals import refusal_of
 from coordinator.state.permissions.rules import Requester
+from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import AuthStatus
 
 if TYPE_CHECKING:
@@ -38,6 +40,17 @@ def authorize(node: Node, caller: Caller, request: Any) -> Requester | None:
         return None
     clock_ms = max(machine.clock_ms, time.time_ns() // 1_000_000)
     return access.authorize(machine, caller, request, clock_ms)
+
+
+def check_credential(node: Node, caller: Caller) -> None:
+    """Check that a caller's credential, if it has one, is still valid; it needs no permission.
+
+    Raises:
+        Unauthenticated: A new password, a logout or a revocation has ended the credential.
+    """
+    if caller.actor:
+        with suppress(PermissionDenied):  # The user has neither a record nor a role rule.
+            authorize(node, caller, AuthStatus())
 
 
 def authorize_backup(node: Node, caller: Caller) -> None:

@@ -120,15 +120,16 @@ class Authentication:
     async def _reauthenticate(self) -> None:
         prover, failure = self._prover, None
         try:
-            proof = await prover.proof(now(), is_renewal=True)
-            if proof is not None:
+            while (proof := await prover.proof(now(), is_renewal=True)) is not None:
                 answer = _quiet_future()
                 sent_at, decode = now(), proof.decode_answer
                 self._conversation.submit(
                     PendingCall(proof, decode, BEAT, answer, None, ANSWER_SECONDS_MAX)
                 )
                 self._wake()
-                await self._await_proof(proof, answer, sent_at)
+                is_done = await self._await_proof(proof, answer, sent_at)
+                if is_done or not isinstance(proof, Login):
+                    break  # Otherwise the password was replaced meanwhile.
         except CoordinatorError as error:
             failure = error
         self._task = None

@@ -61,6 +61,7 @@ class Prover:
         self._auth = auth
         self._random = random
         self._token = ""
+        self._next_password = ""
         self._renew_at = self._expires_at = NEVER
         self.is_anonymous: bool = False
 
@@ -117,8 +118,8 @@ class Prover:
         """Handle the refusal of a proof.
 
         Returns:
-            True if that is not a failure: authentication is off, or only the cached token was
-            rejected, and a new one can be had.
+            True if that is not a failure: authentication is off, or only the cached token or a
+            replaced password was rejected, and another proof can be tried.
         """
         self.is_anonymous = isinstance(error, Conflict) and error.message == AUTH_NOT_ENABLED
         if self.is_anonymous:
@@ -128,6 +129,10 @@ class Prover:
         if was_cached and self._is_renewable and isinstance(error, Unauthenticated):
             self._token = ""
             return True
+        if isinstance(proof, Login) and isinstance(error, Unauthenticated):
+            if self._next_password:
+                self.replace_password(proof.user, self._next_password)
+            return self.password_of(proof.user) != proof.password
         return False
 
     def password_of(self, user: str) -> str:
@@ -135,11 +140,19 @@ class Prover:
         auth = self._auth
         return auth.password if isinstance(auth, Password) and auth.user == user else ""
 
+    def expect_password(self, user: str, password: str) -> None:
+        """Try a new password once the present one is refused; an empty one cancels that.
+
+        The answer to a change of the client's own password may be late or lost.
+        """
+        if self.password_of(user):
+            self._next_password = password
+
     def replace_password(self, user: str, password: str) -> None:
         """Log in with a new password from now on, if the client logs in as that user."""
         if self.password_of(user):
             self._auth = Password(user, password)
-            self._token, self._renew_at = "", 0.0
+            self._token, self._next_password, self._renew_at = "", "", 0.0
 
     def postpone(self, at: float, error: CoordinatorError) -> None:
         """Schedule the next renewal for ``at``, or for never if the credential was rejected.

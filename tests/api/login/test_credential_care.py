@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncIterator
 from copy import copy
 from pathlib import Path
@@ -15,16 +16,19 @@ from grpc.aio import AioRpcError
 
 from coordinator.api.login.credentials.limiter import PAIR_BURST
 from coordinator.api.login.credentials.passwords import hash_password
-from coordinator.api.login.root_reset import EXPIRED
+from coordinator.api.login.root_reset import EXPIRED, RootReset
 from coordinator.cli.errors import CommandError
 from coordinator.cli.server.reset_root import reset
 from coordinator.domains import apis
+from coordinator.operations import maintenance
 from coordinator.state.machine import formats
 from coordinator.state.machine.machine import Machine
 from coordinator.state.permissions.authorize import authorize_command
 from coordinator.storage import root_reset_files as files
+from coordinator.storage.replica_directory import ReplicaDirectory
 from coordinator.wire.command import Envelope
 from coordinator_sdk import Client, Password, PermissionDenied
+from coordinator_sdk._connection.websocket import WebSocket
 from coordinator_sdk.protocol.auth import (
     PERMISSION_DENIED,
     DomainPermission,
@@ -69,6 +73,40 @@ async def test_a_user_changes_its_own_password(house: Guarded) -> None:
     assert (await house.login("ann", "third")).status == 200
     assert (await house.login("ann")).status == 401
     assert (await house.ask("GET", "/v1/users/ann", token=token)).status == 401
+
+
+async def test_an_ended_token_identifies_nobody(house: Guarded) -> None:
+    """`whoami` refuses it, and a client that reconnects with it falls back to its password."""
+    await house.add_user("ida")
+    token = await house.token("ida")
+    async with Client(url_of(house), auth=Password("ida", PASSWORD)) as client:
+        await house.ask("PUT", "/v1/users/ida/password", {"password": PASSWORD})
+        assert (await house.ask("GET", "/v1/auth/whoami", token=token)).status == 401
+        with pytest.MonkeyPatch.context() as patch:
+            lose_next_answer(patch)
+            assert (await client.auth.user("ida")).user == "ida"
+
+
+def lose_next_answer(patch: pytest.MonkeyPatch) -> None:
+    """Break a client's connection in place of the next data that it receives."""
+
+    def lose(socket: WebSocket, data: bytes) -> None:
+        patch.undo()
+        socket.abort(ConnectionResetError())
+
+    patch.setattr(WebSocket, "data_received", lose)
+
+
+async def test_a_client_survives_the_lost_answer_to_its_password_change(house: Guarded) -> None:
+    """It logs in with the new password, and its retry gets the outcome of the first attempt."""
+    await house.add_user("leo")
+    async with Client(url_of(house), auth=Password("leo", PASSWORD)) as client:
+        await client.auth.user("leo")
+        with pytest.MonkeyPatch.context() as patch:
+            lose_next_answer(patch)
+            await client.auth.change_password("leo", "second")
+        assert (await house.login("leo", "second")).status == 200
+        assert (await client.auth.user("leo")).user == "leo"
 
 
 async def test_a_token_alone_changes_no_password(house: Guarded) -> None:
@@ -126,6 +164,19 @@ async def test_a_backup_needs_its_own_permission(house: Guarded, tmp_path: Path)
     assert not any(secret in (tmp_path / "backup").read_bytes() for secret in secrets)
 
 
+async def test_a_backup_is_authorized_by_the_state_that_it_holds(
+    house: Guarded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A member that learns of a revocation while it catches up refuses the backup."""
+    await house.add_user("late", action("backup:save"))
+
+    async def catch_up(node: object) -> None:
+        await house.ask("DELETE", "/v1/users/late/roles/late")
+
+    monkeypatch.setattr(maintenance, "fresh_within_timeout", catch_up)
+    assert (await house.ask("GET", BACKUP, token=await house.token("late"))).status == 403
+
+
 async def test_only_root_hands_out_backups(house: Guarded) -> None:
     """`auth:admin` can neither grant the permission nor become a user who has it."""
     await house.add_user("saver", action("backup:save"))
@@ -137,6 +188,8 @@ async def test_only_root_hands_out_backups(house: Guarded) -> None:
         ("PUT", "/v1/users/admin/roles/saver", b""),
         ("PUT", "/v1/users/saver/password", {"password": "new"}),
         ("PUT", "/v1/users/saver/certificates", {"certificate_names": ["admin"]}),
+        ("PUT", "/v1/users/admin/certificates", {"certificate_names": ["saver"]}),
+        ("POST", "/v1/users", {"user": "x", "no_password": True, "certificate_names": ["root"]}),
         ("POST", "/v1/api-keys", {"user": "saver"}),
         ("GET", BACKUP, b""),
     ):
@@ -161,8 +214,7 @@ async def test_a_refusal_names_only_what_the_request_names(house: Guarded) -> No
         with pytest.raises(PermissionDenied, match=r"topic:operate") as group:
             await client.consumers.remove("group")
         assert "hidden" not in f"{group.value} {group.value.details}"
-        with pytest.raises(PermissionDenied):
-            await client.cluster.blame(domain="consumers", name="group")
+        assert (await client.cluster.blame(domain="consumers", name="group")).lines == []
 
 
 async def test_a_slow_login_is_no_outage(house: Guarded, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -203,14 +255,50 @@ async def test_root_gets_a_new_password_through_a_follower(tmp_path: Path) -> No
 
 async def test_an_abandoned_reset_changes_nothing(house: Guarded, tmp_path: Path) -> None:
     """The command withdraws a request that nobody takes, and a member ignores an expired one."""
+    (tmp_path / files.STATE).touch()
     with pytest.raises(CommandError, match="the password is unchanged"):
         reset(tmp_path, "hash", 0)
     assert not (tmp_path / files.REQUEST).exists()
     folder = Path(house.member.node.config.data_dir)
-    files.write_request(folder, files.ResetRequest("id", "hash", 1, "somebody"))
-    await until((folder / files.RESULT).exists)
+    with files.try_lock(folder):
+        files.write_request(folder, files.ResetRequest("id", "hash", 1, "somebody"))
+        await until((folder / files.RESULT).exists)
     assert files.take_result(folder, "id") == files.ResetResult("id", EXPIRED)
     assert (await house.login("root")).status == 200
+
+
+async def test_the_request_of_a_killed_command_is_dropped(house: Guarded) -> None:
+    """It has not expired, but nobody waits for it; no file stays behind."""
+    node = house.member.node
+    folder, revision = Path(node.config.data_dir), node.machine.auth.revision
+    files.write_request(folder, files.ResetRequest("id", "hash", 1 << 60, "somebody"))
+    await RootReset(node, lambda: 0)._serve()
+    assert node.machine.auth.revision == revision
+    assert not {files.REQUEST, files.RESULT} & set(os.listdir(folder))
+
+
+async def test_resets_take_turns(tmp_path: Path) -> None:
+    """A command neither replaces nor withdraws the request of another."""
+    (tmp_path / files.STATE).touch()
+    request = files.ResetRequest("first", "hash", 1, "somebody")
+    with files.try_lock(tmp_path):
+        files.write_request(tmp_path, request)
+        with pytest.raises(CommandError, match="another reset is in progress"):
+            reset(tmp_path, "other", 0)
+    assert files.take_request(tmp_path) == request
+
+
+async def test_another_user_of_the_machine_resets_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A replica makes its directory private, and a member ignores the requests of other users."""
+    os.chmod(tmp_path, 0o1777)
+    ReplicaDirectory.open(tmp_path).close()
+    assert not os.stat(tmp_path).st_mode & 0o077
+    (tmp_path / files.STATE).touch()
+    files.write_request(tmp_path, files.ResetRequest("id", "hash", 1, "somebody"))
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    assert files.take_request(tmp_path) is None
 
 
 async def test_the_permission_covers_etcds_snapshot(house: Guarded) -> None:
