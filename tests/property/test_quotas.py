@@ -74,7 +74,7 @@ class Tenant:
         for number in range(rounds):
             # The quota moves, so that every kind of state is built up and then meets it.
             account = self.node.machine.usage.namespaces[NAMESPACE]
-            limits = account.bytes + rng.randrange(1, 6000), account.objects + rng.randrange(1, 20)
+            limits = account.bytes + rng.randrange(1, 3000), account.objects + rng.randrange(1, 8)
             await self.call("root", QuotaPut(NAMESPACE, "", *limits))
             await self.send(SessionOpen(3_600_000))
             dwelt_on = {families[number % len(families)], rng.choice(("topics", "consumers"))}

@@ -46,8 +46,9 @@ async def test_what_an_earlier_release_stored_is_counted(tmp_path: Path) -> None
                 await client.kv.put("shop/more", "x")
             usage = await client.quotas.usage()
             objects = {each.kind: each.objects for each in usage.kinds}
-            assert objects == {"keys": 15, "messages": 20} | dict.fromkeys(
-                ("topics", "planned messages", "consumer groups", "instances", "config"), 1
+            # An instance with a session is overhead.
+            assert objects == {"keys": 15, "messages": 20, "instances": 0} | dict.fromkeys(
+                ("topics", "planned messages", "consumer groups", "config"), 1
             )
             async with Client(old.url) as upgraded:
                 assert await upgraded.quotas.usage("shop") == usage
