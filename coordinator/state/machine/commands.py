@@ -14,6 +14,7 @@ from coordinator.state.keyspace.scan_limit import check_scan_limit
 from coordinator.state.machine import bounds, membership, restore
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.members import Member
+from coordinator.state.machine.namespaces import teams
 from coordinator.state.machine.skipping import SKIP_FORMAT
 from coordinator.state.permissions import commands as access_commands
 from coordinator.state.quotas import commands as quota_commands
@@ -281,7 +282,7 @@ CORE: dict[type[Any], Callable[[EntryTxn, Any], Any]] = {
     QuotaSet: apply_quota_set,
     AlarmSet: apply_alarm_set,
     QuotaPut: quota_commands.apply_put,
-    QuotaRemove: quota_commands.apply_remove,
+    QuotaRemove: teams.apply_quota_remove,
     **dict.fromkeys(access_commands.COMMANDS, apply_access_command),
 }
 """Command type → function that applies it."""
