@@ -7,10 +7,14 @@
   import { panels } from "../../state/panels";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
+  import { session } from "../../state/session.svelte";
 
-  const counted = panels.flatMap(({ name, counts }) => (counts ? { name, ...counts } : []));
+  const countable = panels.flatMap(({ name, counts }) => (counts ? { name, ...counts } : []));
+  /** The counts are read from system keys. */
+  const counted = $derived(session.may("cluster:admin") ? countable : []);
 
   const counts = resource({
+    key: () => counted.length,
     ask: async (revision) => {
       const ask = (range: KeyRange) =>
         cluster.client
