@@ -42,6 +42,8 @@ OWN: dict[str, Any] = {
     "users_change_password": {"password": "x"},
 } | {name: {"key": {"access": "read", "key": "x"}} for name in ("roles_grant", "roles_revoke")}
 """Bodies that are right in themselves, where the documentation alone does not say so."""
+QUERIES = {"cluster_blame": ["key=x"], "quotas_remove": ["prefix=x"]}
+"""Routes that need one of several optional parameters."""
 PARAMETERS = {"token": "0" * 32, "domain": "locks", "check": "running"}
 """Parameters that the documentation does not tell how to fill."""
 SAMPLE = {"string": "x", "integer": 1, "number": 1, "boolean": False, "array": [], "object": {}}
@@ -59,7 +61,7 @@ class Walk:
         ]
 
     def _request(self, path: str, operation: dict[str, Any]) -> tuple[str, dict[str, Any] | None]:
-        query = ["key=x"] if operation["operationId"] == "cluster_blame" else []
+        query = list(QUERIES.get(operation["operationId"], ()))
         for one in operation.get("parameters", ()):
             value = PARAMETERS.get(one["name"]) or self._value(one["schema"], one["name"])
             if one["in"] == "path":
