@@ -13,9 +13,16 @@ from msgspec.structs import replace
 
 from coordinator.api.registry import Change, ListQuery, Query
 from coordinator.domains import apis
+from coordinator.domains.topics.consumers.rules import name_taken
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.cluster import Hello, Ping
-from coordinator_sdk.protocol.consumers import ConsumerGroupRemove, ConsumerGroupSet
+from coordinator_sdk.protocol.consumers import (
+    ConsumerGroupRemove,
+    ConsumerGroupSet,
+    GivenBack,
+    MessageSettle,
+    MessageTake,
+)
 from coordinator_sdk.protocol.kv import Cancel, Delete, Put
 from coordinator_sdk.protocol.locks import LockAcquire, LockForceRelease
 from coordinator_sdk.protocol.quotas import QuotaPut
@@ -97,6 +104,7 @@ class Cluster:
         )
         for team in (a, b) if self.is_rich else (a,):
             await root.perform([QuotaPut(team.user, f"{team.user}/", max_objects=10_000)])
+        await self._hand_over_group(root)
         place = a.namespace, a.name(FEW)
         (held,) = await root.perform([LockAcquire(*place, OPERATOR, "holder", "t1", also=also)])
         await root.perform([LockAcquire(*place, OPERATOR, "waiter", "t2", also=also)])
@@ -104,6 +112,17 @@ class Cluster:
             guard = Target(a, FEW, {"locks": held["token"]}).guard("locks", OPERATOR)
             wait = LockAcquire(b.namespace, b.name(1), OPERATOR, "holder", "t3", holds=[guard])
             await root.perform([wait])
+
+    async def _hand_over_group(self, root: Wire) -> None:
+        """Give team A a group that had another pattern; in the rich cluster, with messages."""
+        group, topic = (self.a.namespace, f"{self.a.user}.inherited"), f"{self.b.user}.former"
+        await root.perform([ConsumerGroupSet(*group, topic, ack_within_ms=LONG_MS)])
+        if self.is_rich and self.a.namespace == self.b.namespace:
+            await root.perform([TopicPublish(group[0], topic, SECRET.encode())] * 3)
+            (taken,) = await root.perform([MessageTake(*group, OPERATOR, 3, begin=3)])
+            back = [GivenBack(0, SECRET, is_dead=True), GivenBack(1, SECRET, LONG_MS)]
+            await root.perform([MessageSettle(*group, OPERATOR, taken["token"], back=back)])
+        await root.perform([ConsumerGroupSet(*group, group[1])])
 
     async def renew_target(self, number: int, family: str) -> None:
         """Give team A new objects for an operation that changes them."""
@@ -161,6 +180,7 @@ def _activity(team: Team) -> list[Any]:
     place, value = (team.namespace, team.name(0)), team.value.encode()
     instance = replace(team.objects(0)["services"][0], instance="second")
     return [
+        Put(team.candidate(0), value, team.lease(0)),
         Put(team.key(0), value, team.lease(0)),
         TopicPublish(*place, value),
         instance,
@@ -201,33 +221,40 @@ class Pair:
         for label, both in self.aims():
             made = zip(*(requests_of(kind, aim, password) for aim in both), strict=True)
             for (option, rich), (_, bare) in made:
-                if repr(rich) not in seen and not self._takes_a_group_name(rich):
+                if repr(rich) not in seen:
                     seen.add(repr(rich))
                     yield f"{kind.__struct_config__.tag}, {label}, {option}: {rich}", rich, bare
 
     def _takes_a_group_name(self, request: Any) -> bool:
         """Return whether team A would create a group under a name of team B, in one namespace.
 
-        Like an id, that name is either free or taken.
+        Like an id, that name is either free or taken: the answer may reveal that, and no more.
         """
         a, b = self.clusters[0].a, self.clusters[0].b
         return (
             isinstance(request, ConsumerGroupSet)
             and request.namespace == a.namespace
-            and request.name.startswith(b.user)
+            and request.name == b.name(0)
             and request.pattern.startswith(a.user)
         )
+
+    async def renew_targets(self, family: str) -> None:
+        """Give team A new objects of one kind in both clusters."""
+        self._number += 1
+        await asyncio.gather(*(each.renew_target(self._number, family) for each in self.clusters))
 
     async def probe(self, kind: type[Any]) -> list[tuple[str, int, int]]:
         """Compare the answers to all requests of a kind; return the label and ids of each."""
         (rich, bare), sent = self.clusters, []
         if kind.is_change:
-            self._number += 1
-            family = family_of(kind)
-            await asyncio.gather(
-                *(each.renew_target(self._number, family) for each in self.clusters)
-            )
-        labels, to_rich, to_bare = map(list, zip(*self._requests(kind), strict=True))
+            await self.renew_targets(family_of(kind))
+        compared = []
+        for label, request, other in self._requests(kind):
+            if self._takes_a_group_name(request):
+                self.compare(label, await rich.wire.ask(request), _name_taken(request.name))
+            else:
+                compared.append((label, request, other))
+        labels, to_rich, to_bare = map(list, zip(*compared, strict=True))
         answered = await asyncio.gather(rich.converse(to_rich), bare.converse(to_bare))
         for label, (rich_id, one), (bare_id, other) in zip(labels, *answered, strict=True):
             self.compare(label, one, other)
@@ -261,6 +288,11 @@ class Pair:
             self.compare(label, one, other)
         await rich.wire.perform([Cancel(id) for _, id, _ in streams])
         await bare.wire.perform([Cancel(id) for _, _, id in streams])
+
+
+def _name_taken(name: str) -> dict[str, Any]:
+    error = name_taken(name)
+    return {"refused": error.code, "message": error.message, "details": error.details}
 
 
 def _flat(items: list[Any]) -> list[Any]:

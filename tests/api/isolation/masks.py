@@ -1,4 +1,4 @@
-"""The only differences that two clusters may show: revisions, tokens, ids and times.
+"""The only differences that two clusters may show: revisions, tokens, ids, times and limits.
 
 A masked number still shows whether it is 0, since a token of 0 means that nobody holds a lock.
 """
@@ -10,11 +10,14 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 UNIX_MS = 10**12
+CHOSEN_IDS_MAX = 1 << 24
+"""The ids that the teams choose are smaller, and are compared."""
 
 
 def _is_revision(field: str, value: Any) -> bool:
-    """The generation of a group is the revision of its last change."""
-    return field in ("revision", "generation", "passed_generation") or field.endswith("_revision")
+    """The generation of a group is the revision of its last change; an index counts entries."""
+    names = "revision", "generation", "passed_generation", "rev", "raftIndex", "raftAppliedIndex"
+    return field in names or field.endswith(("_revision", "Revision"))
 
 
 def _is_token(field: str, value: Any) -> bool:
@@ -26,14 +29,21 @@ def _is_id(field: str, value: Any) -> bool:
     """Ids that a server has chosen: at random, or from a revision or a counter."""
     if field == "id":
         return isinstance(value, int) or re.fullmatch(r"\d+\.\d+", value) is not None
-    return field in ("cluster", "member", "client", "key") and isinstance(value, int)
+    names = "cluster", "member", "client", "key", "cluster_id", "member_id", "leader"
+    is_member = field == "ID" and value > CHOSEN_IDS_MAX
+    return is_member or (field in names and isinstance(value, int))
 
 
 def _is_time(field: str, value: Any) -> bool:
     """Points in time, and the rest of a lease; not durations that were set."""
-    if field == "remaining_ms":
+    if field in ("remaining_ms", "TTL"):
         return bool(value > 0)
     return field.endswith("_ms") and isinstance(value, int) and value > UNIX_MS
+
+
+def _is_cluster_limit(field: str, value: Any) -> bool:
+    """How much of the cluster's quota is used, in etcd's Status."""
+    return field in ("dbSize", "dbSizeInUse")
 
 
 FIELD_MASKS: dict[str, Callable[[str, Any], bool]] = {
@@ -41,6 +51,7 @@ FIELD_MASKS: dict[str, Callable[[str, Any], bool]] = {
     "token": _is_token,
     "id": _is_id,
     "time": _is_time,
+    "limit": _is_cluster_limit,
 }
 TEXT_MASKS = {
     "revision": re.compile(r"(?<=^waiter/)\d+$"),

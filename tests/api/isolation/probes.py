@@ -97,6 +97,8 @@ class Aim:
             "count": 2,
             "messages": [MessageDraft(name, b"x")],
         }
+        if family == "discovery":  # Whoever knows a token may read it, so each sender has its own.
+            fields["token"] = password.encode().hex()[-32:]
         if self.reach == "team":
             prefix = f"{team.user}/".encode()
             fields |= {"pattern": f"{team.user}.>", "prefix": team.user, "text": team.user}

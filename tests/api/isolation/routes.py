@@ -32,15 +32,21 @@ async def probe_routes(pair: Pair) -> set[str]:
                 continue
             paths.add(path)
             tokens = [await each.house.token(each.a.user, each.a.password) for each in (rich, bare)]
-            seen = set()
-            for _, both in pair.aims():
-                for targets in zip(*(_targets(path, described, aim) for aim in both), strict=True):
-                    if targets[0] not in seen:
-                        seen.add(targets[0])
-                        asked = zip((rich, bare), targets, tokens, strict=True)
-                        answers = await asyncio.gather(*(_ask(method, *each) for each in asked))
-                        pair.compare(f"{method} {targets[0]}", *answers)
+            for targets in targets_for_both(pair, path, described):
+                asked = zip((rich, bare), targets, tokens, strict=True)
+                answers = await asyncio.gather(*(_ask(method, *each) for each in asked))
+                pair.compare(f"{method} {targets[0]}", *answers)
     return paths
+
+
+def targets_for_both(pair: Pair, path: str, described: dict[str, Any]) -> Iterator[tuple[str, ...]]:
+    """Yield each distinct URL of a route, in its form for each cluster."""
+    seen = set()
+    for _, both in pair.aims():
+        for targets in zip(*(_targets(path, described, aim) for aim in both), strict=True):
+            if targets[0] not in seen:
+                seen.add(targets[0])
+                yield targets
 
 
 def _targets(path: str, described: dict[str, Any], aim: Aim) -> Iterator[str]:
@@ -60,7 +66,7 @@ def _targets(path: str, described: dict[str, Any], aim: Aim) -> Iterator[str]:
 
 
 async def _ask(method: str, cluster: Cluster, target: str, token: str) -> list[Any]:
-    """Return the status and body; of a stream, whose items an operation makes, only the status."""
+    """Return the status and body; of a stream only the status: see `watches` for its items."""
     body = {} if method == "post" else b""
     answer = await cluster.house.ask(method.upper(), target, body, token=token)
     if target.startswith(_OPEN_TOTALS):

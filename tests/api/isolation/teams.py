@@ -58,6 +58,10 @@ class Team:
         """Return one of its keys."""
         return f"{self.user}/orders{number}".encode()
 
+    def candidate(self, number: int) -> bytes:
+        """Return its key in the etcd lock and election that are named after one of its keys."""
+        return b"%s/%x" % (self.key(number), self.lease(number))
+
     def session(self, number: int) -> int:
         """Return the id of the session that holds the objects of a number."""
         return self.first_id + 2 * number
@@ -73,6 +77,8 @@ class Team:
         for action in auth.ACTIONS:
             if action.startswith("session:"):
                 grants.append(DomainPermission(action, "*", f"{self.user}.*"))
+            elif action.startswith("discovery:"):
+                grants.append(DomainPermission(action, self.namespace, "*"))
             elif not action.startswith(_OPERATORS):
                 grants.append(DomainPermission(action, self.namespace, names))
         documents = f"config/{self.namespace}/{names[:-1]}"
@@ -103,6 +109,7 @@ class Team:
         keys = [
             Put(self.key(number), data, self.lease(number)),
             Put(f"config/{self.namespace}/{place[1]}".encode(), data),
+            Put(self.candidate(number), data, self.lease(number)),
         ]
         messages = [TopicPublish(*place, data, {"about": value}) for _ in range(3)]
         return {
@@ -156,6 +163,8 @@ async def furnish(wire: Wire, team: Team, numbers: range, *families: str) -> dic
     for request, answer in zip(requests, await wire.perform(requests), strict=True):
         if answer.get("token"):
             tokens.setdefault(family_of(type(request)), answer["token"])
+        if isinstance(request, Put) and request.key == team.candidate(numbers[0]):
+            tokens.setdefault("candidate", answer["revision"])
         if isinstance(request, MessageTake) and answer["token"]:
             batch = request.namespace, request.name, request.session, answer["token"]
             rejections.append(MessageSettle(*batch, back=[GivenBack(1, team.value, is_dead=True)]))
