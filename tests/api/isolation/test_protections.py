@@ -10,6 +10,8 @@ import pytest_asyncio
 from msgspec.structs import astuple
 
 from coordinator.domains import apis
+from coordinator.domains.topics.consumers import former_messages, records
+from coordinator.wire.command import TimerFire
 from coordinator_sdk import Client
 from coordinator_sdk.credentials import Password
 from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, PermissionDenied
@@ -17,6 +19,7 @@ from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.audit import Blame
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
 from coordinator_sdk.protocol.consumers import (
+    TAKE_MAX,
     ConsumerGroupFollow,
     ConsumerGroupGet,
     ConsumerGroupList,
@@ -43,6 +46,7 @@ from coordinator_sdk.protocol.kv import (
     Put,
 )
 from coordinator_sdk.protocol.locks import LockAcquire
+from coordinator_sdk.protocol.publishing import PUBLISHED_MAX, MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
@@ -72,6 +76,17 @@ def keys(prefix: bytes) -> KeyPermission:
 
 async def session_of(member: Running, user: str) -> int:
     return int((await ask(member, user, SessionOpen(LONG_MS))).session)
+
+
+async def create_dormant(member: Running, request: ConsumerGroupSet, successor: str) -> None:
+    """Create a group, and consume another pattern until the first one is dormant."""
+    group = request.namespace, request.name
+    created = await ask(member, ROOT, request)
+    attendance = records.key("attendance", *group, created.revision - 1)
+    session, timers = await session_of(member, ROOT), member.node.machine.timers
+    for _ in range(records.DORMANT_ABSENCES + 1):
+        await ask(member, ROOT, MessageTake(*group, session, 1, pattern=successor))
+        await member.node.execute(TimerFire(attendance, timers.records[attendance].generation))
 
 
 async def test_readers_of_semaphores_and_groups_may_use_their_guards(member: Running) -> None:
@@ -158,7 +173,7 @@ async def test_refusals_name_permissions_as_they_are_granted(member: Running) ->
 
 
 async def test_totals_of_a_group_count_only_readable_messages(member: Running) -> None:
-    """So do the answers to a drop and a rewind."""
+    """So does the answer to a drop."""
     group = "totals", "workers"
     await allow(member, "heir", DomainPermission("topic:*", "totals", "shop.*"))
     session = await session_of(member, ROOT)
@@ -175,13 +190,102 @@ async def test_totals_of_a_group_count_only_readable_messages(member: Running) -
         info = await ask(member, user, ConsumerGroupGet(*group))
         assert [info.under_way, info.waiting, info.dead, info.missed] == [count] * 4
         assert (await ask(member, user, ConsumerGroupList("totals"))).groups == [info]
-    with pytest.raises(Conflict, match="has 1 dead"):
-        await ask(member, "heir", ConsumerGroupRewind(*group, "earliest"))
     assert astuple(await ask(member, "heir", DeadLetterDrop(*group)))[1:] == (1, 0)
-    await ask(member, "heir", ConsumerGroupRewind(*group, "earliest"))
-    for user, dropped in ((ROOT, 1), ("heir", 0)):
-        info = await ask(member, user, ConsumerGroupGet(*group))
-        assert (info.dead, info.dead_bytes, info.dropped) == (0, 0, dropped)
+
+
+@pytest.mark.parametrize("state", ["in-flight", "delayed", "returned", "dead", "replayed"])
+async def test_hidden_messages_are_not_deleted_with_their_group(
+    member: Running, state: str
+) -> None:
+    """A rewind or removal is refused, also to the creator, until those messages are gone."""
+    group, hidden = ("deleting", state), f"pay.{state}"
+    await allow(member, "operator", DomainPermission("topic:*", "deleting", "shop.*"))
+    await allow(member, "creator", DomainPermission("topic:subscribe", "deleting", "shop.*"))
+    await ask(member, "creator", ConsumerGroupSet(*group, "shop.>", ack_within_ms=LONG_MS))
+    await ask(member, ROOT, ConsumerGroupSet(*group, hidden))
+    await ask(member, ROOT, TopicPublish("deleting", hidden, b"card"))
+    session = await session_of(member, ROOT)
+    token = (await ask(member, ROOT, MessageTake(*group, session, 1, begin=1))).token
+    if state != "in-flight":
+        delay_ms, is_dead = LONG_MS * (state == "delayed"), state in ("dead", "replayed")
+        back = [GivenBack(0, delay_ms=delay_ms, is_dead=is_dead)]
+        await ask(member, ROOT, MessageSettle(*group, session, token, back=back, at_once=[0]))
+    if state == "replayed":
+        await ask(member, ROOT, DeadLetterReplay(*group))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    rewind, remove = ConsumerGroupRewind(*group, "latest"), ConsumerGroupRemove(*group)
+    for user, request in (("operator", rewind), ("operator", remove), ("creator", remove)):
+        with pytest.raises(PermissionDenied, match="topic:operate on the former") as refused:
+            await ask(member, user, request)
+        assert hidden not in f"{refused.value} {refused.value.details}"
+    info = await ask(member, ROOT, ConsumerGroupGet(*group))
+    assert (info.under_way + info.waiting + info.dead, info.dropped) == (1, 0)
+
+    await ask(member, ROOT, DeadLetterDrop(*group))
+    await ask(member, ROOT, rewind)
+    await ask(member, "operator", rewind)
+    await ask(member, ROOT, TopicPublish("deleting", "shop.order", b"order"))
+    token = (await ask(member, ROOT, MessageTake(*group, session, 1, begin=1))).token
+    back = [GivenBack(0, is_dead=True)]
+    await ask(member, ROOT, MessageSettle(*group, session, token, back=back))
+    with pytest.raises(Conflict, match="has 1 dead"):
+        await ask(member, "operator", rewind)
+    await ask(member, "creator", remove)
+
+
+@pytest.mark.slow
+async def test_a_group_too_large_to_check_needs_its_former_patterns(member: Running) -> None:
+    """The check of its messages is bounded, and refuses what it could not see."""
+    group = "large", "workers"
+    await allow(member, "tenant", DomainPermission("topic:*", "large", "shop.*"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", ack_within_ms=LONG_MS))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.order", ordered_by="customer"))
+    drafts = [MessageDraft("shop.order", b"", {"customer": "one"})] * PUBLISHED_MAX
+    for _ in range(former_messages.RECORDS_MAX // PUBLISHED_MAX + 1):
+        await ask(member, ROOT, TopicPublishMany("large", drafts))
+    take = MessageTake(*group, await session_of(member, ROOT), TAKE_MAX)
+    while (await ask(member, ROOT, take)).has_more:
+        pass
+    assert (await ask(member, ROOT, ConsumerGroupGet(*group))).waiting > former_messages.RECORDS_MAX
+    with pytest.raises(PermissionDenied, match="former patterns"):
+        await ask(member, "tenant", ConsumerGroupRemove(*group))
+    await allow(member, "tenant", DomainPermission("topic:operate", "large", "pay.*"))
+    await ask(member, "tenant", ConsumerGroupRemove(*group))
+
+
+async def test_joining_a_group_does_not_name_a_hidden_pattern(member: Running) -> None:
+    """The reported differences name the previous pattern only to a user who may read it."""
+    await allow(member, "joiner", DomainPermission("topic:subscribe", "joining", "shop.*"))
+    for user, addition in ((ROOT, ", in addition to 'pay.>'"), ("joiner", "")):
+        join = ConsumerGroupSet("joining", user, "shop.>", joins=True)
+        await create_dormant(member, join, "pay.>")  # Only a dormant pattern joins anew.
+        assert (await ask(member, user, join)).differences == [f"pattern is 'shop.>'{addition}"]
+
+
+async def test_the_hold_of_a_hidden_dormant_pattern_is_not_released(member: Running) -> None:
+    """Retention would delete its backlog. Other settings can still be changed."""
+    group = "held", "workers"
+    await allow(member, "releaser", DomainPermission("topic:*", "held", "shop.*"))
+    await create_dormant(member, ConsumerGroupSet(*group, "pay.>", hold=True, joins=True), "shop.>")
+    for request in (ConsumerGroupSet(*group, hold=False), ConsumerGroupSet(*group, "shop.>")):
+        with pytest.raises(PermissionDenied):
+            await ask(member, "releaser", request)
+    await ask(member, "releaser", ConsumerGroupSet(*group, "shop.>", tries=2, joins=True))
+    await allow(member, "releaser", DomainPermission("topic:subscribe", "held", "pay.*"))
+    await ask(member, "releaser", ConsumerGroupSet(*group, hold=False))
+
+
+async def test_a_partly_readable_past_group_names_what_is_missing(member: Running) -> None:
+    """The refusal quotes the rule, and not the pattern that the user may not read."""
+    group = "past", "workers"
+    await allow(member, "partial", DomainPermission("topic:subscribe", "past", "shop.*"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>", joins=True))
+    both = await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", joins=True))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    with pytest.raises(PermissionDenied) as refused:
+        await ask(member, "partial", ConsumerGroupGet(*group, both.revision))
+    assert str(refused.value).endswith("needs topic:subscribe on all topics of the group")
+    assert refused.value.details["missing"] == []
 
 
 async def test_a_team_reads_the_history_of_its_group_in_a_shared_namespace(member: Running) -> None:

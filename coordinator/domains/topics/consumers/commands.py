@@ -8,7 +8,6 @@ than the group allows. That uses up a try only of messages that the consumer had
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import cache, partial
 from itertools import islice
 from typing import Any, Final
 
@@ -16,7 +15,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics.consumers import backlog, group_patterns, holding, records, rules
+from coordinator.domains.topics.consumers import (
+    backlog,
+    former_messages,
+    group_patterns,
+    holding,
+    records,
+    rules,
+)
 from coordinator.domains.topics.consumers.open_batch import OpenBatch
 from coordinator.domains.topics.consumers.open_group import OpenGroup
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, Item
@@ -163,18 +169,17 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
 
     Raises:
         NotFound: There is no such group.
-        Conflict: It has dead letters that the sender may operate, which would be lost.
+        PermissionDenied: It has messages that the sender may not operate.
+        Conflict: It has dead letters, which would be lost.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     former = group.record.created_revision
-    if dead := _count_operable(group):
+    former_messages.require_right_to_delete(group, "topic:operate")
+    if dead := group.record.dead:
         raise Conflict(
             f"consumer group {command.name!r} has {dead} dead letters: replay or drop them first",
             name=command.name,
         )
-    # What is left is hidden from the sender, who could also remove it with the whole group.
-    group.record.dropped += group.record.dead
-    group.record.dead = group.record.dead_bytes = group.record.dead_room = 0
     start = _start_of(txn, command)
     _stop_timers(group)
     group.record = rewound_group(group.record, txn.revision - 1, start, command.since_ms)
@@ -206,8 +211,11 @@ def apply_remove(txn: DomainTxn, command: ConsumerGroupRemove) -> ConsumerGroupR
 
     Raises:
         NotFound: There is no such group.
+        PermissionDenied: It has messages that the sender may not delete.
     """
     group = OpenGroup(txn, command.namespace, command.name)
+    as_creator = ["topic:subscribe"] if rules.is_own(group.record, txn.meta.actor) else []
+    former_messages.require_right_to_delete(group, "topic:operate", *as_creator)
     txn.delete(records.key("group", command.namespace, command.name))
     holding.update_index(txn, command.namespace, command.name, None)
     group.save_dead_bytes(0)
@@ -404,21 +412,15 @@ def apply_drop(txn: DomainTxn, command: DeadLetterDrop) -> DeadLetterResult:
 def _letters(group: OpenGroup, ids: list[str]) -> list[KeyValue]:
     """Return the letters that a request names, or the oldest; only those the sender may operate."""
     if not ids:
-        return list(islice(_operable(group, _oldest_letters(group)), LETTERS_MAX))
+        oldest = former_messages.stored_records(group, "dead")
+        return list(islice(_operable(group, oldest), LETTERS_MAX))
     keys = dict.fromkeys(group.key("dead", *records.parse_letter_id(letter)) for letter in ids)
     return list(_operable(group, filter(None, map(group.txn.get, keys))))
 
 
-def _oldest_letters(group: OpenGroup) -> Iterator[KeyValue]:
-    start, end = group.all_of("dead")
-    while letters := group.txn.scan(start, end, limit=LETTERS_MAX):
-        yield from letters
-        start = letters[-1].key + b"\0"
-
-
 def _operable(group: OpenGroup, letters: Iterable[KeyValue]) -> Iterator[KeyValue]:
     """Skip the letters of former patterns on which the sender has no ``topic:operate``."""
-    may = cache(partial(group.txn.sender_may, "topic:operate", group.namespace))
+    may = former_messages.allowed_topics(group, "topic:operate")
     for stored in letters:
         if not group.is_current or may(records.decode_dead_head(stored.value).item.topic):
             yield stored
@@ -426,10 +428,10 @@ def _operable(group: OpenGroup, letters: Iterable[KeyValue]) -> Iterator[KeyValu
 
 def _count_operable(group: OpenGroup) -> int:
     """Return the number of dead letters that the sender may operate."""
-    may = partial(group.txn.sender_may, "topic:operate", group.namespace)
-    if not group.is_current or all(map(may, records.former_patterns(group.record))):
+    may = former_messages.allowed_topics(group, "topic:operate")
+    if former_messages.are_all_allowed(group, may):
         return group.record.dead
-    return sum(1 for _ in _operable(group, _oldest_letters(group)))
+    return sum(1 for _ in _operable(group, former_messages.stored_records(group, "dead")))
 
 
 def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:

@@ -79,6 +79,8 @@ SETTINGS: Final[dict[str, Any]] = {
 }
 """The settings of a group, with their defaults."""
 ALL_TOPICS: Final = ">"
+WAITING_KINDS: Final = ("again", "later", "aside", "stray", "parked", "overflow")
+"""The kinds of records that list waiting messages."""
 _ITEM_FIELDS_BEFORE_6: Final = 10
 
 Place = tuple[int, int]

@@ -171,6 +171,8 @@ def _may_set(requester: Requester, request: ConsumerGroupSet, group: Group) -> b
         and _only_joins(request, group)
     ):
         active = []
+    elif group is not None and _releases_hold(request, group):
+        active = known
     if not _may_subscribe(requester, request, own + active):
         return False
     keeps_others = not own or (request.joins and group is not None and bool(group.patterns))
@@ -202,6 +204,11 @@ def _is_publishers_hold(
         and (group is None or records.patterns_of(group) == [topic])
         and requester.rights.may("topic:publish", request.namespace, topic)
     )
+
+
+def _releases_hold(request: ConsumerGroupSet, group: records.ConsumerGroupRecord) -> bool:
+    """Return whether a request lets retention delete the backlog of a group's other patterns."""
+    return group.hold and (request.hold is False or bool(request.pattern and not request.joins))
 
 
 def _only_joins(request: ConsumerGroupSet, group: records.ConsumerGroupRecord) -> bool:
@@ -240,10 +247,14 @@ def _may_remove(requester: Requester, request: Any, group: Group) -> bool:
         return True
     return (
         group is not None
-        and group.creator == requester.actor != ""
-        and (not group.hold or group.held_by == requester.actor)
+        and is_own(group, requester.actor)
         and _may_read(requester, request, group)
     )
+
+
+def is_own(group: records.ConsumerGroupRecord, user: str) -> bool:
+    """Return whether a user has created a group, and nobody else has made it hold."""
+    return group.creator == user != "" and (not group.hold or group.held_by == user)
 
 
 def _hide(requester: Requester, request: Any, result: Any) -> None:

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
 RECORDS_MAX: Final = DEAD_MAX
 """Most records of one kind that are counted."""
-_WAITING_KINDS: Final = ("again", "later", "aside", "stray", "parked", "overflow")
 
 
 def recount(
@@ -66,7 +65,7 @@ def recount(
     info.members = len(sessions)
     if is_past:
         return
-    for kind in _WAITING_KINDS:
+    for kind in records.WAITING_KINDS:
         for chunk in chunks(kind):
             info.waiting += sum(map(readable, chunk))
             yield

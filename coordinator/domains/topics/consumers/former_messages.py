@@ -1,0 +1,70 @@
+"""The messages that a group keeps of its former patterns, and who may delete them. Pure.
+
+A request for a group is authorized by its current patterns, which say nothing about these messages.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers.open_group import DEAD_MAX, OpenGroup
+from coordinator_sdk.errors import PermissionDenied
+from coordinator_sdk.protocol.auth import PERMISSION_DENIED
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from coordinator_sdk.protocol.kv import KeyValue
+
+RECORDS_MAX: Final = 2 * DEAD_MAX
+"""Most records that one entry checks; a group with more counts as having such messages."""
+_RECORDS_PER_SCAN: Final = 100
+
+
+def allowed_topics(group: OpenGroup, *actions: str) -> Callable[[str], bool]:
+    """Return a test of whether the sender is allowed one of some actions on a topic."""
+    may = group.txn.sender_may
+    return cache(lambda topic: any(may(action, group.namespace, topic) for action in actions))
+
+
+def are_all_allowed(group: OpenGroup, is_allowed: Callable[[str], bool]) -> bool:
+    """Return whether the former patterns alone show that every message is allowed."""
+    return not group.is_current or all(map(is_allowed, records.former_patterns(group.record)))
+
+
+def require_right_to_delete(group: OpenGroup, *actions: str) -> None:
+    """Check that the sender is allowed one of some actions on each unsettled or dead message.
+
+    Raises:
+        PermissionDenied: It is not. The error reveals neither topics nor counts.
+    """
+    is_allowed = allowed_topics(group, *actions)
+    if are_all_allowed(group, is_allowed):
+        return
+    topics = _topics_by_record(group)
+    is_clear = all(all(map(is_allowed, each)) for each in islice(topics, RECORDS_MAX))
+    if not is_clear or next(topics, None) is not None:
+        raise PermissionDenied(
+            f"{PERMISSION_DENIED}: needs topic:operate on the former patterns of consumer group "
+            f"{group.name!r}, whose messages would be lost",
+            missing=[],
+        )
+
+
+def stored_records(group: OpenGroup, kind: str) -> Iterator[KeyValue]:
+    """Yield a group's records of a kind, in the order of their keys."""
+    start, end = group.all_of(kind)
+    while chunk := group.txn.scan(start, end, limit=_RECORDS_PER_SCAN):
+        yield from chunk
+        start = chunk[-1].key + b"\0"
+
+
+def _topics_by_record(group: OpenGroup) -> Iterator[list[str]]:
+    for stored in stored_records(group, "dead"):
+        yield [records.decode_dead_head(stored.value).item.topic]
+    for kind in ("batch", *records.WAITING_KINDS):
+        for stored in stored_records(group, kind):
+            yield [item.topic for item in records.decode_items(stored.value)]
