@@ -67,8 +67,11 @@ def figures() -> dict[int, list[str]]:
     assert UNUSED_PART == 8
     sizes = requests.LARGE_RESULT_BYTES_MAX, requests.CLIENT_BYTES_MAX, requests.TABLE_BYTES_MAX
     return {
-        2: [mib(size) for size in sizes],
-        3: [f"{requests.CLIENTS_MAX - requests.CLIENTS_MAX // 4:,}"],
+        2: [*map(mib, sizes), f"{requests.RECORDS_MAX:,}"],
+        3: [
+            f"{requests.CLIENTS_MAX - requests.CLIENTS_MAX // 4:,}",
+            f"{requests.CLIENTS_MAX // requests.SPARED_SHARE:,}",
+        ],
         5: [f"{LATE_SECONDS:g} s"],
         6: [f"{HOOKS_PER_ENTRY:,}"],
         10: [config.auto_compaction_retention.replace("h", " h"), mib(config.history_bytes)],

@@ -281,7 +281,7 @@ def state_of(machine: Machine) -> dict[str, Any]:
         "removed": list(machine.removed),
         "configuration": machine.conf_state,
         "alarms": list(machine.alarms),
-        "quota": machine.quota_bytes,
+        "quota": (machine.quota_bytes, machine.inherited_bytes),
         "usage": counters(machine),
         "auth": (
             machine.auth.meta(),

@@ -109,7 +109,7 @@ def apply_batch(
     outcomes = machine.requests.outcomes_of(envelope.client)
     if plain is None or not _can_begin(machine, envelope, outcomes):
         return None
-    if kind is not Put and not machine.requests.has_room_for_batch:
+    if not machine.requests.has_room_for_batch(has_results=kind is not Put):
         return None
     if envelope.clock_ms != machine.clock_ms:
         # The clock only advances here, which is harmless if `Machine.apply` gets the entry later.
@@ -130,6 +130,7 @@ def apply_batch(
     machine.audit_log.note(revision, envelope, operation, machine.clock_ms)
     if outcomes is not None:
         machine.requests.used(envelope.client, outcomes, last.index)
+        machine.requests.count_added(len(writes))
     headers = map(link_header, count(first.index), count(revision), batch.digests, batch.counts)
     links = map(b"".join, zip(headers, batch.row_digests, repeat(machine.counts()), strict=False))
     machine.finish_batch(last, links)
@@ -154,6 +155,7 @@ def _accept(
     quota_bounds, checked = machine.usage.bounds[space], set[int]()
     records = {} if outcomes is None else outcomes.records
     floor = 0 if outcomes is None else outcomes.floor
+    dropped_through = -1 if outcomes is None else outcomes.dropped_through
     writes: list[PlainWrite] = []
     envelope, uncounted_bytes = first, 0
     for entry in entries:
@@ -175,7 +177,7 @@ def _accept(
         body, sequence = envelope.body, envelope.sequence
         if type(body) is not kind or room <= 0 or sequence in records or sequence < floor:
             break
-        if len(records) >= RECORDS_PER_CLIENT:
+        if len(records) >= RECORDS_PER_CLIENT or sequence <= dropped_through:
             break
         if refusal_of is not None and refusal_of(envelope) is not None:
             break

@@ -14,8 +14,8 @@ from __future__ import annotations
 import zlib
 from dataclasses import dataclass, field
 from heapq import heapreplace
-from itertools import takewhile
-from operator import itemgetter
+from itertools import islice, takewhile
+from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -25,11 +25,17 @@ from coordinator_sdk.errors import NotApplied, OutcomeUnknown, RequestReused
 from coordinator_sdk.protocol.kv import PutResult
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator, Iterator
 
 RECORDS_PER_CLIENT = 256
 CLIENTS_MAX = 100_000
-"""A client is evicted when this many others have registered since it was last seen."""
+"""A client may be evicted when this many others have registered since it was last seen."""
+SPARED_SHARE = 10
+"""From `_FAIR_FORMAT` on, `CLIENTS_MAX` divided by this many of those clients are still kept."""
+_EVICTION_ROUNDS = 100
+"""They are evicted this many times in `CLIENTS_MAX` registrations, as choosing them takes time."""
+RECORDS_MAX = 250_000
+"""From `_FAIR_FORMAT` on, the limit on the outcomes of all clients together."""
 _TRACKING_FORMAT = 2
 """From this cluster format on, clients are evicted by when they were last seen, not by their count,
 and a result is kept up to `LARGE_RESULT_BYTES_MAX` instead of `RESULT_BYTES_MAX`."""
@@ -40,7 +46,7 @@ CLIENT_BYTES_MAX = 8 << 20
 TABLE_BYTES_MAX = 64 << 20
 """The same for all clients together."""
 _FAIR_FORMAT = 6
-"""From this cluster format on, a full table drops the results of the users that have the most."""
+"""From this cluster format on, a full table drops from the users that have the most."""
 _FREED_SHARE = 8
 """It then frees its limit divided by this, because finding those users takes time."""
 BATCH_RESULT_BYTES_MAX = RECORDS_PER_CLIENT * 1024
@@ -100,7 +106,8 @@ class ClientRow(Struct, array_like=True):
     """A client's row in the state database.
 
     ``actor`` is the user that it belongs to, if any. ``seen`` is the value of
-    `RequestTable.registered` when it was last seen.
+    `RequestTable.registered` when it was last seen. Its outcomes up to the sequence number
+    ``dropped_through`` were dropped while it might still ask for them.
     """
 
     floor: int
@@ -108,6 +115,7 @@ class ClientRow(Struct, array_like=True):
     records: list[tuple[int, int, str, int, tuple[str, str, dict[str, Any]] | None, bool, Raw]]
     actor: str = ""
     seen: int = 0
+    dropped_through: int = -1
 
 
 @dataclass(slots=True, eq=False)
@@ -118,6 +126,7 @@ class ClientOutcomes:
     last_index: int
     actor: str = ""
     seen: int = 0
+    dropped_through: int = -1
     bytes: int = 0
     records: dict[int, StoredOutcome] = field(default_factory=dict)
 
@@ -157,6 +166,7 @@ class RequestTable:
         self._clients_with_results: dict[int, None] = {}
         """Clients whose results count against the size limits, in the order of ``_clients``."""
         self._bytes = 0
+        self._record_count = 0
         self.registered = 0
 
     def __len__(self) -> int:
@@ -172,9 +182,11 @@ class RequestTable:
         return 0 if outcomes is None else outcomes.last_index
 
     def has(self, client: int, sequence: int) -> bool:
-        """Return whether the outcome of a request of a client is kept."""
+        """Return whether the outcome of a request of a client is kept, or may have been dropped."""
         outcomes = self._clients.get(client)
-        return outcomes is not None and sequence in outcomes.records
+        return outcomes is not None and (
+            sequence in outcomes.records or sequence <= outcomes.dropped_through
+        )
 
     def register(self, client: int, index: int, actor: str = "", format: int = 1) -> bool:
         """Register a client; return False if it was registered already.
@@ -194,7 +206,10 @@ class RequestTable:
         if format >= _TRACKING_FORMAT:
             self.registered += 1
             outcomes.seen = self.registered
-            self._evict_unseen()
+            if format >= _FAIR_FORMAT:
+                self._evict_unseen_of_largest_users()
+            else:
+                self._evict_unseen()
         elif len(self._clients) > CLIENTS_MAX:
             self.forget(next(iter(self._clients)))
         return True
@@ -207,6 +222,33 @@ class RequestTable:
             if outcomes.seen >= least:
                 return
             self.forget(oldest)
+
+    def _evict_unseen_of_largest_users(self) -> None:
+        """Like `_evict_unseen`, but spare some: those of the users that have the fewest."""
+        if self.registered % max(1, CLIENTS_MAX // _EVICTION_ROUNDS):
+            return
+        least, clients = self.registered - CLIENTS_MAX, self._clients
+        unseen = list(takewhile(lambda client: clients[client].seen < least, clients))
+        excess = max(0, len(unseen) - CLIENTS_MAX // SPARED_SHARE)
+        for client in islice(self._by_largest_user(unseen, lambda _: 1), excess):
+            self.forget(client)
+
+    def _by_largest_user(
+        self, clients: list[int], size_of: Callable[[ClientOutcomes], int]
+    ) -> Iterator[int]:
+        """Yield the clients; each is the first of the user whose remaining ones are the largest."""
+        queues: dict[str, list[int]] = {}
+        sizes: dict[str, int] = {}
+        for client in reversed(clients):
+            outcomes = self._clients[client]
+            queues.setdefault(outcomes.actor, []).append(client)
+            sizes[outcomes.actor] = sizes.get(outcomes.actor, 0) + size_of(outcomes)
+        largest = sorted((-size, actor) for actor, size in sizes.items())
+        while largest and largest[0][0]:
+            negated_size, actor = largest[0]
+            client = queues[actor].pop()
+            heapreplace(largest, (negated_size + size_of(self._clients[client]), actor))
+            yield client
 
     def see(self, clients: list[int], index: int) -> None:
         """Mark clients as alive; unknown ones are ignored."""
@@ -231,6 +273,7 @@ class RequestTable:
         outcomes = self._clients.pop(client, None)
         if outcomes is not None:
             self._release(client, outcomes, outcomes.bytes)
+            self._record_count -= len(outcomes.records)
             self._changed[client] = None
 
     def _release(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
@@ -264,7 +307,8 @@ class RequestTable:
             Its outcome, or None if this is the first try.
 
         Raises:
-            OutcomeUnknown: The client is not, or no longer, known, or is another user's.
+            OutcomeUnknown: The client is not, or no longer, known, or is another user's; or the
+                outcome may have been dropped.
             RequestReused: The number is below the client's floor, or was used for another command.
             NotApplied: The client has too many changes in flight.
         """
@@ -283,6 +327,12 @@ class RequestTable:
                     f"request {sequence} is below the floor {outcomes.floor} of its client",
                     sequence=sequence,
                     floor=outcomes.floor,
+                )
+            if sequence <= outcomes.dropped_through:
+                raise OutcomeUnknown(
+                    "the cluster keeps too many outcomes for this user, and has dropped those of "
+                    "this client: whether an earlier try of the request was applied can't be told",
+                    limit="outcomes",
                 )
             if len(records) >= RECORDS_PER_CLIENT and _is_full(records, floor):
                 raise NotApplied("too many changes of this client are in flight", limit="in_flight")
@@ -322,6 +372,7 @@ class RequestTable:
             size_max = LARGE_RESULT_BYTES_MAX if format >= _TRACKING_FORMAT else RESULT_BYTES_MAX
             if len(raw) > size_max:
                 raw, truncated = b"", True
+        self._record_count += sequence not in outcomes.records
         outcomes.records[sequence] = StoredOutcome(
             body, 0, "", outcome.revision, outcome.error, truncated, result, raw
         )
@@ -329,11 +380,31 @@ class RequestTable:
             self._hold(client, outcomes, len(raw))
             if format >= _TRACKING_FORMAT:
                 self._make_room(client, outcomes, format)
+        if self._record_count > RECORDS_MAX and format >= _FAIR_FORMAT:
+            self._drop_outcomes_of_largest_users(RECORDS_MAX - RECORDS_MAX // _FREED_SHARE)
 
-    @property
-    def has_room_for_batch(self) -> bool:
-        """Whether a batch can't fill the table; all members must overflow at the same entry."""
-        return self._bytes + BATCH_RESULT_BYTES_MAX <= TABLE_BYTES_MAX
+    def _drop_outcomes_of_largest_users(self, count_max: int) -> None:
+        """Drop the oldest outcomes of whichever user has the most; the clients stay registered."""
+        clients = [client for client, outcomes in self._clients.items() if outcomes.records]
+        for client in self._by_largest_user(clients, lambda outcomes: len(outcomes.records)):
+            outcomes = self._clients[client]
+            outcomes.dropped_through = max(outcomes.records)
+            self._release(client, outcomes, outcomes.bytes)
+            self._record_count -= len(outcomes.records)
+            outcomes.records.clear()
+            self._changed[client] = None
+            if self._record_count <= count_max:
+                return
+
+    def has_room_for_batch(self, *, has_results: bool) -> bool:
+        """Return whether a batch can't fill the table; all members must overflow at one entry."""
+        if has_results and self._bytes + BATCH_RESULT_BYTES_MAX > TABLE_BYTES_MAX:
+            return False
+        return self._record_count + RECORDS_PER_CLIENT <= RECORDS_MAX
+
+    def count_added(self, count: int) -> None:
+        """Account for outcomes that were added directly to a client's records."""
+        self._record_count += count
 
     def outcomes_of(self, client: int) -> ClientOutcomes | None:
         """Return a client's outcomes, to add to them directly; call `used` afterwards."""
@@ -341,8 +412,9 @@ class RequestTable:
 
     def raise_floor(self, client: int, outcomes: ClientOutcomes, floor: int) -> None:
         """Forget the outcomes that a client no longer asks for."""
-        outcomes.floor = floor
+        outcomes.floor, count = floor, len(outcomes.records)
         self._release(client, outcomes, _forget_below(outcomes.records, floor))
+        self._record_count -= count - len(outcomes.records)
 
     def hold(
         self, client: int, outcomes: ClientOutcomes, size: int, index: int, format: int
@@ -373,19 +445,10 @@ class RequestTable:
 
     def _truncate_largest_users(self, size_max: int) -> None:
         """Drop the oldest results of whichever user has the most, down to ``size_max`` bytes."""
-        clients: dict[str, list[int]] = {}
-        for client in reversed(self._clients_with_results):
-            clients.setdefault(self._clients[client].actor, []).append(client)
-        largest = sorted(
-            (-sum(self._clients[client].bytes for client in own), actor)
-            for actor, own in clients.items()
-        )
-        while self._bytes > size_max:
-            negated_bytes, actor = largest[0]
-            oldest = clients[actor].pop()
-            outcomes = self._clients[oldest]
-            heapreplace(largest, (negated_bytes + outcomes.bytes, actor))
-            self._truncate(oldest, outcomes, 0)
+        for client in self._by_largest_user(list(self._clients_with_results), attrgetter("bytes")):
+            self._truncate(client, self._clients[client], 0)
+            if self._bytes <= size_max:
+                return
 
     def _truncate(self, client: int, outcomes: ClientOutcomes, size_max: int) -> None:
         """Drop a client's oldest results, keeping their outcomes, down to ``size_max`` bytes."""
@@ -425,7 +488,10 @@ class RequestTable:
                 yield
 
     def _load_row(self, client: int, row: ClientRow) -> None:
-        outcomes = ClientOutcomes(row.floor, row.last_index, row.actor, row.seen)
+        outcomes = ClientOutcomes(
+            row.floor, row.last_index, row.actor, row.seen, row.dropped_through
+        )
+        self._record_count += len(row.records)
         self._clients[client] = outcomes
         self._newest = client
         for sequence, digest, tag, revision, error, truncated, encoded in row.records:
@@ -447,7 +513,7 @@ class RequestTable:
             self._changed[client] = None
         self._clients.clear()
         self._clients_with_results.clear()
-        self._bytes = self._newest = 0
+        self._bytes = self._record_count = self._newest = 0
 
 
 def _is_full(records: dict[int, StoredOutcome], floor: int) -> bool:
@@ -496,4 +562,5 @@ def _row_of(outcomes: ClientOutcomes) -> ClientRow:
         ],
         outcomes.actor,
         outcomes.seen,
+        outcomes.dropped_through,
     )

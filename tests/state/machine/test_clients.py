@@ -116,3 +116,58 @@ def test_one_user_does_not_displace_the_results_of_another(monkeypatch: pytest.M
         table.record(client, 1, 0, body, requests.Outcome(1, bytes(1000)), client, FORMAT)
     found = {client: table.find(client, 1, body) for client in range(1, 10)}
     assert [client for client, stored in found.items() if stored.truncated] == [2, 3, 4]
+
+
+def test_one_user_does_not_evict_the_clients_of_another(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A disconnected client outlasts any number of another user's, and the table stays bounded."""
+    monkeypatch.setattr(requests, "CLIENTS_MAX", 200)
+    table = requests.RequestTable({})
+    for client in range(1, 2000):
+        table.register(client, client, "ana" if client == 1 else "bob", FORMAT)
+    assert (table.knows(1), table.knows(2)) == (True, False)
+    assert len(table) < 230
+
+
+def test_outcomes_are_bounded_for_the_largest_user(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its retries are then in doubt, and never applied again. Another user keeps its outcomes."""
+    monkeypatch.setattr(requests, "RECORDS_MAX", 50)
+    table = requests.RequestTable({})
+    body = Put(b"a", b"1")
+    for client in range(1, 30):
+        table.register(client, client, "ana" if client == 1 else "bob", FORMAT)
+        for sequence in range(10):
+            table.record(client, sequence, 0, body, requests.Outcome(1), client, FORMAT)
+    assert sum(len(each.records) for each in table._clients.values()) <= 50
+    assert table.find(1, 0, body) is not None
+    with pytest.raises(OutcomeUnknown):
+        table.find(2, 9, body)
+    assert table.has(2, 9)
+    assert table.find(2, 10, body) is None
+
+
+def test_outcomes_are_dropped_alike_with_and_without_batches(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """And after a restart; a batch does not apply a request whose outcome was dropped."""
+    monkeypatch.setattr(requests, "RECORDS_MAX", 600)
+    monkeypatch.setattr(requests, "_FREED_SHARE", 2)
+    kept = []
+    for is_batched in (False, True):
+        member = SteppedMember()
+        member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:1"]))
+        for client in range(1, 5):
+            member.register(client)
+            for sequence in range(1, 181):
+                member.propose(Put(b"a", b"1"), client=client, sequence=sequence, floor=1)
+                if not is_batched:
+                    member.settle()
+            member.settle()
+        member.execute(ClientsSeen([], [(4, member.machine.index)]))
+        assert knows(member, 1)
+        table = member.machine.requests
+        assert table._record_count == member.reloaded().requests._record_count
+        kept.append([len(each.records) for each in table._clients.values()])
+        member.restart(saves=True)
+        error = member.refusal(Put(b"a", b"1"), client=1, sequence=180, floor=1)
+        assert isinstance(error, OutcomeUnknown)
+    assert kept == [[0, 0, 180]] * 2
