@@ -145,11 +145,14 @@ class DomainTxn(Protocol):
         For objects that only the state names, so that the command's rule can't check them.
         """
 
-    def quota_refusal(self, namespace: str, overhead_of: str = "") -> NoSpace | None:
+    def quota_refusal(
+        self, namespace: str, overhead_of: str = "", added_bytes: int = 0
+    ) -> NoSpace | None:
         """Return the error for a namespace that has reached its quota by now; None if it has not.
 
         Only timers, hooks and essential commands need to ask: others are checked by their effect.
-        With ``overhead_of``, it says instead whether that kind may have no more overhead.
+        With ``overhead_of``, it says instead whether that kind may have no more overhead once it
+        has ``added_bytes`` more.
         """
 
     def perform(self, command: Any) -> Any:

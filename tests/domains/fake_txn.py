@@ -144,7 +144,7 @@ class FakeMachine(FakeView):
     def sender_may(self, action: str, namespace: str, name: str) -> bool:
         return True
 
-    def quota_refusal(self, namespace: str, overhead_of: str = "") -> None:
+    def quota_refusal(self, namespace: str, overhead_of: str = "", added_bytes: int = 0) -> None:
         """No namespace has a quota."""
 
     def perform(self, command: Any) -> Any:

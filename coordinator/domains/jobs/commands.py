@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import sys
+
 from msgspec import Struct
 
 from coordinator.domains.jobs import model
@@ -11,9 +13,10 @@ from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
 from coordinator.state.quotas.kinds import Accounting, objects, size_with
 from coordinator.wire import systemkey
-from coordinator_sdk.errors import Conflict, NotFound
+from coordinator_sdk.errors import Conflict, NoSpace, NotFound
 from coordinator_sdk.protocol.jobs import (
     DONE,
+    OUTCOME_BYTES_MAX,
     JobAbandon,
     JobFinish,
     JobFollow,
@@ -51,13 +54,25 @@ def apply_start(txn: DomainTxn, command: JobStart) -> JobStartResult:
     job = model.job_view(txn, namespace, name)
     if job.state == DONE:
         return JobStartResult(0, job)
-    refusal = txn.quota_refusal(namespace) or txn.quota_refusal(namespace, USAGE_KIND)
-    if job.runner is None and refusal is not None:
-        raise refusal
+    if job.runner is None:
+        _require_room_for_outcome(txn, namespace)
     ticket = f"{session:x}.{command.owner}"
     claim = _Claim(namespace, name, session, command.owner, ticket)
     token = RUNNERS.acquire(txn, claim, reason=command.work).token
     return JobStartResult(token, model.job_view(txn, namespace, name))
+
+
+def _require_room_for_outcome(txn: DomainTxn, namespace: str) -> None:
+    """Refuse a start unless the outcomes of all live runs fit: no quota refuses those later."""
+    if refusal := txn.quota_refusal(namespace) or txn.quota_refusal(namespace, USAGE_KIND):
+        raise refusal
+    running = txn.count(*RUNNERS.all_of("holder", namespace, ""), limit=sys.maxsize)
+    if refusal := txn.quota_refusal(namespace, USAGE_KIND, running * OUTCOME_BYTES_MAX):
+        raise NoSpace(
+            f"namespace {namespace!r} has too many running jobs: its quota leaves no room for the "
+            "outcome of another",
+            **refusal.details | {"kind": USAGE_KIND},
+        )
 
 
 def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
@@ -172,5 +187,7 @@ DOMAIN = Domain(
     },
     on_timer=on_timer,
     on_return=on_return,
-    accounting=Accounting(kinds={"job": objects(USAGE_KIND, _counted_bytes)}),
+    accounting=Accounting(
+        kinds={"job": objects(USAGE_KIND, _counted_bytes)}, essential=(JobFinish,)
+    ),
 )

@@ -88,13 +88,15 @@ class EntryTxn:
         """Whether the quota was used up before this entry."""
         return self.machine.refuses_growth
 
-    def quota_refusal(self, namespace: str, overhead_of: str = "") -> NoSpace | None:
+    def quota_refusal(
+        self, namespace: str, overhead_of: str = "", added_bytes: int = 0
+    ) -> NoSpace | None:
         """Return the error for a namespace that has reached its quota by now, or None."""
         usage = self.machine.usage
         if not usage.has_quota(namespace):
             return None
         self.ledger.follow(self.keys.events)
-        return usage.refusal(self.ledger, namespace, overhead_of)
+        return usage.refusal(self.ledger, namespace, overhead_of, added_bytes)
 
     def charge(self, *, may_refuse: bool) -> None:
         """Add the entry's changes to the usage of their owners; `commit` must follow.

@@ -132,7 +132,9 @@ class UsageTable:
         accounts = [] if owner is None else self._limited(owner)
         return min([account.room_bytes for account in accounts], default=UNLIMITED), is_uniform
 
-    def refusal(self, ledger: Ledger, namespace: str, overhead_of: str) -> NoSpace | None:
+    def refusal(
+        self, ledger: Ledger, namespace: str, overhead_of: str, added_bytes: int
+    ) -> NoSpace | None:
         """Implement `DomainTxn.quota_refusal`, given the changes of the entry so far."""
         account = self.namespaces[namespace]
         change = Counter()
@@ -140,7 +142,7 @@ class UsageTable:
             if owner.namespace == namespace and overhead_of in ("", owner.kind.title):
                 change.add(amount)
         if overhead_of:
-            is_used = account.is_allowance_used(overhead_of, change.overhead_bytes)
+            is_used = account.is_allowance_used(overhead_of, change.overhead_bytes + added_bytes)
             return account.overhead_refusal() if is_used else None
         if account.bytes + change.bytes >= account.byte_limit:
             return account.refusal("bytes")

@@ -22,7 +22,7 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.discovery import DiscoveryNew
-from coordinator_sdk.protocol.jobs import JobFinish, JobForget, JobStart
+from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX, JobFinish, JobForget, JobStart
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.latches import LatchArrive
 from coordinator_sdk.protocol.limits import LimitResize
@@ -271,6 +271,21 @@ def test_no_job_starts_while_its_outcome_might_find_no_room(team: Team):
     team.execute(QuotaPut(NS, max_bytes=100_000))
     team.use_up_allowance("jobs")
     assert isinstance(team.refusal(JobStart(NS, "migrate", SESSION, "me")), NoSpace)
+
+
+def test_only_as_many_jobs_start_as_can_store_their_outcomes(team: Team):
+    """Each stores it, whatever has used up the quota and the allowance meanwhile."""
+    team.execute(QuotaPut(NS, max_bytes=100_000))
+    names = map(str, range(ALLOWANCE_BYTES_MIN // OUTCOME_BYTES_MAX))
+    tokens = {name: team.execute(JobStart(NS, name, SESSION, "me")).token for name in names}
+    assert "too many running jobs" in team.refusal(JobStart(NS, "more", SESSION, "me")).message
+    team.execute(JobStart("other", "more", SESSION, "me"))
+    team.fill()
+    team.use_up_allowance("jobs")
+    outcome = bytes(OUTCOME_BYTES_MAX)
+    for name, token in tokens.items():
+        team.execute(JobFinish(NS, name, SESSION, "me", token, outcome=outcome))
+        assert team.execute(JobStart(NS, name, SESSION, "me")).job.last.outcome == outcome
 
 
 def test_a_service_restarts_at_the_quota(team: Team):
