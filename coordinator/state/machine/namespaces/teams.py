@@ -37,7 +37,8 @@ def apply_add(txn: EntryTxn, command: NamespaceAdd) -> NamespaceAddResult:
 
     Raises:
         AlreadyExists: A role of that name was not created for this namespace.
-        Conflict: The prefix overlaps another namespace's, or the former one still has keys.
+        Conflict: The prefix overlaps another namespace's, or the former one still has keys or
+            inner quotas.
         Exhausted: There are too many roles.
     """
     namespace, auth = command.namespace, txn.machine.auth
@@ -127,6 +128,12 @@ def _move_quota(txn: EntryTxn, namespace: str, former: str, prefix: str) -> None
             f"namespace {namespace!r} still has keys under {former!r}: delete them first",
             prefix=former,
         )
+    for inner, _ in prefix_owners(txn):
+        if inner.startswith(former) and inner not in (former, prefix):
+            raise Conflict(
+                f"{inner!r} has a quota, which would not apply under {prefix!r}: remove it first",
+                prefix=inner,
+            )
     if (quota := _quota_of(txn, former)) is not None:
         txn.perform(QuotaRemove(prefix=former))
         txn.perform(QuotaPut(namespace, prefix, quota.max_bytes or None, quota.max_objects or None))
@@ -147,12 +154,24 @@ def _write_roles(auth: AuthStore, namespace: str, team: Team, former: Team | Non
             for prefix in (team.prefix, CONFIG_ROOT + folder_name(namespace)):
                 auth.role_grant_key(name, role.on_keys(prefix))
         elif former is not None and former.prefix != team.prefix:
-            _move_permission(auth, name, former.prefix.encode(), team.prefix.encode())
+            _move_permissions(auth, name, former.prefix.encode(), team.prefix.encode())
 
 
-def _move_permission(auth: AuthStore, role: str, former: bytes, prefix: bytes) -> None:
-    """Give a role the access to a new prefix that it had to the former one, if it had any."""
+def _move_permissions(auth: AuthStore, role: str, former: bytes, prefix: bytes) -> None:
+    """Give a role the access to a new prefix that it had to the former one, or to parts of it."""
+    moved: list[KeyPermission] = []
     for old in tuple(auth.roles[role].keys):
-        if (old.key, old.range_end) == (former, prefix_end(former)):
-            auth.role_revoke_key(role, old.key, old.range_end)
-            auth.role_grant_key(role, KeyPermission(old.access, prefix, prefix_end(prefix)))
+        if not old.key.startswith(former):
+            continue
+        if old.range_end.startswith(former):
+            end = prefix + old.range_end.removeprefix(former)
+        elif old.range_end == prefix_end(former):
+            end = prefix_end(prefix)
+        elif old.range_end:
+            continue  # It reaches beyond the team's keys.
+        else:
+            end = b""
+        auth.role_revoke_key(role, old.key, old.range_end)
+        moved.append(KeyPermission(old.access, prefix + old.key.removeprefix(former), end))
+    for permission in moved:  # Only now, as one prefix may lie inside the other.
+        auth.role_grant_key(role, permission)

@@ -106,6 +106,29 @@ def test_a_new_prefix_keeps_the_edits_of_roles() -> None:
     assert not rights_of(member, "shop-read").may_read(b"s/k")
 
 
+@pytest.mark.parametrize(
+    ("key", "end"), [(b"shop/in/k", b""), (b"shop/in/", b"shop/in0"), (b"shop/in/", b"shop0")]
+)
+def test_access_to_a_part_of_the_prefix_moves_too(key: bytes, end: bytes) -> None:
+    """It would otherwise reach the keys of the next team with the former prefix."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(RoleGrant("shop-read", key=KeyPermission(Access.WRITE, key, end)))
+    member.execute(NamespaceAdd("shop", "s/"))
+    rights = rights_of(member, "shop-read")
+    assert list(map(rights.may_write, (b"shop/in/k", b"s/in/k", b"s/a"))) == [False, True, False]
+
+
+def test_a_quota_inside_the_prefix_is_not_left_behind() -> None:
+    """It would stop limiting this team, and limit the next one."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(QuotaPut(prefix="shop/cache/", max_objects=5))
+    assert isinstance(member.refusal(NamespaceAdd("shop", "s/")), Conflict)
+    member.execute(QuotaRemove(prefix="shop/cache/"))
+    member.execute(NamespaceAdd("shop", "s/"))
+
+
 def test_a_new_prefix_keeps_the_limits_of_the_former() -> None:
     """The request does not name them."""
     member = upgraded()
