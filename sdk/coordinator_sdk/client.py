@@ -202,7 +202,7 @@ class Client:
         """The parts that have been used so far."""
         self.sessions = Sessions(link)
         client = weakref.ref(self)
-        self.sessions._make_link = lambda: _dereference(client)._new_link()
+        self.sessions._make_link = lambda: _dereference(client)._further_link()
         self.kv = self._make_part(KV)
         self.leases = self._make_part(Leases)
 
@@ -236,9 +236,15 @@ class Client:
         link.workers = Workers(link, self._grace, lambda: _dereference(client)._end_sessions())
         return link
 
+    def _further_link(self) -> ClusterConnection:
+        """Create another connection, which knows of changes of the client's password."""
+        link = self._new_link()
+        link.prover.share_credential(self._link.prover)
+        return link
+
     def _replace_link(self) -> ClusterConnection:
         """Switch to a new connection, in a forked process or in another event loop."""
-        former, self._link = self._link, self._new_link()
+        former, self._link = self._link, self._further_link()
         self._link.connects_itself = True
         self._link.entered_by = former.entered_by
         self.sessions._start_over(self._link)

@@ -72,6 +72,7 @@ class Portal:
                 _inherited.append((self.client, self._background))
                 self._background = None
             client = self._make()
+            client._link.prover.share_credential(self.client._link.prover)
             if not self.is_connected:  # Otherwise the parent keeps serving them.
                 for register in self.registrations:
                     register(client)

@@ -46,6 +46,20 @@ _ADVICE: dict[type[Any], str] = {
 }
 
 
+class _SharedCredential:
+    """A client's credential, which all its connections share, because a password can change.
+
+    Attributes:
+        given: The credential with which the client was created.
+        current: The credential to present.
+        next_password: The password of a change whose outcome is unknown; empty for none.
+    """
+
+    def __init__(self, given: Credential | None) -> None:
+        self.given = self.current = given
+        self.next_password = ""
+
+
 class Prover:
     """Builds the requests that authenticate the client, and caches its token.
 
@@ -58,12 +72,20 @@ class Prover:
             raise InvalidRequest(
                 "auth: expected Password(...), Token(...), ApiKey(...) or None", field="auth"
             )
-        self._auth = auth
+        self._credential = _SharedCredential(auth)
         self._random = random
         self._token = ""
-        self._next_password = ""
         self._renew_at = self._expires_at = NEVER
         self.is_anonymous: bool = False
+
+    def share_credential(self, other: Prover) -> None:
+        """Follow the password changes of another prover, if it was given the same credential."""
+        if self._credential.given == other._credential.given:
+            self._credential = other._credential
+
+    @property
+    def _auth(self) -> Credential | None:
+        return self._credential.current
 
     async def proof(self, at: float, *, is_renewal: bool = False) -> Proof | None:
         """Return the request that authenticates the client; None if it has no credential.
@@ -130,8 +152,8 @@ class Prover:
             self._token = ""
             return True
         if isinstance(proof, Login) and isinstance(error, Unauthenticated):
-            if self._next_password:
-                self.replace_password(proof.user, self._next_password)
+            if self._credential.next_password and self.password_of(proof.user) == proof.password:
+                self.replace_password(proof.user, self._credential.next_password)
             return self.password_of(proof.user) != proof.password
         return False
 
@@ -146,13 +168,14 @@ class Prover:
         The answer to a change of the client's own password may be late or lost.
         """
         if self.password_of(user):
-            self._next_password = password
+            self._credential.next_password = password
 
     def replace_password(self, user: str, password: str) -> None:
         """Log in with a new password from now on, if the client logs in as that user."""
         if self.password_of(user):
-            self._auth = Password(user, password)
-            self._token, self._next_password, self._renew_at = "", "", 0.0
+            self._credential.current = Password(user, password)
+            self._credential.next_password = ""
+            self._token, self._renew_at = "", 0.0
 
     def postpone(self, at: float, error: CoordinatorError) -> None:
         """Schedule the next renewal for ``at``, or for never if the credential was rejected.

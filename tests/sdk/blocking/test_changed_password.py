@@ -1,0 +1,51 @@
+"""A client's later connections log in with the password that it has changed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+
+from coordinator_sdk import Client, Password, sync
+from coordinator_sdk.testing import CoordinatorProcess
+from tests.sdk.blocking.children import in_child
+from tests.support.users import COST
+
+
+@pytest.fixture(scope="module")
+def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """Run a server with two users, whose password is ``first``."""
+    folder = tmp_path_factory.mktemp("server")
+    with CoordinatorProcess(folder, options=["--password-cost", str(COST)]) as server:
+        with sync.Client(server.url) as client:
+            for user in ("ann", "bob"):
+                client.auth.add_user(user, "first")
+            client.auth.init("first")
+        yield server.url
+
+
+def test_a_forked_child_uses_the_new_password(url: str) -> None:
+    """The child creates its own client, which must not start from the original arguments."""
+    with sync.Client(url, auth=Password("ann", "first")) as client:
+        client.auth.change_password("ann", "second")
+        assert in_child(client.auth.status) == 0
+
+
+def test_another_event_loop_uses_the_new_password(url: str) -> None:
+    """The client replaces its connection there."""
+    client = Client(url, auth=Password("bob", "first"))
+
+    async def change() -> None:
+        await client.connect()
+        await client.auth.change_password("bob", "second")
+
+    async def go_on() -> None:
+        assert (await client.auth.whoami()).user == "bob"
+        await client.close()
+
+    def use_two_loops() -> None:
+        asyncio.run(change())
+        asyncio.run(go_on())
+
+    assert in_child(use_two_loops) == 0  # The socket of the first loop is abandoned there.
