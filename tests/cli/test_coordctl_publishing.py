@@ -55,3 +55,11 @@ def test_lines_are_decoded_as_text(server: CoordinatorProcess) -> None:
     ):
         payloads = [message.payload for message in islice(messages, 7)]
     assert payloads == [*["größe".encode(), b"b"] * 2, b"\xe9", b"b", text.encode("utf-16")]
+
+
+def test_unicode_separators_end_no_line(server: CoordinatorProcess) -> None:
+    """JSON Lines may contain them unescaped."""
+    ctl, line = Ctl(f"127.0.0.1:{server.port}"), "a\u2028b\u2029c\x85d\fe\vf\x1cg\n"
+    for sequence, encoding in enumerate(("utf-8", "utf-16"), 1):
+        printed = ctl.ok("topic", "publish", "whole", "--lines", stdin=line.encode(encoding))
+        assert printed == f"{sequence}\n"
