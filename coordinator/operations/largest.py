@@ -39,10 +39,11 @@ async def largest(
     """Report the longest queues, largest topics, backlogs and namespaces, and degraded services."""
     check_between("count", count, 1, COUNT_MAX)
     # It takes the same permission as reading the cluster's status.
-    authorize(request.app.state.node, await caller_of(request), ClusterStatus())
+    node, caller = request.app.state.node, await caller_of(request)
+    authorize(node, caller, ClusterStatus())
     totals = request.app.state.totals
     await totals.catch_up()
-    node = request.app.state.node
+    authorize(node, caller, ClusterStatus())  # Permissions may have changed meanwhile.
     text = render_largest(totals.tallies, space_parts(node.machine), count)
     text += render_by_name(node, count)
     return Response(text, 200, {"cache-control": "no-store"}, CONTENT_TYPE)

@@ -7,25 +7,28 @@ the state machine when they are applied; before the log, only anonymous ones are
 from __future__ import annotations
 
 import time
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.state.permissions import authorize as access
 from coordinator.state.permissions.core_rules import BACKUP
-from coordinator.state.permissions.refusals import refusal_of
 from coordinator.state.permissions.rules import Requester
-from coordinator_sdk.errors import PermissionDenied
-from coordinator_sdk.protocol.auth import AuthStatus
+from coordinator_sdk.errors import PermissionDenied, Unauthenticated
+from coordinator_sdk.protocol.auth import INVALID_TOKEN, AuthStatus
 
 if TYPE_CHECKING:
     from coordinator.api.login.caller import Caller
     from coordinator.node.node import Node
+    from coordinator.state.permissions.rules import Rule
 
 ResultT = TypeVar("ResultT")
 
 
-def authorize(node: Node, caller: Caller, request: Any) -> Requester | None:
+def authorize(
+    node: Node, caller: Caller, request: Any, rule: Rule | None = None
+) -> Requester | None:
     """Check that a caller may make a request, against the state that this member has applied.
+
+    ``rule`` is for a request that is not an operation.
 
     Returns:
         The caller's permissions, for `redact`; None if the request is open to everybody, or
@@ -39,18 +42,24 @@ def authorize(node: Node, caller: Caller, request: Any) -> Requester | None:
     if not machine.auth.enabled:
         return None
     clock_ms = max(machine.clock_ms, time.time_ns() // 1_000_000)
-    return access.authorize(machine, caller, request, clock_ms)
+    return access.authorize(machine, caller, request, clock_ms, rule=rule)
 
 
 def check_credential(node: Node, caller: Caller) -> None:
     """Check that a caller's credential, if it has one, is still valid; it needs no permission.
 
     Raises:
-        Unauthenticated: A new password, a logout or a revocation has ended the credential.
+        Unauthenticated: A new password, a logout, a revocation or the deletion of its user has
+            ended the credential.
     """
-    if caller.actor:
-        with suppress(PermissionDenied):  # The user has neither a record nor a role rule.
-            authorize(node, caller, AuthStatus())
+    if not caller.actor:
+        return
+    try:
+        authorize(node, caller, AuthStatus())
+    except PermissionDenied:
+        # The user has no record. A certificate or another issuer still proves its name.
+        if caller.is_login:
+            raise Unauthenticated(INVALID_TOKEN) from None
 
 
 def authorize_backup(node: Node, caller: Caller) -> None:
@@ -60,11 +69,7 @@ def authorize_backup(node: Node, caller: Caller) -> None:
         Unauthenticated: The caller has to log in.
         PermissionDenied: The caller has no permission.
     """
-    # Any user may ask for `AuthStatus`, so this only finds the caller's rights.
-    requester = authorize(node, caller, AuthStatus())
-    assert BACKUP.allows is not None
-    if requester is not None and not BACKUP.allows(requester, None):
-        raise refusal_of(BACKUP, requester, None)
+    authorize(node, caller, None, BACKUP)
 
 
 def redacted(node: Node, caller: Caller, request: Any, result: ResultT) -> ResultT:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
-from coordinator.state.permissions.refusals import refusal_of
-from coordinator.state.permissions.rights import restriction_of, rights_of
+from coordinator.state.permissions.refusals import refusal_of, refusal_of_unknown
+from coordinator.state.permissions.rights import Rights, restriction_of, rights_of
 from coordinator.state.permissions.rules import Requester
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
@@ -81,9 +81,17 @@ def authorize_command(state: State, command: Command) -> None:
 
 
 def authorize(
-    state: State, sender: Sender, request: Any, clock_ms: int, *, names_permission: bool = True
+    state: State,
+    sender: Sender,
+    request: Any,
+    clock_ms: int,
+    *,
+    names_permission: bool = True,
+    rule: Rule | None = None,
 ) -> Requester | None:
     """Reject a command or query that its sender may not send, by the current state.
+
+    ``rule`` is for a request that is not an operation, and so has no rule in the state.
 
     Returns:
         The sender with its rights; None if the request is open to everybody.
@@ -92,13 +100,19 @@ def authorize(
         Unauthenticated: The sender has to log in.
         PermissionDenied: The sender has no permission.
     """
-    rule = state.rules.get(type(request))
+    rule = rule or state.rules.get(type(request))
     if rule is None:
         raise PermissionDenied(PERMISSION_DENIED)
     if rule.allows is None:
         return None
-    rights = rights_of(state.auth, sender.actor, sender.auth_revision, sender.scope, clock_ms)
     scope = restriction_of(sender.scope)
+    try:
+        rights = rights_of(state.auth, sender.actor, sender.auth_revision, sender.scope, clock_ms)
+    except PermissionDenied:
+        if not names_permission:
+            raise
+        unknown = Requester(sender.actor, scope, Rights(), state.auth, state.keyspace, state.format)
+        raise refusal_of_unknown(rule, unknown, request) from None
     requester = Requester(sender.actor, scope, rights, state.auth, state.keyspace, state.format)
     if not rule.allows(requester, request):
         if names_permission:

@@ -55,6 +55,17 @@ def refusal_of(rule: Rule, requester: Requester, request: Any) -> PermissionDeni
     return PermissionDenied(f"{PERMISSION_DENIED}: needs {needs}", missing=missing)
 
 
+def refusal_of_unknown(rule: Rule, requester: Requester, request: Any) -> PermissionDenied:
+    """Return the error for a caller that has neither a user record nor a role rule.
+
+    Such a caller is refused even what needs no particular permission; it then needs any role.
+    """
+    missing = refusal_of(rule, requester, request).details["missing"]
+    needs = " or ".join(map(_describe, missing)) or "a role"
+    cause = f"there is no user {_shown(requester.actor)!r}, and no role rule applies"
+    return PermissionDenied(f"{PERMISSION_DENIED}: needs {needs}; {cause}", missing=missing)
+
+
 def _missing_for_guards(requester: Requester, request: Any) -> list[Permission]:
     """Return the permission that allows the first guard of another user's session, if any."""
     for guard in _guards(request):

@@ -87,6 +87,15 @@ async def test_an_ended_token_identifies_nobody(house: Guarded) -> None:
             assert (await client.auth.user("ida")).user == "ida"
 
 
+async def test_the_token_of_a_deleted_user_identifies_nobody(house: Guarded) -> None:
+    """`whoami` refuses it, and a backup names its permission."""
+    await house.add_user("gone")
+    token = await house.token("gone")
+    await house.ask("DELETE", "/v1/users/gone")
+    assert (await house.ask("GET", "/v1/auth/whoami", token=token)).status == 401
+    assert b"needs backup:save" in (await house.ask("GET", BACKUP, token=token)).body
+
+
 def lose_next_answer(patch: pytest.MonkeyPatch) -> None:
     """Break a client's connection in place of the next data that it receives."""
 
@@ -175,6 +184,20 @@ async def test_a_backup_is_authorized_by_the_state_that_it_holds(
 
     monkeypatch.setattr(maintenance, "fresh_within_timeout", catch_up)
     assert (await house.ask("GET", BACKUP, token=await house.token("late"))).status == 403
+
+
+async def test_the_largest_objects_are_authorized_after_counting(
+    house: Guarded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A permission that is revoked while the totals catch up gets no names."""
+    await house.add_user("slow", action("cluster:read"))
+
+    async def catch_up(totals: object) -> None:
+        await house.ask("DELETE", "/v1/users/slow/roles/slow")
+
+    monkeypatch.setattr("coordinator.api.totals.follower.TallyFollower.catch_up", catch_up)
+    token = await house.token("slow")
+    assert (await house.ask("GET", "/v1/cluster/largest", token=token)).status == 403
 
 
 async def test_only_root_hands_out_backups(house: Guarded) -> None:
@@ -337,8 +360,9 @@ async def test_a_channel_reports_a_missing_permission(house: Guarded) -> None:
     await house.add_user("caller")
     async with Client(url_of(house), auth=Password("caller", PASSWORD)) as client:
         async with client.services.channel("orders") as channel:
+            get: Any = channel.unary_unary("/Orders/Get")
             with pytest.raises(AioRpcError, match="needs service:read") as error:
-                await channel.unary_unary("/Orders/Get")(b"")
+                await get(b"")
     assert error.value.code() == StatusCode.PERMISSION_DENIED
 
 

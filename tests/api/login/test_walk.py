@@ -14,9 +14,10 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
+from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.domains import apis
-from coordinator_sdk.errors import Unauthenticated
+from coordinator_sdk.errors import PermissionDenied, Unauthenticated
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED, USER_EMPTY
 from coordinator_sdk.protocol.frames import Failure
@@ -170,6 +171,22 @@ async def test_a_role_without_rights_is_denied_every_operation(house: Guarded) -
             assert isinstance(refused, Failure), tag
             assert refused.code == "permission_denied", tag
             assert NAMED.match(refused.message), (tag, refused.message)
+
+
+async def test_a_caller_without_a_user_is_told_what_it_needs(house: Guarded) -> None:
+    """Like a pod that matches no role rule, it is denied everything, and the cause is named."""
+    node = house.member.node
+    revision = node.machine.auth.revision
+    for kind in OPERATIONS:
+        missing = []
+        try:
+            authorize(node, Caller("nothing", auth_revision=revision), body_of(kind))
+        except PermissionDenied as usual:
+            missing = usual.details["missing"]
+        with pytest.raises(PermissionDenied, match=NAMED) as refused:
+            authorize(node, Caller("ghost", auth_revision=revision), body_of(kind))
+        assert refused.value.message.endswith("no user 'ghost', and no role rule applies"), kind
+        assert refused.value.details["missing"] == missing, kind
 
 
 async def test_an_expired_token_is_denied_every_operation(house: Guarded) -> None:
