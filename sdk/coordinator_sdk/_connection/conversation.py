@@ -442,11 +442,16 @@ class Conversation:
 
     def proved(self, error: CoordinatorError | None) -> None:
         """End a reauthentication: resend the calls that waited, or fail them with ``error``."""
+        unsent: list[PendingCall] = []
         for call in self.reauth.take():
-            if error is None:
-                self._to_resend.append(call)
-            else:
+            if error is not None:
                 self.refuse(call.id, error)
+            elif call.mode == CHANGE and not call.in_doubt and self._calls.get(call.id) is call:
+                # The cluster may have stored the refusal as the outcome of its id.
+                self._settle_forgotten(call, unsent)
+            else:
+                self._to_resend.append(call)
+        self._blocked.extendleft(reversed(unsent))
 
     # ------------------------------------------------------------- connections
 

@@ -15,14 +15,27 @@ from tests.support.users import COST
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Run a server with two users, whose password is ``first``."""
+    """Run a server with three users, whose password is ``first``."""
     folder = tmp_path_factory.mktemp("server")
     with CoordinatorProcess(folder, options=["--password-cost", str(COST)]) as server:
         with sync.Client(server.url) as client:
-            for user in ("ann", "bob"):
+            for user in ("ann", "bob", "cleo"):
                 client.auth.add_user(user, "first")
+            client.auth.add_role("writer")
+            client.auth.allow_keys("writer", "readwrite", prefix="a")
+            client.auth.grant_role("cleo", "writer")
             client.auth.init("first")
         yield server.url
+
+
+def test_the_first_write_after_a_change_succeeds(url: str) -> None:
+    """It is refused in the log for its old login, and applied once after the new one."""
+    with sync.Client(url, auth=Password("cleo", "first")) as client:
+        client.auth.change_password("cleo", "second")
+        client.kv.put("a", "1")
+        stored = client.kv.get("a")
+        assert stored is not None
+        assert stored.version == 1
 
 
 def test_a_forked_child_uses_the_new_password(url: str) -> None:
