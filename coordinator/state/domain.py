@@ -145,6 +145,9 @@ class DomainTxn(Protocol):
         For objects that only the state names, so that the command's rule can't check them.
         """
 
+    def sender_may_all(self, action: str, namespace: str, prefix: str) -> bool:
+        """Like `sender_may`, for all names with a prefix."""
+
     def quota_refusal(
         self, namespace: str, overhead_of: str = "", added_bytes: int = 0
     ) -> NoSpace | None:

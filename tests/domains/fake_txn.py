@@ -141,6 +141,9 @@ class FakeMachine(FakeView):
     def lease_exists(self, lease: int) -> bool:
         return lease in self.leases
 
+    def sender_may_all(self, action: str, namespace: str, prefix: str) -> bool:
+        return True
+
     def sender_may(self, action: str, namespace: str, name: str) -> bool:
         return True
 

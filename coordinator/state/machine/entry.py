@@ -8,7 +8,7 @@ from coordinator.state.keyspace.check import check_id
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.namespaces import removal
 from coordinator.state.machine.timers import TimerRecord
-from coordinator.state.permissions.rights import rights_of
+from coordinator.state.permissions.rights import Rights, rights_of
 from coordinator.wire import systemkey
 from coordinator.wire.etcd_texts import LEASE_NOT_FOUND
 from coordinator_sdk.errors import LeaseNotFound
@@ -256,11 +256,20 @@ class EntryTxn:
 
     def sender_may(self, action: str, namespace: str, name: str) -> bool:
         """Return whether the sender of the command, which was authorized, is allowed an action."""
+        rights = self._sender_rights()
+        return rights is None or rights.may(action, namespace, name)
+
+    def sender_may_all(self, action: str, namespace: str, prefix: str) -> bool:
+        """Like `sender_may`, for all names with a prefix."""
+        rights = self._sender_rights()
+        return rights is None or rights.may_all(action, namespace, prefix)
+
+    def _sender_rights(self) -> Rights | None:
+        """Return the rights of the command's sender; None if nothing limits it."""
         auth, meta = self.machine.auth, self.meta
         if not (auth.enabled and meta.actor):
-            return True
-        rights = rights_of(auth, meta.actor, auth.revision, meta.scope, meta.clock_ms)
-        return rights.may(action, namespace, name)
+            return None
+        return rights_of(auth, meta.actor, auth.revision, meta.scope, meta.clock_ms)
 
     def perform(self, command: Any) -> Any:
         """Apply another command as a part of this entry."""

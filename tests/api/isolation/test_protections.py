@@ -10,7 +10,7 @@ import pytest_asyncio
 from msgspec.structs import astuple
 
 from coordinator.domains import apis
-from coordinator.domains.topics.consumers import former_messages, records
+from coordinator.domains.topics.consumers import former_messages, group_patterns, records
 from coordinator.wire.command import TimerFire
 from coordinator_sdk import Client
 from coordinator_sdk.credentials import Password
@@ -46,7 +46,7 @@ from coordinator_sdk.protocol.kv import (
     Put,
 )
 from coordinator_sdk.protocol.locks import LockAcquire
-from coordinator_sdk.protocol.publishing import PUBLISHED_MAX, MessageDraft, TopicPublishMany
+from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
@@ -233,24 +233,50 @@ async def test_hidden_messages_are_not_deleted_with_their_group(
     await ask(member, "creator", remove)
 
 
-@pytest.mark.slow
+async def take_too_many_to_check(member: Running, group: tuple[str, str]) -> None:
+    """Put more messages in flight than one entry checks, in a few large batches."""
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.order", ack_within_ms=LONG_MS))
+    take = MessageTake(*group, await session_of(member, ROOT), TAKE_MAX)
+    drafts = [MessageDraft("shop.order", b"")] * TAKE_MAX
+    for _ in range(former_messages.MESSAGES_MAX // TAKE_MAX + 1):
+        await ask(member, ROOT, TopicPublishMany(group[0], drafts))
+        assert len((await ask(member, ROOT, take)).deliveries) == TAKE_MAX
+
+
 async def test_a_group_too_large_to_check_needs_its_former_patterns(member: Running) -> None:
-    """The check of its messages is bounded, and refuses what it could not see."""
+    """The check is bounded in messages, not in records, and refuses what it could not see."""
     group = "large", "workers"
     await allow(member, "tenant", DomainPermission("topic:*", "large", "shop.*"))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", ack_within_ms=LONG_MS))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.order", ordered_by="customer"))
-    drafts = [MessageDraft("shop.order", b"", {"customer": "one"})] * PUBLISHED_MAX
-    for _ in range(former_messages.RECORDS_MAX // PUBLISHED_MAX + 1):
-        await ask(member, ROOT, TopicPublishMany("large", drafts))
-    take = MessageTake(*group, await session_of(member, ROOT), TAKE_MAX)
-    while (await ask(member, ROOT, take)).has_more:
-        pass
-    assert (await ask(member, ROOT, ConsumerGroupGet(*group))).waiting > former_messages.RECORDS_MAX
+    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>"))
+    await take_too_many_to_check(member, group)
     with pytest.raises(PermissionDenied, match="former patterns"):
         await ask(member, "tenant", ConsumerGroupRemove(*group))
     await allow(member, "tenant", DomainPermission("topic:operate", "large", "pay.*"))
     await ask(member, "tenant", ConsumerGroupRemove(*group))
+
+
+async def test_many_changes_of_pattern_need_no_further_permission(member: Running) -> None:
+    """The former patterns are merged under their common parent, not into all topics."""
+    group = "deployed", "workers"
+    await allow(member, "deployer", DomainPermission("topic:*", "deployed", "shop.*"))
+    for version in range(group_patterns.PATTERNS_MAX + 2):
+        await ask(member, "deployer", ConsumerGroupSet(*group, f"shop.v{version}.>"))
+    await take_too_many_to_check(member, group)
+    await ask(member, "deployer", ConsumerGroupRewind(*group, "latest"))
+
+
+async def test_a_permission_spelled_like_a_pattern_deletes_nothing(member: Running) -> None:
+    """In a permission, ``pay.>`` is one name, and covers no topic."""
+    group = "spelled", "workers"
+    names = "shop.*", "pay.>"
+    await allow(member, "speller", *(DomainPermission("topic:*", "spelled", n) for n in names))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", ack_within_ms=LONG_MS))
+    await ask(member, ROOT, TopicPublish("spelled", "pay.card", b"card"))
+    await ask(member, ROOT, MessageTake(*group, await session_of(member, ROOT), 1))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    for request in (ConsumerGroupRewind(*group, "latest"), ConsumerGroupRemove(*group)):
+        with pytest.raises(PermissionDenied, match="former patterns"):
+            await ask(member, "speller", request)
 
 
 async def test_joining_a_group_does_not_name_a_hidden_pattern(member: Running) -> None:

@@ -133,7 +133,7 @@ def _set_with_patterns(
     differences = [] if old is None else _differences(old, record)
     if old is not None and command.joins and old.pattern != record.pattern:
         differences[0] = f"pattern is {record.pattern!r}"
-        if txn.sender_may("topic:subscribe", command.namespace, old.pattern):
+        if former_messages.is_allowed(group, old.pattern, "topic:subscribe"):
             differences[0] += f", in addition to {old.pattern!r}"
     revision = txn.revision if is_changed else txn.revision - 1
     return ConsumerGroupSetResult(

@@ -10,29 +10,40 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics.consumers import records
-from coordinator.domains.topics.consumers.open_group import DEAD_MAX, OpenGroup
+from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from coordinator.domains.topics.consumers.open_group import OpenGroup
     from coordinator_sdk.protocol.kv import KeyValue
 
-RECORDS_MAX: Final = 2 * DEAD_MAX
-"""Most records that one entry checks; a group with more counts as having such messages."""
+MESSAGES_MAX: Final = 1000
+"""Most messages that one entry checks; a group with more counts as having forbidden ones.
+
+A refused request can be repeated at will, and every member applies it, so it must be cheap.
+"""
 _RECORDS_PER_SCAN: Final = 100
 
 
 def allowed_topics(group: OpenGroup, *actions: str) -> Callable[[str], bool]:
-    """Return a test of whether the sender is allowed one of some actions on a topic."""
-    may = group.txn.sender_may
-    return cache(lambda topic: any(may(action, group.namespace, topic) for action in actions))
+    """Return `is_allowed` for any topic or pattern, with its answers cached."""
+    return cache(lambda topic: is_allowed(group, topic, *actions))
 
 
-def are_all_allowed(group: OpenGroup, is_allowed: Callable[[str], bool]) -> bool:
+def is_allowed(group: OpenGroup, pattern: str, *actions: str) -> bool:
+    """Return whether the sender is allowed one of some actions on all topics of a pattern."""
+    txn, prefix = group.txn, pattern_prefix(pattern)
+    if prefix is None:
+        return any(txn.sender_may(action, group.namespace, pattern) for action in actions)
+    return any(txn.sender_may_all(action, group.namespace, prefix) for action in actions)
+
+
+def are_all_allowed(group: OpenGroup, may: Callable[[str], bool]) -> bool:
     """Return whether the former patterns alone show that every message is allowed."""
-    return not group.is_current or all(map(is_allowed, records.former_patterns(group.record)))
+    return not group.is_current or all(map(may, records.former_patterns(group.record)))
 
 
 def require_right_to_delete(group: OpenGroup, *actions: str) -> None:
@@ -41,12 +52,11 @@ def require_right_to_delete(group: OpenGroup, *actions: str) -> None:
     Raises:
         PermissionDenied: It is not. The error reveals neither topics nor counts.
     """
-    is_allowed = allowed_topics(group, *actions)
-    if are_all_allowed(group, is_allowed):
+    may = allowed_topics(group, *actions)
+    if are_all_allowed(group, may):
         return
-    topics = _topics_by_record(group)
-    is_clear = all(all(map(is_allowed, each)) for each in islice(topics, RECORDS_MAX))
-    if not is_clear or next(topics, None) is not None:
+    topics = _message_topics(group)
+    if not all(map(may, islice(topics, MESSAGES_MAX))) or next(topics, None) is not None:
         raise PermissionDenied(
             f"{PERMISSION_DENIED}: needs topic:operate on the former patterns of consumer group "
             f"{group.name!r}, whose messages would be lost",
@@ -62,9 +72,9 @@ def stored_records(group: OpenGroup, kind: str) -> Iterator[KeyValue]:
         start = chunk[-1].key + b"\0"
 
 
-def _topics_by_record(group: OpenGroup) -> Iterator[list[str]]:
+def _message_topics(group: OpenGroup) -> Iterator[str]:
     for stored in stored_records(group, "dead"):
-        yield [records.decode_dead_head(stored.value).item.topic]
+        yield records.decode_dead_head(stored.value).item.topic
     for kind in ("batch", *records.WAITING_KINDS):
         for stored in stored_records(group, kind):
-            yield [item.topic for item in records.decode_items(stored.value)]
+            yield from (item.topic for item in records.decode_items(stored.value))

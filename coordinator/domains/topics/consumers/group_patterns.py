@@ -107,9 +107,19 @@ def _add(group: OpenGroup, pattern: str) -> GroupPattern:
 def _remove(group: OpenGroup, pattern: GroupPattern) -> None:
     record = group.record
     former = sorted({*record.former, pattern.pattern})
-    record.former = former if len(former) <= PATTERNS_MAX else [records.ALL_TOPICS]
+    record.former = former if len(former) <= PATTERNS_MAX else [_covering(former)]
     record.narrowed_revision = group.txn.revision
     _stop(group, pattern)
+
+
+def _covering(patterns: list[str]) -> str:
+    """Return one pattern for the topics of several, under the parent that they have in common."""
+    parents = []
+    for tokens in zip(*(each.split(".")[:-1] for each in patterns), strict=False):
+        if len(set(tokens)) > 1:
+            break
+        parents.append(tokens[0])
+    return ".".join([*parents, records.ALL_TOPICS])
 
 
 def _stop(group: OpenGroup, pattern: GroupPattern) -> None:
