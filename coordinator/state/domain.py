@@ -127,6 +127,9 @@ class DomainTxn(Protocol):
     def count(self, start: bytes, end: bytes, limit: int = 1000) -> int:
         """Count the records in the range, up to ``limit``."""
 
+    def count_attached(self, domain: str, kind: str) -> int:
+        """Count the records of a kind that have a lease, in all namespaces."""
+
     def set_timer(self, key: bytes, duration_ms: int) -> None:
         """Call the domain's ``on_timer`` with ``key`` after that long; replaces a former timer.
 
@@ -219,6 +222,8 @@ class DomainCommand:
         frees_space: Whether it starts a deletion, so that no bound on growth may refuse it.
         share_weight: For a session-bound command: the most bytes that it stores for each byte that
             is attached to the session. It is refused that much sooner.
+        is_reserved: Whether an earlier command has reserved its space with
+            `coordinator.state.growth.has_room_to_reserve`, so that no bound on growth refuses it.
     """
 
     apply: Callable[[DomainTxn, Any], Any]
@@ -229,6 +234,7 @@ class DomainCommand:
     is_session_bound: bool = False
     frees_space: bool = False
     share_weight: int = 1
+    is_reserved: bool = False
 
 
 @dataclass(frozen=True)

@@ -1,11 +1,12 @@
 """How far the state may grow, in terms of the cluster's quota. Pure.
 
 * What creates lasting data is refused once the quota is used up.
-* What finishes accepted work, such as the outcome of a job, may use a *reserve* above the quota.
+* What finishes accepted work, such as settling a message, may use a *reserve* above the quota.
   If the quota was lowered below the live records, the reserve lies above those.
+* The outcome of a job is never refused. A job starts only if there is room for it instead.
 * What ends with a session is not refused for the quota. Each user has a *share* for it instead.
 
-`coordinator.state.machine.bounds` enforces the last two for all commands.
+`coordinator.state.machine.bounds` enforces the reserve and the shares for all commands.
 """
 
 from __future__ import annotations
@@ -43,6 +44,12 @@ def is_reserve_used(txn: DomainTxn) -> bool:
     """Return whether live records have used up both the quota and the reserve."""
     end = txn.reserve_start_bytes + reserve_bytes(txn.quota_bytes)
     return txn.format >= FORMAT and txn.live_bytes >= end
+
+
+def has_room_to_reserve(txn: DomainTxn, reserved_bytes: int) -> bool:
+    """Return whether the quota and the reserve have room beyond the bytes reserved so far."""
+    end = txn.quota_bytes + reserve_bytes(txn.quota_bytes)
+    return txn.format < FORMAT or txn.live_bytes + reserved_bytes < end
 
 
 def is_quota_used(txn: DomainTxn) -> bool:

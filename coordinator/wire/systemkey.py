@@ -9,6 +9,7 @@ inside it is escaped.
 
 from __future__ import annotations
 
+import re
 import struct
 from collections.abc import Callable
 from functools import lru_cache, partial
@@ -16,6 +17,7 @@ from typing import Any
 
 _TEXT = b"\x02"
 _NUMBER = b"\x15"
+_DOMAIN_AND_KIND = re.compile(rb"\x00\x02[^\x00]*\x00(?:\x02[^\x00]*)?")
 
 number: Callable[[Any], bytes] = partial(struct.Struct(">cQ").pack, _NUMBER)
 """Encodes a number that is an element of a tuple."""
@@ -64,6 +66,12 @@ def text_prefix(*parts: Part, prefix: str, after: str = "") -> tuple[bytes, byte
     start = pack(*parts) + _text(prefix)[:-1]
     end = start + b"\xff" * 5
     return (max(start, children(*parts, after)[1]) if after else start), end
+
+
+def kind_of(key: bytes) -> bytes:
+    """Return a label for a key's domain and kind, whatever its namespace; faster than `unpack`."""
+    found = _DOMAIN_AND_KIND.search(key)
+    return b"" if found is None else found[0]
 
 
 def unpack(key: bytes) -> tuple[Part, ...]:

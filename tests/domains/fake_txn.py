@@ -131,6 +131,10 @@ class FakeMachine(FakeView):
             self.events.append(Event(EventType.DELETE, gone, old))
         return old
 
+    def count_attached(self, domain: str, kind: str) -> int:
+        attached = [key for keys in self.leases.values() for key in keys]
+        return sum(systemkey.unpack(key)[1:3] == (domain, kind) for key in attached)
+
     def set_timer(self, key: bytes, duration_ms: int) -> None:
         assert duration_ms > 0
         self.timers[key] = duration_ms

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from coordinator.domains.jobs import model
 from coordinator.domains.jobs.model import RUNNERS, RunRecord
+from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing
@@ -48,7 +49,7 @@ def apply_start(txn: DomainTxn, command: JobStart) -> JobStartResult:
 
     Raises:
         SessionNotFound: The session has ended.
-        NoSpace: The namespace has no room for the outcome.
+        NoSpace: The namespace or the cluster has no room for the outcome.
     """
     namespace, name, session = command.namespace, command.name, command.session
     job = model.job_view(txn, namespace, name)
@@ -73,6 +74,13 @@ def _require_room_for_outcome(txn: DomainTxn, namespace: str) -> None:
             "outcome of another",
             **refusal.details | {"kind": USAGE_KIND},
         )
+    running = txn.count_attached(RUNNERS.domain, "holder")
+    if not growth.has_room_to_reserve(txn, running * OUTCOME_BYTES_MAX):
+        raise NoSpace(
+            "the cluster has too many running jobs: its quota leaves no room for the outcome of "
+            "another",
+            limit="quota",
+        )
 
 
 def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
@@ -91,7 +99,7 @@ def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
         started_ms=holder.since_ms,
         ended_ms=txn.meta.clock_ms,
         outcome=b"" if command.error else command.outcome,
-        error=command.error or "",
+        error=_stored_error(txn, command.error or ""),
         work=holder.reason,
         application=holder.application,
         host=holder.host,
@@ -106,6 +114,13 @@ def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
     elif ended is not None:
         _cancel_expiry(txn, ended)
     return JobResult(txn.revision)
+
+
+def _stored_error(txn: DomainTxn, error: str) -> str:
+    """Cut an error to the size that was reserved for the outcome."""
+    if txn.format < growth.FORMAT:
+        return error
+    return error.encode()[:OUTCOME_BYTES_MAX].decode(errors="ignore")
 
 
 def apply_abandon(txn: DomainTxn, command: JobAbandon) -> JobResult:
@@ -176,7 +191,7 @@ DOMAIN = Domain(
         JobStart: DomainCommand(
             apply_start, MAY_RUN, is_consuming=True, since=2, is_session_bound=True
         ),
-        JobFinish: DomainCommand(apply_finish, MAY_RUN, since=2),
+        JobFinish: DomainCommand(apply_finish, MAY_RUN, since=2, is_reserved=True),
         JobAbandon: DomainCommand(apply_abandon, MAY_RUN, since=2),
         JobForget: DomainCommand(apply_forget, allowed("job:operate"), since=2),
     },

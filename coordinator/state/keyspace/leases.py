@@ -6,6 +6,7 @@ that change the table, because it undoes the changes if its entry fails.
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass
 from heapq import merge
 from typing import TYPE_CHECKING, Final
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from coordinator.wire import etcd_texts as texts
+from coordinator.wire.systemkey import kind_of
 from coordinator_sdk.errors import AlreadyExists, InvalidRequest
 
 from . import refusals
@@ -91,13 +93,15 @@ class StoredLease:
 class LeaseTable:
     """All leases by id, and each user's usage."""
 
-    __slots__ = ("_owners", "by_id", "record_bytes")
+    __slots__ = ("_owners", "by_id", "record_bytes", "record_counts")
 
     def __init__(self) -> None:
         self.by_id: dict[int, StoredLease] = {}
         self._owners: dict[str, Owner] = {}
         self.record_bytes = 0
         """The sum of `Owner.record_bytes`."""
+        self.record_counts: Counter[bytes] = Counter()
+        """The number of attached system records, by `kind_of` their keys."""
 
     def __len__(self) -> int:
         return len(self.by_id)
@@ -188,6 +192,7 @@ class LeaseTable:
             lease.owner.records += 1
             lease.owner.record_bytes += size
             self.record_bytes += size
+            self.record_counts[kind_of(record.key)] += 1
 
     def detach(self, space: int, record: KeyValue) -> None:
         """Undo `attach`."""
@@ -198,6 +203,7 @@ class LeaseTable:
             lease.owner.records -= 1
             lease.owner.record_bytes -= size
             self.record_bytes -= size
+            self.record_counts[kind_of(record.key)] -= 1
 
     def resize(self, lease_id: int, added_bytes: int) -> None:
         """Account for another value of a system record that stays attached to its lease."""

@@ -37,7 +37,7 @@ def bounded(command: DomainCommand) -> Apply:
     """Return the function that applies a domain's command within its bound."""
     if command.is_session_bound:
         return within_share(command.apply, command.share_weight)
-    if command.is_consuming or command.frees_space or command.rule is None:
+    if command.is_consuming or command.frees_space or command.is_reserved or command.rule is None:
         return command.apply
     return within_reserve(command.apply)
 

@@ -186,6 +186,11 @@ class EntryTxn:
         """Count system records, up to ``limit``."""
         return min(limit, self.machine.keyspace.stores[SYSTEM].count(start, end))
 
+    def count_attached(self, domain: str, kind: str) -> int:
+        """Count the system records of a kind that have a lease, in all namespaces."""
+        label = systemkey.kind_of(systemkey.pack("", domain, kind))
+        return self.machine.keyspace.leases.record_counts[label]
+
     def set_timer(self, key: bytes, duration_ms: int) -> None:
         """Start a timer of the domain that ``key`` belongs to."""
         timers = self.machine.timers

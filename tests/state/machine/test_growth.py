@@ -31,7 +31,7 @@ from coordinator_sdk.protocol.consumers import (
 )
 from coordinator_sdk.protocol.elections import ElectionCampaign, ElectionProclaim
 from coordinator_sdk.protocol.groups import GroupJoin
-from coordinator_sdk.protocol.jobs import JobFinish, JobStart
+from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX, JobAbandon, JobFinish, JobStart
 from coordinator_sdk.protocol.kv import Delete, Put, Txn
 from coordinator_sdk.protocol.limits import LimitCharge, LimitResize, LimitTake
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease, LockTxn
@@ -58,7 +58,8 @@ ANA, BOB = 1, 2
 MACHINE = Machine(DOMAINS)
 DECLARED = {kind: command for domain in DOMAINS for kind, command in domain.commands.items()}
 OF_CLIENTS = [kind for kind in MACHINE.applies if MACHINE.rules[kind] is not MEMBERS_ONLY]
-MAY_GROW = [kind for kind in OF_CLIENTS if kind in DECLARED and not DECLARED[kind].frees_space]
+NEVER_REFUSED = [kind for kind, each in DECLARED.items() if each.frees_space or each.is_reserved]
+MAY_GROW = [kind for kind in OF_CLIENTS if kind in DECLARED and kind not in NEVER_REFUSED]
 
 BOUNDED_OTHERWISE = {
     "kv.txn": "refused like a put if it has one",
@@ -246,22 +247,61 @@ def test_a_schedule_replaces_its_past_runs_while_the_quota_is_used_up(cluster: C
 
 def test_accepted_work_is_finished_within_the_reserve(cluster: Cluster):
     """Beyond it, only what frees space goes on, and locks."""
-    tokens = [cluster.do(JobStart(NS, f"j{number}", ANA, "o")).token for number in range(2)]
-    finishes = [
-        JobFinish(NS, f"j{number}", ANA, "o", token, b"x" * 60_000)
-        for number, token in enumerate(tokens)
-    ]
+    charges = [LimitCharge(NS, name, 1, 1000, 1, 1) for name in "ab"]
     cluster.do(ConsumerGroupSet(NS, "g", "t"))
-    cluster.fill(CEILING - 100_000)
-    cluster.do(finishes[0])
+    cluster.fill(CEILING - 10_000)
+    cluster.do(charges[0])
     cluster.do(SessionOpen(HOUR_MS, 10, metadata={"m": "x" * 50_000}))
-    for body in (finishes[1], LimitCharge(NS, "l", 1, 1000, 1, 1), MessageTake(NS, "g", ANA)):
+    for body in (charges[1], MessageTake(NS, "g", ANA)):
         with pytest.raises(NoSpace):
             cluster.do(body)
     token = cluster.do(LockAcquire(NS, "l", ANA, "o", "t")).token
     cluster.do(LockRelease(NS, "l", ANA, "o", token))
     cluster.do(Delete(b"filler"))
-    cluster.do(finishes[1])
+    cluster.do(charges[1])
+
+
+def test_a_running_job_stores_its_outcome_beyond_the_reserve(cluster: Cluster):
+    """It would otherwise run again."""
+    start, outcome = JobStart(NS, "j", ANA, "o"), bytes(OUTCOME_BYTES_MAX)
+    token = cluster.do(start).token
+    cluster.fill(CEILING)
+    cluster.do(JobFinish(NS, "j", ANA, "o", token, outcome))
+    cluster.do(Delete(b"filler"))
+    assert cluster.do(start).job.last.outcome == outcome
+
+
+def test_the_error_of_a_job_is_no_larger_than_an_outcome(cluster: Cluster):
+    """Nothing refuses it, and only that much was reserved."""
+    start = JobStart(NS, "j", ANA, "o")
+    cluster.do(JobFinish(NS, "j", ANA, "o", cluster.do(start).token, error="€" * OUTCOME_BYTES_MAX))
+    assert cluster.do(start).job.last.error == "€" * (OUTCOME_BYTES_MAX // 3)
+
+
+def test_only_as_many_jobs_start_as_the_cluster_has_room_for(cluster: Cluster):
+    """All namespaces count, also after a restart. A run makes room however it ends."""
+    starts = [JobStart(f"n{number}", "j", ANA, "o") for number in range(100)]
+    count = CEILING // OUTCOME_BYTES_MAX
+    for start in starts[:count]:
+        cluster.do(start)
+    cluster.member.restart(saves=True)
+    with pytest.raises(NoSpace, match="too many running jobs"):
+        cluster.do(starts[count])
+    assert cluster.do(starts[0]).token, "asking again is no new run"
+    cluster.do(JobAbandon("n0", "j", ANA, "o"))
+    assert cluster.do(JobStart("n0", "j", BOB, "o"), "bob").token
+    cluster.do(SessionClose(BOB), "bob")
+    assert cluster.do(starts[0]).token
+
+
+def test_any_number_of_jobs_start_before_format_6():
+    """Members of format 5 accept them, so all members must."""
+    member = SteppedMember()
+    member.machine.format = 5
+    member.execute(QuotaSet(QUOTA))
+    member.open_session(ANA, HOUR_MS)
+    for number in range(CEILING // OUTCOME_BYTES_MAX + 1):
+        assert member.execute(JobStart(NS, str(number), ANA, "o")).token
 
 
 @pytest.mark.parametrize("cause", ["lowered quota", "upgrade"])
@@ -333,7 +373,7 @@ HOLDING: dict[str, Callable[[str, int], Any]] = {
         NS, name, session, "o", 1, 1, "t", reason=TEXT
     ),
     "group": lambda name, session: GroupJoin(NS, name, session, "o", ticket="t", reason=TEXT),
-    "job": lambda name, session: JobStart(NS, name, session, "o", TEXT),
+    "job": lambda name, session: JobStart(NS, name, session, "o", TEXT * 2),
     "instance": lambda name, session: ServiceRegister(NS, "s", session, name, metadata={"m": TEXT}),
     "worker": lambda name, session: ScheduleJoin(NS, "s", session, name * 40, name * 40),
     "units": lambda name, session: LimitTake(
