@@ -14,7 +14,7 @@ from coordinator.domains.topics.consumers import former_messages, group_patterns
 from coordinator.wire.command import TimerFire
 from coordinator_sdk import Client
 from coordinator_sdk.credentials import Password
-from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, PermissionDenied
+from coordinator_sdk.errors import Conflict, Exhausted, GuardFailed, NotFound, PermissionDenied
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.audit import Blame
 from coordinator_sdk.protocol.auth import DomainPermission, KeyPermission
@@ -299,6 +299,24 @@ async def test_the_hold_of_a_hidden_dormant_pattern_is_not_released(member: Runn
     await ask(member, "releaser", ConsumerGroupSet(*group, "shop.>", tries=2, joins=True))
     await allow(member, "releaser", DomainPermission("topic:subscribe", "held", "pay.*"))
     await ask(member, "releaser", ConsumerGroupSet(*group, hold=False))
+
+
+async def test_a_new_pattern_does_not_displace_a_hidden_one_that_holds(member: Running) -> None:
+    """In a full group, it would otherwise take the place of the dormant pattern."""
+    group = "full", "workers"
+    await allow(member, "filler", DomainPermission("topic:*", "full", "shop.*"))
+    await allow(member, "filler", DomainPermission("session:open"))
+    await create_dormant(member, ConsumerGroupSet(*group, "pay.>", hold=True, joins=True), "shop.>")
+    for version in range(group_patterns.PATTERNS_MAX - 2):
+        await ask(member, "filler", ConsumerGroupSet(*group, f"shop.v{version}", joins=True))
+    join = ConsumerGroupSet(*group, "shop.last", joins=True)
+    take = MessageTake(*group, await session_of(member, "filler"), 1, pattern="shop.last")
+    for request in (join, take):
+        with pytest.raises(Exhausted, match="patterns"):
+            await ask(member, "filler", request)
+    assert "pay.>" in (await ask(member, ROOT, ConsumerGroupGet(*group))).patterns
+    await allow(member, "filler", DomainPermission("topic:subscribe", "full", "pay.*"))
+    await ask(member, "filler", join)
 
 
 async def test_a_partly_readable_past_group_names_what_is_missing(member: Running) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics.consumers import backlog, holding, records
+from coordinator.domains.topics.consumers import backlog, former_messages, holding, records
 from coordinator.domains.topics.consumers.records import GroupPattern
 from coordinator_sdk.errors import Exhausted
 
@@ -89,12 +89,12 @@ def change_filter(group: OpenGroup) -> None:
 def _add(group: OpenGroup, pattern: str) -> GroupPattern:
     record = group.record
     if len(record.patterns) >= PATTERNS_MAX:
-        abandoned = max(record.patterns, key=lambda each: each.absences)
-        if not abandoned.is_dormant:
+        displaceable = [each for each in record.patterns if _may_displace(group, each)]
+        if not displaceable:
             raise Exhausted(
                 f"pattern: a consumer group has at most {PATTERNS_MAX} patterns", limit="patterns"
             )
-        _remove(group, abandoned)
+        _remove(group, max(displaceable, key=lambda each: each.absences))
     is_indexed = topics.is_wildcard(pattern) or bool(record.headers)
     record.last_pattern_id += 1
     added = GroupPattern(pattern, record.last_pattern_id, is_indexed, is_surveyed=not is_indexed)
@@ -102,6 +102,14 @@ def _add(group: OpenGroup, pattern: str) -> GroupPattern:
     record.strays_before = group.txn.revision
     backlog.start_reading(group, added)
     return added
+
+
+def _may_displace(group: OpenGroup, pattern: GroupPattern) -> bool:
+    """Return whether a pattern is dormant, and holds no messages that the sender may not read."""
+    return pattern.is_dormant and (
+        not group.record.hold
+        or former_messages.is_allowed(group, pattern.pattern, "topic:subscribe")
+    )
 
 
 def _remove(group: OpenGroup, pattern: GroupPattern) -> None:
