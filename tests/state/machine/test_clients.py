@@ -115,7 +115,9 @@ def test_one_user_does_not_displace_the_results_of_another(monkeypatch: pytest.M
         table.register(client, client, "ana" if client == 1 else "bob", FORMAT)
         table.record(client, 1, 0, body, requests.Outcome(1, bytes(1000)), client, FORMAT)
     found = {client: table.find(client, 1, body) for client in range(1, 10)}
-    assert [client for client, stored in found.items() if stored.truncated] == [2, 3, 4]
+    dropped = [client for client, stored in found.items() if stored is None or stored.truncated]
+    assert dropped == [2, 3, 4]
+    assert None not in found.values()
 
 
 def test_one_user_does_not_evict_the_clients_of_another(monkeypatch: pytest.MonkeyPatch) -> None:
