@@ -22,7 +22,8 @@ async def test_the_finding_and_the_metrics_name_the_largest_parts(tmp_path: Path
     async with running(tmp_path, domains=apis(), quota_backend_bytes=QUOTA) as member:
         await member.node.execute(SessionOpen(60_000, 1, metadata={"m": "x" * 4000}))
         await member.node.execute(Put(b"key", b"x" * 100_000))
-        await member.node.execute(TopicPublish("shop", "orders", b"x" * QUOTA))
+        for _ in range(2):
+            await member.node.execute(TopicPublish("shop", "orders", b"x" * (QUOTA // 2)))
         parts = space.space_parts(member.node.machine)[:3]
         assert [(part.kind, part.namespace) for part in parts] == [
             ("messages", "shop"),
