@@ -171,7 +171,7 @@ def _with_messages(view: View, request: MessageTake, taken: MessagesTaken) -> Me
 def _find(view: View, namespace: str, name: str) -> records.ConsumerGroupRecord:
     group = records.group_record(view, namespace, name)
     if group is None:
-        raise records.no_group(name)
+        raise records.no_group(name, is_query=True)
     return group
 
 

@@ -295,13 +295,17 @@ def group_record(records: Records, namespace: str, name: str) -> ConsumerGroupRe
     return None if stored is None else decode_group(stored.value)
 
 
-def no_group(name: str) -> NotFound:
-    """Return the error for a group that does not exist, or is hidden from the caller."""
-    text = (
-        f"there is no consumer group {name!r}: it may have been removed, was never created, or has "
-        "only topics on which you lack `topic:subscribe`"
+def no_group(name: str, *, is_query: bool = False) -> NotFound:
+    """Return the error for a group that does not exist, or is hidden from the caller.
+
+    A query keeps its released message, and gets the possible causes only in the details.
+    """
+    text = f"there is no consumer group {name!r}"
+    causes = (
+        "it may have been removed, was never created, or has only topics on which you lack "
+        "`topic:subscribe`"
     )
-    return NotFound(text, name=name)
+    return NotFound(text if is_query else f"{text}: {causes}", name=name, causes=causes)
 
 
 def no_pattern(name: str) -> NotFound:

@@ -68,7 +68,8 @@ def _of_group(check: Callable[[Requester, Any, Group], bool]) -> Callable[[Reque
             and check(requester, request, None)
         ):
             if not isinstance(request, ConsumerGroupSet):
-                raise records.no_group(request.name)
+                is_query = not (request.is_change or isinstance(request, ConsumerGroupFollow))
+                raise records.no_group(request.name, is_query=is_query)
             raise name_taken(request.name) if request.pattern else records.no_pattern(request.name)
         return False
 
@@ -264,7 +265,7 @@ def _hide(requester: Requester, request: Any, result: Any) -> None:
 def hide_group(requester: Requester, request: ConsumerGroupGet, info: ConsumerGroupInfo) -> None:
     """Remove the patterns that a requester may not read; raise if it may not see the group."""
     if _is_hidden(requester, request.namespace, info.patterns or [info.pattern]):
-        raise records.no_group(request.name)
+        raise records.no_group(request.name, is_query=True)
     if not _redact(requester, request, info):
         needs = _ALL_TOPICS.replace("`", "")
         raise PermissionDenied(f"{PERMISSION_DENIED}: needs {needs}", missing=[])
