@@ -81,6 +81,7 @@ def lose_volumes(*pods: CoordinatorProcess) -> None:
     for pod in pods:
         pod.kill()
         pod.wipe()
+        pod.log.unlink(missing_ok=True)  # Otherwise `waits` may find a line of the former process.
     for pod in pods:
         pod.spawn()
 
