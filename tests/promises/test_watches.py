@@ -60,6 +60,7 @@ async def test_20_a_watch_sees_every_change_once(size: int, tmp_path: Path):
             assert watch.resumes
         assert seen == made
         await writer.kv.compact(made[-1][0])
+        await reader.kv.get("k/a")  # The reader's member has then applied the compaction too.
         with pytest.raises(Compacted):
             async with reader.kv.watch(prefix="k/", start_revision=made[0][0]) as watch:
                 await anext(watch)
