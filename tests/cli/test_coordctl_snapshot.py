@@ -22,7 +22,7 @@ from coordinator_sdk.testing import CoordinatorProcess, free_port, running
 from tests.support.ctl import Ctl, environment
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(120), pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
@@ -97,7 +97,6 @@ def test_a_backup_can_go_through_a_pipe(ctl: Ctl, server: CoordinatorProcess) ->
     assert ctl.ok("snapshot", "status", "-", stdin=done.stdout).startswith(digest)
 
 
-@pytest.mark.slow
 def test_a_backup_under_load_restores(tmp_path: Path) -> None:
     """Writes acknowledged before a backup survive a restore; what was held does not."""
     stop = threading.Event()
@@ -261,7 +260,6 @@ def test_a_folder_is_restored_from_after_earlier_restores(
         assert all(file in said for file in (unrelated, beside, points[-1][0]))
 
 
-@pytest.mark.slow
 def test_members_are_restored_from_one_file(ctl: Ctl, backup: Path, tmp_path: Path) -> None:
     """Members restored with the same --initial-cluster belong to one new cluster."""
     cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380"
@@ -278,7 +276,6 @@ def test_members_are_restored_from_one_file(ctl: Ctl, backup: Path, tmp_path: Pa
     assert created[0]["revision"] == created[1]["revision"] > 1 << 40
 
 
-@pytest.mark.slow
 def test_a_restored_cluster_runs(ctl: Ctl, backup: Path, tmp_path: Path) -> None:
     """Three members restored from one file find each other and serve its contents."""
     ports = {name: free_port() for name in "abc"}

@@ -21,7 +21,7 @@ from coordinator_sdk.testing import running
 from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(120), pytest.mark.slow]
 
 Hosts = Callable[[str], Client]
 

@@ -29,7 +29,7 @@ DEFAULT_ADDRESS = "127.0.0.1:2379"
 EXAMPLES = ("/v1/locks/jobs%2Ftickets%2F5", "/v1/locks/jobs/tickets/5")
 """Paths on the pages that have a name in the place of a parameter."""
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.process]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
 
 
 @pytest.fixture
@@ -314,7 +314,6 @@ def test_every_linked_address_of_a_member_is_served(
             assert answer.status == 200, path
 
 
-@pytest.mark.slow
 def test_without_a_server_the_error_says_what_to_do(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:

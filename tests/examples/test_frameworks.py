@@ -21,7 +21,7 @@ from tests.docs.blocks import blocks
 from tests.docs.programs import WAIT_SECONDS, Background, run
 from tests.support.waiting import block_until
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(180), pytest.mark.slow]
 
 FRAMEWORKS = ["apscheduler", "celery", "django", "flask", "sqlalchemy", "taskiq"]
 
@@ -143,7 +143,6 @@ def celery(tmp_path: Path, environment: dict[str, str]) -> dict[str, str]:
     return {**environment, "CELERY_BROKER_URL": "filesystem://"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("pool", ["prefork", "threads"])
 def test_celery_tasks_take_turns(
     tmp_path: Path, celery: dict[str, str], client: Client, pool: str
@@ -183,7 +182,6 @@ def test_celery_tasks_take_turns(
         workers.stop()
 
 
-@pytest.mark.slow
 def test_celery_has_one_beat(tmp_path: Path, celery: dict[str, str], client: Client) -> None:
     """Of two beats one leads; when it is killed, the other one does."""
     beat = ("-m", "celery", "-A", "shop", "beat", "-S", "coordinator", "--loglevel=info")
@@ -198,7 +196,6 @@ def test_celery_has_one_beat(tmp_path: Path, celery: dict[str, str], client: Cli
         assert client.elections.get("celery/beat/shop").leader is None
 
 
-@pytest.mark.slow
 def test_taskiq_workers_do_the_tasks(repository: Path, environment: dict[str, str]) -> None:
     """The program gets its result from a worker started by Taskiq's own command."""
     folder = repository / "examples" / "with_taskiq"
@@ -237,7 +234,6 @@ def test_flask_workers_give_out_numbers(tmp_path: Path, environment: dict[str, s
         shop.stop()
 
 
-@pytest.mark.slow
 def test_django_migrates_once_and_serves(
     tmp_path: Path, environment: dict[str, str], repository: Path
 ) -> None:
@@ -307,7 +303,6 @@ def test_apscheduler_campaigns_again_after_its_session_is_lost(
         standby.stop()
 
 
-@pytest.mark.slow
 def test_apscheduler_runs_in_one_process(
     tmp_path: Path, environment: dict[str, str], client: Client
 ) -> None:

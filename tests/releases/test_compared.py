@@ -13,7 +13,7 @@ from tests.releases.answers import missing
 from tests.releases.released import FORMATS, Release, run, unpack
 from tests.releases.sdk_names import Graph, vanished
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 SURFACE = str(Path(__file__).with_name("surface.py"))
 SDK_NAMES = str(Path(__file__).with_name("sdk_names.py"))
