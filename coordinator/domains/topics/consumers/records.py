@@ -298,14 +298,15 @@ def group_record(records: Records, namespace: str, name: str) -> ConsumerGroupRe
 def no_group(name: str, *, is_query: bool = False) -> NotFound:
     """Return the error for a group that does not exist, or is hidden from the caller.
 
-    A query keeps its released message, and gets the possible causes only in the details.
+    A query gets the error exactly as earlier releases send it, without the possible causes.
     """
     text = f"there is no consumer group {name!r}"
-    causes = (
-        "it may have been removed, was never created, or has only topics on which you lack "
-        "`topic:subscribe`"
-    )
-    return NotFound(text if is_query else f"{text}: {causes}", name=name, causes=causes)
+    if not is_query:
+        text += (
+            ": it may have been removed, was never created, or has only topics on which you lack "
+            "`topic:subscribe`"
+        )
+    return NotFound(text, name=name)
 
 
 def no_pattern(name: str) -> NotFound:
