@@ -130,9 +130,7 @@ class SnapshotSender:
         try:
             async with self._slots:
                 delivered = await self._stream(message)
-        except asyncio.CancelledError:
-            raise
-        except BaseException:
+        except Exception:
             done(False)
             raise
         if not delivered:
