@@ -65,10 +65,12 @@ class Consumer(SyncIterator[ReceivedMessage]):
 
     def _block(self) -> WithBlock:
         inner = self._inner
+        opening = note_read(threading.current_thread())
 
         async def enter() -> None:
             try:
                 await inner.open()
+                inner._opened_by = opening  # The calling thread, not this task.
             except BaseException:
                 await inner.close(grace=0)
                 raise

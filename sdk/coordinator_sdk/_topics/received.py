@@ -293,7 +293,7 @@ class ReceivedMessage:
 
         Args:
             opening: Identifies the task that opened the consumer. That is taken to have the
-                message if a helper task has returned it.
+                message if a helper task or a thread pool has returned it.
         """
         if self._taken_by is None or self._slot is not None:
             return

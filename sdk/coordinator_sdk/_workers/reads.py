@@ -6,6 +6,7 @@ Such an item gets a slot only when its worker stops, so that a read costs next t
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 import weakref
 from contextvars import ContextVar
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
     from .slot import Slot
 
 Taker: TypeAlias = "asyncio.Task[Any] | threading.Thread"
+
+_POOL_PACKAGES = frozenset({"threading", "queue", "concurrent", "asyncio", "anyio"})
+"""The packages whose code the thread of a pool runs between two calls."""
 
 
 class Read(NamedTuple):
@@ -90,5 +94,28 @@ def has_given_up(taker: Taker) -> bool:
 
 
 def has_returned(taker: Taker, item: object) -> bool:
-    """Return whether a task that has not given up has ended with an item as its result."""
-    return not isinstance(taker, threading.Thread) and taker.done() and taker.result() is item
+    """Return whether a taker that has not given up has returned an item to its caller.
+
+    A task has if the item is its result, or part of a collection that is. The result of a pool's
+    thread is not known, so any item counts once the thread is idle.
+    """
+    if isinstance(taker, threading.Thread):
+        return _is_idle(taker)
+    if not taker.done():
+        return False
+    result = taker.result()
+    if isinstance(result, dict):
+        result = list(result.values())
+    if isinstance(result, list | tuple | set | frozenset):
+        return any(each is item for each in result)
+    return result is item
+
+
+def _is_idle(thread: threading.Thread) -> bool:
+    """Return whether a thread runs none of the program's code."""
+    frame = sys._current_frames().get(thread.ident or 0)
+    while frame is not None:
+        if frame.f_globals.get("__name__", "").partition(".")[0] not in _POOL_PACKAGES:
+            return False
+        frame = frame.f_back
+    return True

@@ -191,6 +191,59 @@ def test_a_stop_does_not_wait_for_a_message_that_a_thread_has_dropped(
         assert client.consumers.get("work").waiting == 1
 
 
+@pytest.mark.parametrize(
+    "wrap", [lambda m: [m], lambda m: ("first", m), lambda m: {1: m}], ids=["list", "tuple", "dict"]
+)
+async def test_a_stop_does_not_wait_for_a_message_that_its_caller_got_in_a_collection(
+    observer: Client, client: Client, wrap
+) -> None:
+    async def read():
+        return wrap(await anext(consumer))
+
+    async with client.topics.consume("work", group="work") as consumer:
+        kept = await asyncio.create_task(read())
+    assert kept
+    assert (await observer.consumers.get("work")).waiting == 1
+
+
+def test_a_stop_does_not_wait_for_a_message_that_its_caller_got_from_a_pool(
+    member: CoordinatorProcess, namespace: str
+) -> None:
+    with (
+        ThreadPoolExecutor(1) as pool,
+        sync.Client(member.url, namespace=namespace, grace=NEVER) as client,
+    ):
+        client.topics.publish("work", "x")
+        with client.topics.consume("work", group="work") as consumer:
+            kept = pool.submit(next, consumer).result()
+        assert client.consumers.get("work").waiting == 1
+        with pytest.raises(MessageLost):
+            kept.ack()
+
+
+def test_a_stop_waits_for_a_pool_thread_that_still_handles_its_message(
+    member: CoordinatorProcess, namespace: str
+) -> None:
+    taken = threading.Event()
+
+    def handle() -> None:
+        message = next(consumer)
+        taken.set()
+        block_until("the stop", lambda: unwrap(consumer)._worker.is_stopping)
+        message.ack()
+
+    with (
+        ThreadPoolExecutor(1) as pool,
+        sync.Client(member.url, namespace=namespace, grace=NEVER) as client,
+    ):
+        client.topics.publish("work", "x")
+        with client.topics.consume("work", group="work") as consumer:
+            handling = pool.submit(handle)
+            taken.wait()
+        handling.result()
+        assert client.consumers.get("work").waiting == 0
+
+
 async def test_a_reader_can_settle_its_messages_after_its_loop(
     observer: Client, consumer: Consumer
 ) -> None:
