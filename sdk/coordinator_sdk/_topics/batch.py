@@ -69,9 +69,11 @@ class ReceivedBatch:
             message._is_begun = True
             message._expires_at = moment + self.ack_within
             self._request().begun.append(message._number)
+        if message._expires_at < self._timer_at:
+            self.check_at(message._expires_at)
         if self.consumer._time_limit is not None:
             message._limit_at = moment + self.consumer._time_limit
-        self.check_at(min(message._expires_at, message._limit_at))
+            self.check_at(message._limit_at)
 
     def extend(self, message: ReceivedMessage) -> asyncio.Future[Sequence[int]]:
         """Restart the ``ack_within`` of one message."""

@@ -346,10 +346,11 @@ class Consumer(WarnsIfUnused):
                 if self._start(message) and (not must_confirm or await self._confirm(message)):
                     return message
                 continue
-            reader = self._link.loop.create_future()
+            reader = self._link.create_future()
             self._readers.append(reader)
             try:
-                self._advance()
+                if not self._is_busy:
+                    self._advance()
                 await reader
             except BaseException:
                 self._cancel_reader(reader)
@@ -584,7 +585,7 @@ class Consumer(WarnsIfUnused):
         batch.token, batch.is_alone = taken.token, taken.is_alone
         moment = batch.loop.time()
         batch.start_by = min(moment + UNSTARTED_SECONDS, batch.taken_at + batch.ack_within)
-        waiting = sum(not reader.done() for reader in self._readers)
+        waiting = len([reader for reader in self._readers if not reader.done()])
         is_held = self._session is batch.session and batch.session.alive
         if not is_held or self._worker.is_stopping or moment >= batch.start_by:
             waiting = 0

@@ -338,11 +338,14 @@ class ReceivedMessage:
 
     async def __aenter__(self) -> Self:
         self._check_unsettled()
-        self._task = asyncio.current_task()
-        self._cancelling = 0 if self._task is None else self._task.cancelling()
         if self._slot is None:
             self._slot = self._consumer._worker.begin(self._interrupt)
-        self._end_taker_slot()
+            self._task = self._slot.task
+        else:
+            self._task = asyncio.current_task()
+        self._cancelling = 0 if self._task is None else self._task.cancelling()
+        if self._taker_slot is not None:
+            self._taker_slot.end()
         return self
 
     async def __aexit__(

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from .._base.work import call_in_thread
 from .reads import forget_reads, taken_slots
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection
+    from collections.abc import Awaitable, Callable, Collection, Sequence
 
 T = TypeVar("T")
 CLEANUP_SECONDS = 0.4
@@ -40,9 +40,12 @@ class Slot:
     )
 
     def __init__(
-        self, on_free: Callable[[Slot], object], cancel: Callable[[], object] | None
+        self,
+        on_free: Callable[[Slot], object],
+        cancel: Callable[[], object] | None,
+        task: asyncio.Task[Any] | None,
     ) -> None:
-        self.task = asyncio.current_task()
+        self.task = task
         self.is_cancelled = False
         self.threads = 0
         self.stops = 0
@@ -62,6 +65,14 @@ class Slot:
         if not self._is_ended:
             self._is_ended = True
             self.release()
+
+    def end_and_release(self) -> bool:
+        """Do `end` and `release` in one step, and return whether the slot is free."""
+        if not self._is_ended:
+            self._is_ended = True
+            self._holds -= 1
+        self.release()
+        return not self._holds
 
     def hold(self) -> None:
         """Keep the slot occupied until `release`, even after `end`."""
@@ -121,8 +132,11 @@ class CallerMark:
 
     def __init__(self, slot: Slot | None = None) -> None:
         self.slot = slot
-        live = [mark for mark in _marks.get() if mark.slot is not None and not mark.slot.is_free]
-        _marks.set((*live, self))
+        live = [self]
+        for mark in _marks.get():
+            if mark.slot is not None and mark.slot._holds:
+                live.insert(-1, mark)
+        _marks.set(live)
 
     def adopt(self) -> None:
         """Give the marked thread the slot that the current task has just begun, if any."""
@@ -132,7 +146,7 @@ class CallerMark:
                 self.slot, slot.task = slot, None
 
 
-_marks: ContextVar[tuple[CallerMark, ...]] = ContextVar("slots", default=())
+_marks: ContextVar[Sequence[CallerMark]] = ContextVar("slots", default=())
 
 
 def enclosing_slots() -> list[Slot]:

@@ -20,6 +20,7 @@ TURN_SECONDS = 0.005
 
 Yielding after every item would send each acknowledgement in a request of its own.
 """
+_NO_TURN = float("-inf")
 
 
 class Worker:
@@ -47,7 +48,7 @@ class Worker:
         self._lanes: dict[asyncio.Task[None] | None, list[Slot]] = {}
         """The tasks of `serve`, each with the slots that its current step has begun."""
         self._on_idle: Callable[[], object] | None = None
-        self._turn_began: float | None = None
+        self._turn_ends = _NO_TURN
         self.is_stopping = self._workers.is_stopping
         self._workers.add(self)
 
@@ -60,11 +61,10 @@ class Worker:
             cancel: Interrupts the item after the grace period; by default its task is cancelled.
             is_here: Whether the current task runs the item, as opposed to handing it to another.
         """
-        slot = Slot(self._free, cancel)
+        slot = Slot(self._free, cancel, asyncio.current_task() if is_here else None)
         self._slots.add(slot)
         self._workers.slots.add(slot)
         if not is_here:
-            slot.task = None
             return slot
         CallerMark(slot)
         begun = self._lanes.get(slot.task)
@@ -115,26 +115,27 @@ class Worker:
             except StopAsyncIteration:
                 return
             finally:
-                ended = begun.copy()
-                begun.clear()
-                for slot in ended:
-                    slot.end()
-                    slot.release()
-            for slot in ended:
+                occupied = []
+                while begun:
+                    slot = begun.pop()
+                    if not slot.end_and_release():
+                        occupied.append(slot)
+            for slot in occupied:
                 while not (slot.is_free or self.is_stopping):
                     await slot.changed()
-            await self.pace()
+            if now() > self._turn_ends:
+                await self.pace()
 
     async def pace(self) -> None:
         """Yield if handlers have kept the event loop from sending renewals and acknowledgements."""
-        while self._turn_began is not None and now() - self._turn_began > TURN_SECONDS:  # noqa: ASYNC110
+        while _NO_TURN < self._turn_ends < now():  # noqa: ASYNC110
             await asyncio.sleep(0)
-        if self._turn_began is None:
-            self._turn_began = now()
+        if self._turn_ends == _NO_TURN:
+            self._turn_ends = now() + TURN_SECONDS
             asyncio.get_running_loop().call_soon(self._end_turn)
 
     def _end_turn(self) -> None:
-        self._turn_began = None
+        self._turn_ends = _NO_TURN
 
     # ------------------------------------------------------------- stopping
 
