@@ -109,7 +109,7 @@ def apply_batch(
     outcomes = machine.requests.outcomes_of(envelope.client)
     if plain is None or not _can_begin(machine, envelope, outcomes):
         return None
-    if not machine.requests.has_room_for_batch(has_results=kind is not Put):
+    if not machine.requests.has_room_for_batch(end - start, has_results=kind is not Put):
         return None
     if envelope.clock_ms != machine.clock_ms:
         # The clock only advances here, which is harmless if `Machine.apply` gets the entry later.
@@ -130,7 +130,7 @@ def apply_batch(
     machine.audit_log.note(revision, envelope, operation, machine.clock_ms)
     if outcomes is not None:
         machine.requests.used(envelope.client, outcomes, last.index)
-        machine.requests.count_added(len(writes))
+        machine.requests.count_added(envelope.client, outcomes, len(writes))
     headers = map(link_header, count(first.index), count(revision), batch.digests, batch.counts)
     links = map(b"".join, zip(headers, batch.row_digests, repeat(machine.counts()), strict=False))
     machine.finish_batch(last, links)

@@ -15,17 +15,18 @@ import zlib
 from dataclasses import dataclass, field
 from heapq import heapreplace
 from itertools import islice, takewhile
-from operator import attrgetter, itemgetter
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 from msgspec import Raw, Struct
 
+from coordinator.state.machine.shares import Shares
 from coordinator_sdk.errors import NotApplied, OutcomeUnknown, RequestReused
 from coordinator_sdk.protocol.kv import PutResult
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator
+    from collections.abc import Generator, Iterator
 
 RECORDS_PER_CLIENT = 256
 CLIENTS_MAX = 100_000
@@ -46,11 +47,15 @@ CLIENT_BYTES_MAX = 8 << 20
 TABLE_BYTES_MAX = 64 << 20
 """The same for all clients together."""
 _FAIR_FORMAT = 6
-"""From this cluster format on, a full table drops from the users that have the most."""
+"""From this cluster format on, a full table drops from the users that have the most, and errors
+count against the size limits as results do."""
 _FREED_SHARE = 8
-"""It then frees its limit divided by this, because finding those users takes time."""
-BATCH_RESULT_BYTES_MAX = RECORDS_PER_CLIENT * 1024
-"""The most that the results of a batch add to the table."""
+"""It then frees its limit divided by this, because batches need room."""
+DROPPED_CLIENTS_MAX = 500
+"""But once it is within its limit, one entry drops from no more clients than this."""
+_ERROR_NOT_KEPT = "an earlier try of this request was refused; the reason was not kept"
+PLAIN_RESULT_BYTES_MAX = 1024
+"""The most that the result of one command of a batch adds to the table."""
 
 
 class Outcome(Struct, gc=False):
@@ -77,9 +82,10 @@ class StoredOutcome(Struct):
 
     Attributes:
         body: The command, until `settle` replaces it with its digest and tag.
+        error: The error; if ``raw`` has or had it, what a retry gets once that is dropped.
         truncated: Whether the result was too large to keep.
         result: A result too small for the size limits: None, or a `PutResult` without ``prev_kv``.
-        raw: The encoding of any other result.
+        raw: The encoding of any other result, or of the error.
     """
 
     body: Any
@@ -133,6 +139,7 @@ class ClientOutcomes:
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_row = msgspec.msgpack.Decoder(ClientRow).decode
+_decode_error = msgspec.msgpack.Decoder(tuple[str, str, dict[str, Any]]).decode
 _NIL = _encode(None)
 
 
@@ -165,8 +172,8 @@ class RequestTable:
         """The client used last, which is the last of ``_clients``."""
         self._clients_with_results: dict[int, None] = {}
         """Clients whose results count against the size limits, in the order of ``_clients``."""
-        self._bytes = 0
-        self._record_count = 0
+        self._bytes = Shares()
+        self._counts = Shares()
         self.registered = 0
 
     def __len__(self) -> int:
@@ -230,25 +237,19 @@ class RequestTable:
         least, clients = self.registered - CLIENTS_MAX, self._clients
         unseen = list(takewhile(lambda client: clients[client].seen < least, clients))
         excess = max(0, len(unseen) - CLIENTS_MAX // SPARED_SHARE)
-        for client in islice(self._by_largest_user(unseen, lambda _: 1), excess):
+        for client in islice(self._by_largest_user(unseen), excess):
             self.forget(client)
 
-    def _by_largest_user(
-        self, clients: list[int], size_of: Callable[[ClientOutcomes], int]
-    ) -> Iterator[int]:
-        """Yield the clients; each is the first of the user whose remaining ones are the largest."""
+    def _by_largest_user(self, clients: list[int]) -> Iterator[int]:
+        """Yield the clients; each is the first of the user that has the most of them left."""
         queues: dict[str, list[int]] = {}
-        sizes: dict[str, int] = {}
         for client in reversed(clients):
-            outcomes = self._clients[client]
-            queues.setdefault(outcomes.actor, []).append(client)
-            sizes[outcomes.actor] = sizes.get(outcomes.actor, 0) + size_of(outcomes)
-        largest = sorted((-size, actor) for actor, size in sizes.items())
+            queues.setdefault(self._clients[client].actor, []).append(client)
+        largest = sorted((-len(queue), actor) for actor, queue in queues.items())
         while largest and largest[0][0]:
-            negated_size, actor = largest[0]
-            client = queues[actor].pop()
-            heapreplace(largest, (negated_size + size_of(self._clients[client]), actor))
-            yield client
+            negated_count, actor = largest[0]
+            heapreplace(largest, (negated_count + 1, actor))
+            yield queues[actor].pop()
 
     def see(self, clients: list[int], index: int) -> None:
         """Mark clients as alive; unknown ones are ignored."""
@@ -261,8 +262,10 @@ class RequestTable:
         """Mark a client as used by the entry at ``index``; it is now the last to be evicted."""
         if client != self._newest:
             self._clients[client] = self._clients.pop(client)
+            self._counts.touch(outcomes.actor, client)
             if outcomes.bytes:
                 self._clients_with_results[client] = self._clients_with_results.pop(client)
+                self._bytes.touch(outcomes.actor, client)
             self._newest = client
         outcomes.last_index = index
         outcomes.seen = self.registered
@@ -273,23 +276,37 @@ class RequestTable:
         outcomes = self._clients.pop(client, None)
         if outcomes is not None:
             self._release(client, outcomes, outcomes.bytes)
-            self._record_count -= len(outcomes.records)
+            self._counts.remove(outcomes.actor, client, len(outcomes.records))
             self._changed[client] = None
 
     def _release(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
         """Subtract dropped results from the byte counts."""
         if size:
-            self._bytes -= size
             outcomes.bytes -= size
-            if not outcomes.bytes:
+            if outcomes.bytes:
+                self._bytes.add(outcomes.actor, client, -size)
+            else:
+                self._bytes.remove(outcomes.actor, client, size)
                 del self._clients_with_results[client]
 
     def claim(self, client: int, actor: str) -> None:
         """Assign a client without a user to the first user that sends a request with its id."""
         outcomes = self._clients.get(client)
         if outcomes is not None and actor and not outcomes.actor:
+            self._transfer_shares(client, outcomes, actor)
             outcomes.actor = actor
             self._changed[client] = None
+
+    def _transfer_shares(self, client: int, outcomes: ClientOutcomes, actor: str) -> None:
+        """Count a client's outcomes for another user, in the order that loading would give."""
+
+        def is_later(other: int) -> bool:
+            return (self._clients[other].last_index, other) > (outcomes.last_index, client)
+
+        for shares, amount in (self._counts, len(outcomes.records)), (self._bytes, outcomes.bytes):
+            if amount:
+                shares.remove(outcomes.actor, client, amount)
+                shares.insert(actor, client, amount, is_later)
 
     def find(
         self, client: int, sequence: int, body: object, floor: int = 0, actor: str = ""
@@ -342,6 +359,8 @@ class RequestTable:
             raise RequestReused(
                 f"request {sequence} was used before for another command", sequence=sequence
             )
+        if stored.raw and stored.error is not None:
+            return msgspec.structs.replace(stored, error=_decode_error(stored.raw))
         if stored.raw:
             return msgspec.structs.replace(stored, result=self._decoded(stored.tag, stored.raw))
         return stored
@@ -365,46 +384,49 @@ class RequestTable:
         if floor > outcomes.floor:
             self.raise_floor(client, outcomes, floor)
         result, raw, truncated = outcome.result, b"", outcome.is_transient
+        error = outcome.error
         if truncated:
             result = None
+        elif error is not None and format >= _FAIR_FORMAT:
+            error, raw = (error[0], _ERROR_NOT_KEPT, {}), _encode(error)
+            if len(raw) > LARGE_RESULT_BYTES_MAX:
+                raw = b""
         elif not _is_plain(result):
             result, raw = None, _encode(result)
             size_max = LARGE_RESULT_BYTES_MAX if format >= _TRACKING_FORMAT else RESULT_BYTES_MAX
             if len(raw) > size_max:
                 raw, truncated = b"", True
-        self._record_count += sequence not in outcomes.records
+        self._counts.add(outcomes.actor, client, sequence not in outcomes.records)
         outcomes.records[sequence] = StoredOutcome(
-            body, 0, "", outcome.revision, outcome.error, truncated, result, raw
+            body, 0, "", outcome.revision, error, truncated, result, raw
         )
         if raw:
             self._hold(client, outcomes, len(raw))
             if format >= _TRACKING_FORMAT:
                 self._make_room(client, outcomes, format)
-        if self._record_count > RECORDS_MAX and format >= _FAIR_FORMAT:
-            self._drop_outcomes_of_largest_users(RECORDS_MAX - RECORDS_MAX // _FREED_SHARE)
+        if self._counts.total > RECORDS_MAX and format >= _FAIR_FORMAT:
+            for other in _clients_to_drop(self._counts, RECORDS_MAX):
+                self._drop_outcomes(other)
 
-    def _drop_outcomes_of_largest_users(self, count_max: int) -> None:
-        """Drop the oldest outcomes of whichever user has the most; the clients stay registered."""
-        clients = [client for client, outcomes in self._clients.items() if outcomes.records]
-        for client in self._by_largest_user(clients, lambda outcomes: len(outcomes.records)):
-            outcomes = self._clients[client]
-            outcomes.dropped_through = max(outcomes.records)
-            self._release(client, outcomes, outcomes.bytes)
-            self._record_count -= len(outcomes.records)
-            outcomes.records.clear()
-            self._changed[client] = None
-            if self._record_count <= count_max:
-                return
+    def _drop_outcomes(self, client: int) -> None:
+        """Drop all outcomes of a client, which stays registered."""
+        outcomes = self._clients[client]
+        outcomes.dropped_through = max(outcomes.records)
+        self._release(client, outcomes, outcomes.bytes)
+        self._counts.remove(outcomes.actor, client, len(outcomes.records))
+        outcomes.records.clear()
+        self._changed[client] = None
 
-    def has_room_for_batch(self, *, has_results: bool) -> bool:
+    def has_room_for_batch(self, size: int, *, has_results: bool) -> bool:
         """Return whether a batch can't fill the table; all members must overflow at one entry."""
-        if has_results and self._bytes + BATCH_RESULT_BYTES_MAX > TABLE_BYTES_MAX:
+        size = min(size, RECORDS_PER_CLIENT)
+        if has_results and self._bytes.total + size * PLAIN_RESULT_BYTES_MAX > TABLE_BYTES_MAX:
             return False
-        return self._record_count + RECORDS_PER_CLIENT <= RECORDS_MAX
+        return self._counts.total + size <= RECORDS_MAX
 
-    def count_added(self, count: int) -> None:
+    def count_added(self, client: int, outcomes: ClientOutcomes, count: int) -> None:
         """Account for outcomes that were added directly to a client's records."""
-        self._record_count += count
+        self._counts.add(outcomes.actor, client, count)
 
     def outcomes_of(self, client: int) -> ClientOutcomes | None:
         """Return a client's outcomes, to add to them directly; call `used` afterwards."""
@@ -414,7 +436,8 @@ class RequestTable:
         """Forget the outcomes that a client no longer asks for."""
         outcomes.floor, count = floor, len(outcomes.records)
         self._release(client, outcomes, _forget_below(outcomes.records, floor))
-        self._record_count -= count - len(outcomes.records)
+        if count:
+            self._counts.add(outcomes.actor, client, len(outcomes.records) - count)
 
     def hold(
         self, client: int, outcomes: ClientOutcomes, size: int, index: int, format: int
@@ -431,24 +454,18 @@ class RequestTable:
     def _hold(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
         self._clients_with_results[client] = None
         outcomes.bytes += size
-        self._bytes += size
+        self._bytes.add(outcomes.actor, client, size)
 
     def _make_room(self, client: int, outcomes: ClientOutcomes, format: int) -> None:
         """Drop the oldest results until the client, and then the table, is within its limit."""
         if outcomes.bytes > CLIENT_BYTES_MAX:
             self._truncate(client, outcomes, CLIENT_BYTES_MAX)
-        if self._bytes > TABLE_BYTES_MAX and format >= _FAIR_FORMAT:
-            self._truncate_largest_users(TABLE_BYTES_MAX - TABLE_BYTES_MAX // _FREED_SHARE)
-        while self._bytes > TABLE_BYTES_MAX:
+        if self._bytes.total > TABLE_BYTES_MAX and format >= _FAIR_FORMAT:
+            for other in _clients_to_drop(self._bytes, TABLE_BYTES_MAX):
+                self._truncate(other, self._clients[other], 0)
+        while self._bytes.total > TABLE_BYTES_MAX:
             oldest = next(iter(self._clients_with_results))
             self._truncate(oldest, self._clients[oldest], 0)
-
-    def _truncate_largest_users(self, size_max: int) -> None:
-        """Drop the oldest results of whichever user has the most, down to ``size_max`` bytes."""
-        for client in self._by_largest_user(list(self._clients_with_results), attrgetter("bytes")):
-            self._truncate(client, self._clients[client], 0)
-            if self._bytes <= size_max:
-                return
 
     def _truncate(self, client: int, outcomes: ClientOutcomes, size_max: int) -> None:
         """Drop a client's oldest results, keeping their outcomes, down to ``size_max`` bytes."""
@@ -458,7 +475,7 @@ class RequestTable:
                 break
             if stored.raw:
                 freed += len(stored.raw)
-                stored.raw, stored.truncated = b"", True
+                stored.raw, stored.truncated = b"", stored.error is None
         self._release(client, outcomes, freed)
         self._changed[client] = None
 
@@ -491,14 +508,15 @@ class RequestTable:
         outcomes = ClientOutcomes(
             row.floor, row.last_index, row.actor, row.seen, row.dropped_through
         )
-        self._record_count += len(row.records)
+        if row.records:
+            self._counts.add(row.actor, client, len(row.records))
         self._clients[client] = outcomes
         self._newest = client
         for sequence, digest, tag, revision, error, truncated, encoded in row.records:
             raw, result = bytes(encoded), None
             if raw == _NIL:
                 raw = b""
-            elif self._result_types.get(tag) is PutResult:
+            elif error is None and self._result_types.get(tag) is PutResult:
                 result = self._decoded(tag, raw)
                 result, raw = (result, b"") if _is_plain(result) else (None, raw)
             outcomes.records[sequence] = StoredOutcome(
@@ -513,7 +531,16 @@ class RequestTable:
             self._changed[client] = None
         self._clients.clear()
         self._clients_with_results.clear()
-        self._bytes = self._record_count = self._newest = 0
+        self._bytes, self._counts, self._newest = Shares(), Shares(), 0
+
+
+def _clients_to_drop(shares: Shares, limit: int) -> Iterator[int]:
+    """Yield the clients that one entry drops from, to bring the table below a limit."""
+    target = limit - limit // _FREED_SHARE
+    for number, client in enumerate(shares.by_largest_user(), 1):
+        yield client
+        if shares.total <= (target if number < DROPPED_CLIENTS_MAX else limit):
+            return
 
 
 def _is_full(records: dict[int, StoredOutcome], floor: int) -> bool:

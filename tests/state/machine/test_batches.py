@@ -176,7 +176,7 @@ def whole_state(machine: Machine) -> dict[str, Any]:
     return state_of(machine) | {
         "rows": (changes.versions, changes.dropped, changes.leases),
         "clients": machine.requests.dump_changes(),
-        "results": (dict(machine.requests._clients_with_results), machine.requests._bytes),
+        "results": (dict(machine.requests._clients_with_results), machine.requests._bytes.total),
         "audit": dict(machine.audit_log.changed),
         "tail": [log.events(revision) for revision in range(log.first, log.last + 1)],
         "tail bytes": (log.first, log.last, log.bytes_held),

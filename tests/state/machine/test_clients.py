@@ -103,7 +103,7 @@ def test_results_are_bounded(member: SteppedMember, monkeypatch: pytest.MonkeyPa
     assert [is_kept(LOST, number) for number in (3, 4)] == [False, False]
     assert [is_kept(DAEMON, number) for number in (2, 3)] == [True, True]
     assert knows(member, DAEMON)
-    assert member.machine.requests._bytes == member.reloaded().requests._bytes < 7000
+    assert member.machine.requests._bytes.total == member.reloaded().requests._bytes.total < 7000
 
 
 def test_one_user_does_not_displace_the_results_of_another(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -167,9 +167,75 @@ def test_outcomes_are_dropped_alike_with_and_without_batches(
         member.execute(ClientsSeen([], [(4, member.machine.index)]))
         assert knows(member, 1)
         table = member.machine.requests
-        assert table._record_count == member.reloaded().requests._record_count
+        assert table._counts.total == member.reloaded().requests._counts.total
         kept.append([len(each.records) for each in table._clients.values()])
         member.restart(saves=True)
         error = member.refusal(Put(b"a", b"1"), client=1, sequence=180, floor=1)
         assert isinstance(error, OutcomeUnknown)
     assert kept == [[0, 0, 180]] * 2
+
+
+def reloaded(table: requests.RequestTable) -> requests.RequestTable:
+    """Load the rows of a table that has not been saved before."""
+    loaded = requests.RequestTable({})
+    rows = [(client, row) for client, row in table.dump_changes().items() if row is not None]
+    list(loaded.load_steps(rows, 1000))
+    return loaded
+
+
+@pytest.mark.parametrize(("format", "is_kept"), [(5, True), (FORMAT, False)])
+def test_errors_count_against_the_size_limits(format: int, is_kept: bool) -> None:
+    """A refusal whose text was dropped is still that refusal, and never reported as applied."""
+    table, body = requests.RequestTable({}), Put(b"a", b"1")
+    error = ("conflict", "x" * (requests.CLIENT_BYTES_MAX // 8), {"name": "a"})
+    table.register(1, 1, "ana", format)
+    for sequence in range(10):
+        table.record(1, sequence, 0, body, requests.Outcome(1, None, error), 2 + sequence, format)
+    for each in (table, reloaded(table)):
+        oldest, newest = each.find(1, 0, body), each.find(1, 9, body)
+        assert oldest is not None
+        assert oldest.error is not None
+        assert newest is not None
+        assert (newest.error, oldest.error[0], oldest.truncated) == (error, "conflict", False)
+        assert (oldest.error == error) == is_kept
+
+
+def test_a_retry_gets_the_whole_error(member: SteppedMember) -> None:
+    """Also after a restart."""
+    body = Put(b"a", b"2", lease=77)
+    first = member.refusal(body, client=DAEMON, sequence=2)
+    member.restart(saves=True)
+    again = member.refusal(body, client=DAEMON, sequence=2)
+    assert (type(again), again.message, again.details) == (
+        type(first),
+        first.message,
+        first.details,
+    )
+
+
+@pytest.mark.parametrize(("limit", "size"), [("RECORDS_MAX", 1), ("TABLE_BYTES_MAX", 10)])
+def test_an_overflow_touches_few_clients(
+    monkeypatch: pytest.MonkeyPatch, limit: str, size: int
+) -> None:
+    """However many there are, so that the member does not pause."""
+    count = 16 * requests.DROPPED_CLIENTS_MAX
+    monkeypatch.setattr(requests, limit, count * size)
+    table, outcome = requests.RequestTable({}), requests.Outcome(1, bytes(8))
+    for client in range(1, count + 2):
+        table.dump_changes()
+        table.register(client, client, "ana", FORMAT)
+        table.record(client, 1, 0, Put(b"a", b"1"), outcome, client, FORMAT)
+    assert list(table.dump_changes()) == [count + 1, *range(1, requests.DROPPED_CLIENTS_MAX + 1)]
+
+
+def test_a_claimed_client_is_dropped_alike_after_a_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It keeps its age among the clients of its new user."""
+    monkeypatch.setattr(requests, "RECORDS_MAX", 3)
+    table, body = requests.RequestTable({}), Put(b"a", b"1")
+    for client, actor in enumerate(("", "ana", "ana"), 1):
+        table.register(client, client, actor, FORMAT)
+        table.record(client, 1, 0, body, requests.Outcome(1), client, FORMAT)
+    table.claim(1, "ana")
+    for each in (table, reloaded(table)):
+        each.record(3, 2, 0, body, requests.Outcome(1), 4, FORMAT)
+        assert [len(each._clients[client].records) for client in (1, 2, 3)] == [0, 1, 2]
