@@ -18,8 +18,9 @@ from ._base.work import Work, enclosing_jobs, error_text
 from ._connection.calls import note_failure
 from ._grants.grants import Held
 from ._grants.queries import Grants
+from ._grants.run_followers import FollowedRun, RunFollowers
 from ._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
-from ._streaming.callback_stream import CallbackStream, wait_for_item
+from ._streaming.callback_stream import wait_for_item
 from ._workers import sigterm
 from ._workers.slot import Slot, enclosing_slots, run_limited, time_limit_error
 from ._workers.worker import Worker
@@ -98,7 +99,7 @@ class Run(Held):
         self._slot: Slot | None = None
         self._has_cancelled_work = False
         self._limit_timer: asyncio.TimerHandle | None = None
-        self._own_state: CallbackStream[JobInfo] | None = None
+        self._stop_following: Callable[[], None] | None = None
         self._overrun: TimeoutError | None = None
         """The failure of work in a thread that has passed its time limit."""
 
@@ -209,7 +210,7 @@ class Run(Held):
                 continue
             except NoSpace:
                 job = await self._follow(0)  # no run has token 0, so this returns at once
-                if job.state != DONE:  # reading a finished job needs no space
+                if job.state not in (DONE, RUNNING):  # only a new run needs space
                     raise
                 return job
             except BaseException as error:
@@ -312,8 +313,8 @@ class Run(Held):
             return
         if self._limit_timer is not None:
             self._limit_timer.cancel()
-        if self._own_state is not None:
-            self._link.close_stream(self._own_state)
+        if self._stop_following is not None:
+            self._stop_following()
         try:
             if self._finish_request is None or self._overrun is not None:
                 self._abandon()
@@ -369,16 +370,12 @@ class Run(Held):
 
     def _follow_own_state(self) -> None:
         """Lose the run if it ends while its session lasts, as when its namespace is removed."""
-
-        def on_state(job: JobInfo) -> None:
-            if job.runner is None or job.runner.token != self._token:
-                self.session_lost("the cluster has ended it")
-
-        def on_error(error: Exception) -> None:
-            _log.debug("job %r is not followed; its session still is: %s", self.name, error)
-
-        self._own_state = CallbackStream(JobFollow(self._namespace, self.name), on_state, on_error)
-        self._link.open(self._own_state, NO_TIMEOUT)
+        if self._jobs._followers.link is not self._link:
+            self._jobs._followers = RunFollowers(self._link)
+        on_end = partial(self.session_lost, "the cluster has ended it")
+        followed = FollowedRun(JobFollow(self._namespace, self.name), self._token, on_end)
+        self._stop_following = partial(self._jobs._followers.remove, followed)
+        self._jobs._followers.add(followed)
 
     def session_lost(self, reason: str) -> None:
         """Lose the run, and cancel the work."""
@@ -439,6 +436,7 @@ class Jobs(Grants[JobInfo]):
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
         super().__init__(link, sessions, namespace)
         self._function_names: dict[str, str] = {}
+        self._followers = RunFollowers(link)
 
     async def once(
         self,

@@ -18,6 +18,7 @@ from coordinator_sdk import (
     NotFound,
     PermissionDenied,
 )
+from coordinator_sdk._grants.run_followers import STREAMS_MAX
 from coordinator_sdk.credentials import Password
 from coordinator_sdk.protocol.kv import EventType
 from coordinator_sdk.protocol.namespaces import NamespaceList
@@ -133,6 +134,33 @@ async def test_a_removal_cancels_a_running_job(root: Client) -> None:
     await root.namespaces.remove("shop")
     with pytest.raises(JobLost):
         await asyncio.wait_for(job, 20)
+
+
+async def test_a_removal_cancels_jobs_that_had_no_stream(
+    cluster: Guarded, root: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Even if the team's roles are gone when their turn comes."""
+    await root.quotas.remove(namespace="shop")
+    count = 2 * STREAMS_MAX
+    all_started = asyncio.Barrier(count + 1)
+
+    async def work() -> None:
+        await all_started.wait()
+        await asyncio.Event().wait()
+
+    async with client_of(cluster, "shop-app") as app:
+        jobs = [asyncio.ensure_future(app.jobs.once(str(n), work, ttl=60)) for n in range(count)]
+        await all_started.wait()
+        await app.jobs.get("0")  # The streams that were requested before are open then.
+        open_stream, delayed = app._link.open, []
+        with monkeypatch.context() as patch:
+            patch.setattr(type(app._link), "open", lambda _, *request: delayed.append(request))
+            await root.namespaces.remove("shop")
+            await until(lambda: len(delayed) == count - STREAMS_MAX)
+        for request in delayed:
+            open_stream(*request)
+        errors = await asyncio.wait_for(asyncio.gather(*jobs, return_exceptions=True), 10)
+        assert {type(error) for error in errors} == {JobLost}
 
 
 async def test_live_programs_learn_of_a_removal(cluster: Guarded, root: Client) -> None:

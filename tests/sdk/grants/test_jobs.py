@@ -24,6 +24,7 @@ from coordinator_sdk import (
     WouldDeadlock,
     sync,
 )
+from coordinator_sdk._grants.run_followers import STREAMS_MAX
 from coordinator_sdk.protocol.jobs import JobInfo
 from coordinator_sdk.testing import CoordinatorProcess, running
 
@@ -290,15 +291,47 @@ async def test_a_finished_jobs_outcome_is_readable_with_a_full_quota() -> None:
     async def work() -> int:
         return 7
 
+    has_started, may_end = asyncio.Event(), asyncio.Event()
+
+    async def wait() -> int:
+        has_started.set()
+        await may_end.wait()
+        return 8
+
     with running(options=["--quota-backend-bytes", str(2 << 20)]) as full:
         async with Client(full.url) as client:
             await client.jobs.once("done", work)
+            running_job = asyncio.ensure_future(client.jobs.once("running", wait))
+            await has_started.wait()
             with contextlib.suppress(NoSpace):
                 for number in itertools.count():
                     await client.kv.put(f"full/{number}", b"v" * 65_536)
             assert await client.jobs.once("done", work) == 7
             with pytest.raises(NoSpace):
                 await client.jobs.once("new", work)
+            with pytest.raises(AcquireTimeout):  # It would wait: that needs no space.
+                await client.jobs.once("running", wait, timeout=0)
+            may_end.set()
+            assert await client.jobs.once("running", wait) == await running_job == 8
+
+
+async def test_running_jobs_leave_streams_for_watches() -> None:
+    """However many they are."""
+    count = 2 * STREAMS_MAX
+    all_started = asyncio.Barrier(count + 1)
+
+    async def work() -> None:
+        await all_started.wait()
+        await asyncio.Event().wait()
+
+    with running(options=["--max-streams-per-connection", str(STREAMS_MAX + 1)]) as process:
+        async with Client(process.url) as client:
+            jobs = [asyncio.ensure_future(client.jobs.once(str(n), work)) for n in range(count)]
+            await all_started.wait()
+            async with client.kv.watch("key"):
+                for job in jobs:
+                    job.cancel()
+                await asyncio.wait(jobs)
 
 
 def test_threads_share_a_job(member: CoordinatorProcess) -> None:
