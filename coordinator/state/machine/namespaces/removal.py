@@ -44,12 +44,12 @@ if TYPE_CHECKING:
     from coordinator.state.machine.machine import Machine
     from coordinator_sdk.protocol.kv import KeyValue
 
-SLICE_MAX = 250
+SLICE_MAX = 100
 """Most records, keys or timers that one entry removes."""
 SLICE_BYTES: Final = 1 << 20
 """A slice ends with the record that takes it to this size."""
-PAUSE_MS: Final = 25
-"""Pause between two slices; longer than a slice takes, so that most requests wait for none."""
+PAUSE_MS: Final = 50
+"""Pause between two slices; many times what a slice takes, so that few requests wait for one."""
 
 
 # ---------------------------------------------------------------- the frozen namespace
