@@ -32,6 +32,7 @@ from ..errors import (
     OutcomeUnknown,
     error_from_wire,
 )
+from ..protocol.auth import OLD_REVISION
 from ..protocol.cluster import CLIENT_FEATURES, Hello, HelloResult, Ping
 from ..protocol.codec import DECODE_ERRORS
 from ..protocol.frames import Failure, Header, Item, Part, Result
@@ -120,6 +121,8 @@ class Conversation:
         self._greeted_at = 0.0
         self._next_id = self._taken_from = 1
         """The next unused id, and the first new id of the last frame."""
+        self._first_id = 0
+        """The id of the last greeting; the member knows that lower ids may be retries."""
         self._room = 1
         """How many requests the next frame may have, while `is_batch_limited`."""
         self._calls: dict[int, PendingCall] = {}
@@ -274,6 +277,11 @@ class Conversation:
             if stream is not None and not stream.done():
                 self._stream_ended(stream, error, now)
             return
+        # Members new enough to send their clock refuse a retry only if no attempt was applied,
+        # but they can't recognize the retry of a change first sent on this connection.
+        is_conclusive = self.header.clock_ms > 0 and call.id < self._first_id
+        if is_conclusive and item.message == OLD_REVISION:
+            call.in_doubt = False  # This is the stored outcome of its id, so it needs a new one.
         if self.reauth.holds(call, error):
             return
         if call.mode == CHANGE and type(error) is OutcomeUnknown and "client" in error.details:
@@ -297,8 +305,6 @@ class Conversation:
             if not call.stream.done():
                 self._stream_ended(call.stream, error, now)
         else:
-            # Members new enough to send their clock refuse a retry only if no attempt was applied.
-            is_conclusive = self.header.clock_ms > 0
             call.fail(error if is_conclusive else refusal_error(call, error))
 
     def _stream_ended(self, stream: ClientStream[Any], error: CoordinatorError, now: float) -> None:
@@ -474,6 +480,7 @@ class Conversation:
             call.id, call.sent_at = self._next_id, now
             self._next_id += 1
             self._calls[call.id] = call
+        self._first_id = calls[-1].id
         floor = next((id for id in self._window if id in self._calls), calls[0].id)
         return floor, [(call.id, call.body) for call in calls]
 

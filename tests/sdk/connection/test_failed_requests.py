@@ -14,9 +14,12 @@ from coordinator_sdk.errors import (
     NotApplied,
     PermissionDenied,
     Unauthenticated,
+    Unavailable,
 )
 from coordinator_sdk.protocol import kv
+from coordinator_sdk.protocol.auth import OLD_REVISION
 from coordinator_sdk.protocol.cluster import Hello
+from coordinator_sdk.protocol.frames import Failure, Header
 from tests.sdk.connection.wire import Wire
 from tests.sdk.server import FakeServer
 
@@ -57,6 +60,70 @@ def test_a_refusal_by_the_state_machine_is_certain(wire: Wire) -> None:
     wire.connect()
     wire.settle()
     assert isinstance(lost.error, GuardFailed)
+
+
+def refuse(wire: Wire, error: CoordinatorError) -> int:
+    """Refuse the next request as a member that sends its clock does; return the request's id."""
+    wire.now += 60
+    wire.session.tick(wire.now)
+    taken = wire.session.take(wire.now)
+    assert taken is not None
+    [(id, _)] = taken[1]
+    failure = Failure(id, error.code, error.message, error.details)
+    wire.session.receive(Header(0, 0, 0, 0, clock_ms=1), [failure], wire.now)
+    return id
+
+
+@pytest.mark.parametrize("refusal", [NoSpace("full"), PermissionDenied("no"), Unauthenticated("")])
+def test_a_retry_on_the_same_connection_stays_in_doubt(
+    wire: Wire, refusal: CoordinatorError
+) -> None:
+    """A member recognizes only retries from earlier connections, so its refusal proves nothing."""
+    answer = wire.put()
+    refuse(wire, OutcomeUnknown("too late", ask_again=True))
+    refuse(wire, refusal)
+    assert isinstance(answer.error, OutcomeUnknown)
+
+
+def test_the_refusal_of_a_recognized_retry_is_certain(wire: Wire) -> None:
+    """The member would have answered `OutcomeUnknown` if an attempt could have been applied."""
+    answer = wire.put()
+    wire.session.take(wire.now)
+    wire.disconnect()
+    wire.connect()
+    refuse(wire, PermissionDenied("no"))
+    assert isinstance(answer.error, PermissionDenied)
+
+
+@pytest.mark.parametrize("is_in_doubt", [False, True])
+def test_a_new_login_renews_the_id_only_of_a_change_that_was_not_applied(
+    wire: Wire, is_in_doubt: bool
+) -> None:
+    """Under a new id, a change that may have been applied could be applied twice."""
+    wire.session.reauth.is_wanted = lambda error: isinstance(error, Unauthenticated)
+    answer = wire.put()
+    if is_in_doubt:
+        refuse(wire, OutcomeUnknown("too late", ask_again=True))
+    first_id = refuse(wire, Unauthenticated("expired"))
+    wire.session.proved(None)
+    assert (refuse(wire, Unauthenticated("expired")) == first_id) == is_in_doubt
+    assert type(answer.error) is (OutcomeUnknown if is_in_doubt else Unauthenticated)
+
+
+def test_a_change_whose_refusal_was_lost_is_applied_after_a_new_login(wire: Wire) -> None:
+    """Its retry gets the stored refusal of the old login, which only a new id gets past."""
+    wire.session.reauth.advised = lambda error: type(error)(f"{error.message}; advice")
+    wire.session.reauth.is_wanted = lambda error: isinstance(error, Unauthenticated)
+    answer = wire.put()
+    wire.session.take(wire.now)
+    wire.disconnect()
+    wire.connect()
+    first_id = refuse(wire, Unauthenticated(OLD_REVISION))
+    wire.session.proved(None)
+    assert refuse(wire, Unavailable("busy")) != first_id
+    wire.session.tick(wire.now + 60)
+    wire.settle()
+    assert (answer.answers, answer.error) == (1, None)
 
 
 def test_a_change_stays_in_doubt_if_all_endpoints_refuse(wire: Wire) -> None:
