@@ -4,8 +4,12 @@ The command writes a request; the running member removes it, and writes the resu
 the request decides its fate, so a request that the command withdraws is never carried out.
 
 The command locks the directory while it waits. So commands take turns, and the member can tell that
-one was killed. A request counts only if it belongs to the member's own user, whatever the mode of
-the directory.
+one was killed.
+
+Whatever the mode of the directory, a request counts only if it belongs to the member's own user, or
+to the user who owned the state database when the member started, and so controlled that state
+anyway. The two differ after the member's uid has changed. The superuser's request gets the owner,
+group and read permissions of the database, so the member can read it.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ if TYPE_CHECKING:
 REQUEST: Final = "root-password.request"
 RESULT: Final = "root-password.result"
 STATE: Final = "state.db"
-"""A file that every member has, and that belongs to the user who runs it."""
+"""A file that every member has, and can read."""
 
 
 class ResetRequest(msgspec.Struct, frozen=True):
@@ -86,8 +90,20 @@ def withdraw_request(folder: Path) -> bool:
     return True
 
 
-def take_request(folder: Path) -> ResetRequest | None:
+def state_owner(folder: Path) -> int | None:
+    """Return the uid that owns the state database; None if there is none yet."""
+    try:
+        return (folder / STATE).stat().st_uid
+    except OSError:
+        return None
+
+
+def take_request(folder: Path, trusted_uid: int | None = None) -> ResetRequest | None:
     """Read and remove the request; None if it was withdrawn, or belongs to another user.
+
+    Args:
+        folder: The data directory.
+        trusted_uid: A user whose requests count, besides that of this process.
 
     Raises:
         OSError: It cannot be read.
@@ -98,7 +114,7 @@ def take_request(folder: Path) -> ResetRequest | None:
     except FileNotFoundError:
         return None
     with open(descriptor, "rb") as file:
-        if os.fstat(descriptor).st_uid != os.geteuid():
+        if os.fstat(descriptor).st_uid not in (os.geteuid(), trusted_uid):
             return None
         content = file.read()
     return msgspec.json.decode(content, type=ResetRequest) if withdraw_request(folder) else None
@@ -122,12 +138,14 @@ def take_result(folder: Path, id: str) -> ResetResult | None:
 
 
 def _write(path: Path, content: msgspec.Struct) -> None:
-    """Write a private file atomically, so that it belongs to the user who runs the member."""
+    """Write a file atomically that the member can read, but nobody who can't read its state."""
     descriptor, part = tempfile.mkstemp(prefix=f"{path.name}.", dir=path.parent)
     try:
         with open(descriptor, "wb") as file:
             if os.geteuid() == 0:
-                os.fchown(descriptor, (path.parent / STATE).stat().st_uid, -1)
+                state = (path.parent / STATE).stat()
+                os.fchown(descriptor, state.st_uid, state.st_gid)
+                os.fchmod(descriptor, 0o600 | (state.st_mode & 0o044))
             file.write(msgspec.json.encode(content))
         os.replace(part, path)
     except OSError:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from coordinator.api.login.periodic import PeriodicTask
 from coordinator.state.machine.clock import STEP_MS
 from coordinator.state.permissions import api_key_limits
 from coordinator.wire.command import ApiKeysExpire
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator.state.permissions.records import ApiKeyRecord
 
-CHECK_MS: Final = 1000
 KEYS_PER_ENTRY: Final = 1000
 EXPIRED_MS: Final = 86_400_000
 
@@ -46,31 +46,21 @@ class ExpiredKeys:
         ]
 
 
-class ApiKeyExpiry:
-    """Proposes `ApiKeysExpire` for the keys that have expired.
-
-    Args:
-        node: The member.
-        clock_ms: Returns Unix time.
-    """
+class ApiKeyExpiry(PeriodicTask):
+    """Proposes `ApiKeysExpire` for the keys that have expired."""
 
     def __init__(self, node: Node, clock_ms: Callable[[], int]) -> None:
-        self._node = node
-        self._clock_ms = clock_ms
+        super().__init__(node, clock_ms)
         self._expired = ExpiredKeys()
-        self._next_check_ms = 0
 
-    def tick(self) -> None:
-        """Look for expired keys once per `CHECK_MS`; a lost proposal comes due again."""
+    def _is_needed(self) -> bool:
         machine = self._node.machine
-        keys = machine.auth.api_keys
-        if not keys or machine.format < api_key_limits.FORMAT:
-            return
-        replica = self._node.replica
-        if not replica.standing.is_leader or replica.now_ms < self._next_check_ms:
-            return
-        self._next_check_ms = replica.now_ms + CHECK_MS
-        due = self._expired.find(keys.values(), replica.now_ms, self._clock_ms())
+        has_keys = bool(machine.auth.api_keys) and machine.format >= api_key_limits.FORMAT
+        return has_keys and self._node.replica.standing.is_leader
+
+    def _run(self) -> None:
+        keys = self._node.machine.auth.api_keys.values()
+        due = self._expired.find(keys, self._node.replica.now_ms, self._clock_ms())
         for start in range(0, len(due), KEYS_PER_ENTRY):
             command = ApiKeysExpire(due[start : start + KEYS_PER_ENTRY])
             self._node.propose(command, done=lambda outcome: None)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from coordinator.api.login.periodic import PeriodicTask
 from coordinator.api.reading import fresh
 from coordinator.storage import root_reset_files as files
 from coordinator_sdk.errors import CoordinatorError
@@ -24,39 +25,30 @@ if TYPE_CHECKING:
 
     from coordinator.node.node import Node
 
-CHECK_MS: Final = 1000
 EXPIRED: Final = "the request has expired; the password is unchanged"
 
 audit = logging.getLogger("coordinator.audit")
 
 
-class RootReset:
-    """Carries out the requests of ``coordinator reset-root-password``.
-
-    Args:
-        node: The member.
-        clock_ms: Returns Unix time.
-    """
+class RootReset(PeriodicTask):
+    """Carries out the requests of ``coordinator reset-root-password``."""
 
     def __init__(self, node: Node, clock_ms: Callable[[], int]) -> None:
-        self._node = node
-        self._clock_ms = clock_ms
+        super().__init__(node, clock_ms)
         self._folder = Path(node.config.data_dir)
-        self._next_check_ms = 0
+        self._state_owner = files.state_owner(self._folder)
         self._task: asyncio.Task[None] | None = None
 
-    def tick(self) -> None:
-        """Look for a request once per `CHECK_MS`."""
-        now_ms = self._node.replica.now_ms
-        if now_ms < self._next_check_ms or (self._task is not None and not self._task.done()):
-            return
-        self._next_check_ms = now_ms + CHECK_MS
+    def _is_needed(self) -> bool:
+        return self._task is None or self._task.done()
+
+    def _run(self) -> None:
         if os.access(self._folder / files.REQUEST, os.R_OK):
             self._task = asyncio.ensure_future(self._serve())
 
     async def _serve(self) -> None:
         try:
-            request = await asyncio.to_thread(files.take_request, self._folder)
+            request = await asyncio.to_thread(files.take_request, self._folder, self._state_owner)
             if request is None:
                 return
             result = files.ResetResult(request.id, await self._reset(request))

@@ -17,6 +17,7 @@ from coordinator.api.connection import (
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.login.authentication import now_ms
 from coordinator.api.login.authorization import authorize
+from coordinator.api.reading import fresh
 from coordinator.server.etcd.calls import CallHandler
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.cluster import LeaderMove
@@ -49,6 +50,18 @@ def require_operator(node: Node, caller: Caller) -> None:
         CoordinatorError: The caller is not an operator.
     """
     authorize(node, caller, LeaderMove())
+
+
+async def confirm_operator(node: Node, caller: Caller) -> None:
+    """Like `require_operator`, but after applying every acknowledged change of permissions.
+
+    Raises:
+        CoordinatorError: The caller is not an operator, or the member can't catch up.
+    """
+    # A member whose state differs can't catch up, and its hashes are needed for the diagnosis.
+    if node.machine.auth.enabled and not node.machine.differs_from:
+        await fresh(node)
+    require_operator(node, caller)
 
 
 class AuthorizedCall(CallHandler):

@@ -38,6 +38,7 @@ from coordinator_sdk.protocol.auth import (
 from coordinator_sdk.protocol.kv import Put
 from tests.server.etcd.client import connected
 from tests.support.cluster import guard, together
+from tests.support.member import running
 from tests.support.users import COST, PASSWORD, Guarded, guarded
 from tests.support.waiting import PATIENCE_SECONDS, until
 
@@ -322,6 +323,41 @@ async def test_another_user_of_the_machine_resets_nothing(
     files.write_request(tmp_path, files.ResetRequest("id", "hash", 1, "somebody"))
     monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
     assert files.take_request(tmp_path) is None
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only the superuser can give a file away")
+async def test_a_reset_works_after_the_members_uid_has_changed(tmp_path: Path) -> None:
+    """The database still belongs to the earlier user, and the member reads it through its group."""
+    async with running(tmp_path, password_cost=COST) as member:
+        await member.ask("POST", "/v1/auth/init", {"password": PASSWORD})
+    os.chown(tmp_path / files.STATE, 4001, 4002)
+    os.chmod(tmp_path / files.STATE, 0o660)
+    files.write_request(tmp_path, files.ResetRequest("id", "hash", 1, "somebody"))
+    request = (tmp_path / files.REQUEST).stat()
+    assert (request.st_gid, request.st_mode & 0o777) == (4002, 0o640)
+    files.withdraw_request(tmp_path)
+    async with running(tmp_path, password_cost=COST) as member:
+        new_hash = hash_password("new", b"salt", COST)
+        await asyncio.to_thread(reset, tmp_path, new_hash, PATIENCE_SECONDS)
+        assert (await Guarded(member, "").login("root", "new")).status == 200
+
+
+@pytest.mark.parametrize("method", ["HashKV", "Hash", "Defragment"])
+async def test_a_lagging_member_refuses_a_revoked_operator(
+    house: Guarded, monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    """It learns of the revocation while it catches up, before it answers etcd's call."""
+    await house.add_user(method, action("cluster:*"))
+    path, token = f"/etcdserverpb.Maintenance/{method}", ("token", await house.token(method))
+
+    async def catch_up(node: object) -> None:
+        await house.ask("DELETE", f"/v1/users/{method}/roles/{method}")
+
+    async with connected(house.member.port) as grpc:
+        await grpc.call(path, token)
+        monkeypatch.setattr("coordinator.server.etcd.authorization.fresh", catch_up)
+        with pytest.raises(Exception, match="permission denied"):
+            await grpc.call(path, token)
 
 
 async def test_the_permission_covers_etcds_snapshot(house: Guarded) -> None:

@@ -12,7 +12,7 @@ from coordinator.net.grpc.classes import encoded
 from coordinator.operations.alarms import hash_at, raised_alarms, set_alarm
 from coordinator.operations.health import ETCD_CLUSTER_VERSION, ETCD_VERSION
 from coordinator.operations.maintenance import reclaim_space
-from coordinator.server.etcd.authorization import require_operator
+from coordinator.server.etcd.authorization import confirm_operator, require_operator
 from coordinator.server.etcd.calls import PORTION_BYTES, Served, until_read
 from coordinator.server.etcd.errors import etcd_error
 from coordinator.server.etcd.services.service import EtcdService
@@ -104,18 +104,18 @@ class MaintenanceService(EtcdService):
         call.reply(self.headers.now() + encoded(answer))
 
     async def _defragment(self, call: Call, m: Message) -> bytes:
-        require_operator(self.node, call.caller)
+        await confirm_operator(self.node, call.caller)
         await reclaim_space(self.node)
         return b""
 
     async def _hash(self, call: Call, m: Message) -> bytes:
-        require_operator(self.node, call.caller)
+        await confirm_operator(self.node, call.caller)
         answer = self.method("Hash").response()
         answer.hash = await hash_at(self.node, self.node.revision)
         return self.headers.now() + encoded(answer)
 
     async def _hash_kv(self, call: Call, m: Message) -> bytes:
-        require_operator(self.node, call.caller)
+        await confirm_operator(self.node, call.caller)
         answer = self.method("HashKV").response()
         answer.hash_revision = max(m.revision, 0) or self.node.revision
         answer.hash = await hash_at(self.node, answer.hash_revision)
