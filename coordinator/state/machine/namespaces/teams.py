@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.namespaces import records
+from coordinator.state.machine.namespaces.moved_permissions import moved_permissions
 from coordinator.state.machine.namespaces.records import Team
 from coordinator.state.machine.namespaces.roles import ROLES
-from coordinator.state.permissions.records import ROLES_MAX
+from coordinator.state.permissions.records import PERMISSIONS_MAX, ROLES_MAX
 from coordinator.state.quotas import commands as quotas
 from coordinator_sdk.errors import AlreadyExists, Conflict, Exhausted
-from coordinator_sdk.protocol.auth import KeyPermission
 from coordinator_sdk.protocol.kv import prefix_end
 from coordinator_sdk.protocol.namespaces import (
     CONFIG_ROOT,
@@ -39,7 +39,7 @@ def apply_add(txn: EntryTxn, command: NamespaceAdd) -> NamespaceAddResult:
         AlreadyExists: A role of that name was not created for this namespace.
         Conflict: The prefix overlaps another namespace's, or the former one still has keys or
             inner quotas.
-        Exhausted: There are too many roles.
+        Exhausted: There are too many roles, or a role would have too many permissions.
     """
     namespace, auth = command.namespace, txn.machine.auth
     records.check_named(namespace)
@@ -90,6 +90,16 @@ def _check_roles(auth: AuthStore, namespace: str, team: Team, former: Team | Non
         )
     if len(auth.roles) + len(team.roles) - len(existing) > ROLES_MAX:
         raise Exhausted(f"at most {ROLES_MAX} roles", limit="roles")
+    if former is None or former.prefix == team.prefix:
+        return
+    for role in existing:
+        keys = moved_permissions(role.keys, former.prefix.encode(), team.prefix.encode())
+        if len(keys) + len(role.domains) > PERMISSIONS_MAX:
+            raise Exhausted(
+                f"role {role.role!r} would have more than {PERMISSIONS_MAX} permissions, as its "
+                f"ranges that reach beyond {former.prefix!r} are split: revoke some first",
+                limit="permissions",
+            )
 
 
 def _check_prefix(txn: EntryTxn, namespace: str, prefix: str) -> None:
@@ -159,19 +169,11 @@ def _write_roles(auth: AuthStore, namespace: str, team: Team, former: Team | Non
 
 def _move_permissions(auth: AuthStore, role: str, former: bytes, prefix: bytes) -> None:
     """Give a role the access to a new prefix that it had to the former one, or to parts of it."""
-    moved: list[KeyPermission] = []
-    for old in tuple(auth.roles[role].keys):
-        if not old.key.startswith(former):
-            continue
-        if old.range_end.startswith(former):
-            end = prefix + old.range_end.removeprefix(former)
-        elif old.range_end == prefix_end(former):
-            end = prefix_end(prefix)
-        elif old.range_end:
-            continue  # It reaches beyond the team's keys.
-        else:
-            end = b""
-        auth.role_revoke_key(role, old.key, old.range_end)
-        moved.append(KeyPermission(old.access, prefix + old.key.removeprefix(former), end))
-    for permission in moved:  # Only now, as one prefix may lie inside the other.
-        auth.role_grant_key(role, permission)
+    before = list(auth.roles[role].keys)
+    after = moved_permissions(before, former, prefix)
+    for permission in before:
+        if permission not in after:
+            auth.role_revoke_key(role, permission.key, permission.range_end)
+    for permission in after:
+        if permission not in before:
+            auth.role_grant_key(role, permission)

@@ -5,8 +5,9 @@ import pytest
 from coordinator.state.machine import formats
 from coordinator.state.machine.namespaces.roles import ROLES
 from coordinator.state.permissions.commands import WITHOUT_NAMESPACE
+from coordinator.state.permissions.records import PERMISSIONS_MAX
 from coordinator.state.permissions.rights import Rights
-from coordinator_sdk.errors import AlreadyExists, Conflict, InvalidRequest, UpgradeNeeded
+from coordinator_sdk.errors import AlreadyExists, Conflict, Exhausted, InvalidRequest, UpgradeNeeded
 from coordinator_sdk.protocol.auth import (
     ACTIONS,
     Access,
@@ -117,6 +118,44 @@ def test_access_to_a_part_of_the_prefix_moves_too(key: bytes, end: bytes) -> Non
     member.execute(NamespaceAdd("shop", "s/"))
     rights = rights_of(member, "shop-read")
     assert list(map(rights.may_write, (b"shop/in/k", b"s/in/k", b"s/a"))) == [False, True, False]
+
+
+@pytest.mark.parametrize(
+    ("key", "end", "writable"),
+    [
+        (b"shop/in/", b"t", [b"a/z", b"shop0", b"sz"]),
+        (b"shop/in/", b"\0", [b"a/z", b"shop0", b"sz", b"u"]),
+        (b"r", b"shop/in/", [b"a/a", b"r"]),
+        (b"r", b"shop0", [b"a/a", b"a/z", b"r"]),
+        (b"r", b"shop/", [b"r"]),
+        (b"r", b"t", [b"r", b"shop/a", b"shop/z", b"shop0", b"sz"]),
+    ],
+)
+def test_a_range_across_a_bound_of_the_prefix_is_split(
+    key: bytes, end: bytes, writable: list[bytes]
+) -> None:
+    """The part inside moves, and the rest stays; a range around the prefix stays whole."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(RoleGrant("shop-read", key=KeyPermission(Access.WRITE, key, end)))
+    member.execute(NamespaceAdd("shop", "a/"))
+    rights = rights_of(member, "shop-read")
+    keys = b"a/a a/z a0 r shop/a shop/z shop0 sz u".split()
+    assert list(filter(rights.may_write, keys)) == writable
+    assert rights.may_read(b"a/a")
+
+
+def test_a_split_beyond_the_limit_of_permissions_changes_nothing() -> None:
+    """Roles are not rolled back, so the move is refused before any of them changes."""
+    member = upgraded()
+    member.execute(NamespaceAdd("shop"))
+    member.execute(RoleGrant("shop-read", key=KeyPermission(Access.WRITE, b"shop/in/", b"t")))
+    role = member.machine.auth.roles["shop-read"]
+    room = PERMISSIONS_MAX - len(role.keys) - len(role.domains)
+    role.keys += [KeyPermission(Access.READ, b"x%04d" % number) for number in range(room)]
+    revision = member.machine.auth.revision
+    assert isinstance(member.refusal(NamespaceAdd("shop", "a/")), Exhausted)
+    assert member.machine.auth.revision == revision
 
 
 def test_a_quota_inside_the_prefix_is_not_left_behind() -> None:
