@@ -7,6 +7,11 @@ PYTHON ?= python3
 PORT ?= 2379
 DATA ?= .data
 ENGINE ?=
+# Tools and `make cluster` also keep files in .data, and a member refuses a directory with foreign
+# files. So it gets a folder of its own there, unless its data already lies in .data itself.
+HAS_MEMBER = $(wildcard .data/log .data/state.db)
+RAFT_DATA = $(if $(filter .data .data/,$(DATA)),$(if $(HAS_MEMBER),.data,.data/raft),$(DATA))
+RUN_DATA = $(if $(filter-out raft,$(ENGINE)),$(DATA)/$(ENGINE),$(RAFT_DATA))
 export PYTHON
 # If a container image disables bytecode, every process would recompile all modules and tests.
 export PYTHONDONTWRITEBYTECODE :=
@@ -51,8 +56,9 @@ manual-in-background: $(RUN_STAMP)
 
 .PHONY: run
 run: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Serve on this machine: PORT=2379 DATA=.data ENGINE=postgres
+	@mkdir -p .data
 	@exec $(if $(filter postgres,$(ENGINE)),$(BIN)/python -m tools.postgres "$(DATA)/postgresql") \
-		$(BIN)/coordinator serve $(if $(ENGINE),--engine "$(ENGINE)") --data-dir "$(DATA)$(if $(filter-out raft,$(ENGINE)),/$(ENGINE))" \
+		$(BIN)/coordinator serve $(if $(ENGINE),--engine "$(ENGINE)") --data-dir "$(RUN_DATA)" \
 		--listen-client-urls "http://127.0.0.1:$(PORT)" \
 		--advertise-client-urls "http://127.0.0.1:$(PORT)"
 

@@ -1,7 +1,11 @@
 """The Makefile has the documented targets."""
 
+import os
 import re
 import subprocess
+from pathlib import Path
+
+import pytest
 
 from tests.shape.source import ROOT, files
 
@@ -78,3 +82,24 @@ def test_tests_of_pure_packages_skip_the_dashboard_build() -> None:
         command = ["make", "--dry-run", "--no-print-directory", "test", f"ARGS={wanted}"]
         steps = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
         assert ("tools/dashboard.sh" in steps) == is_built, wanted
+
+
+@pytest.mark.parametrize(
+    ("existing", "settings", "wanted"),
+    [
+        (".data/compat-clients", [], ".data/raft"),
+        (".data/log", [], ".data"),
+        (".data/log", ["ENGINE=postgres"], ".data/postgres"),
+        (".data/reports", ["DATA=elsewhere"], "elsewhere"),
+    ],
+)
+def test_make_run_keeps_clear_of_the_files_of_tools(
+    tmp_path: Path, existing: str, settings: list[str], wanted: str
+) -> None:
+    """A member refuses a directory with foreign files; existing data stays where it is."""
+    (tmp_path / existing).mkdir(parents=True)
+    skipped = ["--old-file=.venv/.installed-run", "--old-file=manual-in-background"]
+    command = ["make", "--dry-run", "--file", str(ROOT / "Makefile"), *skipped, "run", *settings]
+    environment = {"PATH": os.environ["PATH"]}
+    printed = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+    assert f'--data-dir "{wanted}"' in printed

@@ -16,7 +16,6 @@ from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import SDK, write_sdk
 from tools.manual.settings_page import write_settings
 
-# Not under .data: `make run` starts a member there meanwhile, which refuses foreign files.
 WORK: Final = ROOT / ".data-manual"
 """Where the pages are gathered; the generator keeps its cache there."""
 SETTINGS: Final = Path(__file__).with_name("zensical.toml")
