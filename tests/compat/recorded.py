@@ -19,6 +19,8 @@ import pytest
 
 OF_ETCDCTL = re.compile(r"\A(etcdctl version: |NAME:\n\t)")
 """Begins what is etcdctl's own name and version, or the text of its help."""
+PADDED_ID = re.compile(r"\AMember +")
+"""etcdctl pads a member's id to 16 columns, and one in 16 of etcd's random ids is shorter."""
 
 
 def corpora(conformance_dir: Path) -> list[Path]:
@@ -83,6 +85,21 @@ async def replayed(
     assert told.is_file(), printed.decode()
     found: list[dict[str, Any]] = json.loads(told.read_text())["results"]
     return found
+
+
+def without_padding(corpus: Path, results: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return the results as they would be if every member's id had all its digits."""
+    expected = {case["id"]: case.get("expect") for case in cases(corpus)}
+    unpadded = []
+    for line in results:
+        got = line["got"]
+        if got is not None and PADDED_ID.match(got["stdout"]):
+            got = got | {"stdout": PADDED_ID.sub("Member ", got["stdout"])}
+            is_equal = got == expected[line["id"]]
+            unpadded.append(line | {"ok": is_equal, "got": None if is_equal else got})
+        else:
+            unpadded.append(line)
+    return unpadded
 
 
 def differences(results: Iterable[dict[str, Any]], *, but: Iterable[str] = ()) -> dict[str, Any]:

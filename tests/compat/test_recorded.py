@@ -8,7 +8,15 @@ from pathlib import Path
 import pytest
 
 from tests.compat.etcd import PYPI, EtcdServer, etcd_program, running_etcd
-from tests.compat.recorded import corpora, differences, of_etcdctl, replayed, scenarios
+from tests.compat.recorded import (
+    cases,
+    corpora,
+    differences,
+    of_etcdctl,
+    replayed,
+    scenarios,
+    without_padding,
+)
 from tests.server.etcd.starting import cluster, leader_of
 from tests.support.forked import coordctl_file
 from tests.support.member import running
@@ -56,12 +64,12 @@ async def test_outputs_match_with_etcdctl_of_another_release(
     etcd = EtcdServer(etcd_program(repository, PYPI), tmp_path)
     async with running_etcd(etcd), running(tmp_path / "data") as member:
         for corpus in corpora(conformance_dir):
-            wanted = await replayed(corpus, etcd.port, tmp_path, program)
+            wanted = without_padding(corpus, await replayed(corpus, etcd.port, tmp_path, program))
             assert len(wanted) > 100
             # etcd derives a member's id from its URLs and the current second. So it refuses the
             # second of two equal additions for its id, as recorded, only within the same second.
             for line in wanted:
-                if line["id"] == "member.07" and "got" in line:
+                if line["id"] == "member.07" and line["got"]:
                     line["got"]["stderr"] = line["got"]["stderr"].replace(URLS_EXIST, ID_EXISTS)
             assert await replayed(corpus, member.port, tmp_path, program) == wanted
 
@@ -75,3 +83,15 @@ async def test_recorded_outputs_match_with_coordctl(conformance_dir: Path, tmp_p
                 found = await replayed(corpus, member.port, tmp_path, program, (), "--no-stderr")
                 assert found
                 assert differences(found, but=of_etcdctl(corpus)) == {}
+
+
+def test_only_the_padding_of_an_id_is_ignored(conformance_dir: Path) -> None:
+    """A short id of etcd is no difference; any other deviation in the same line still is."""
+    for corpus in corpora(conformance_dir):
+        for case in cases(corpus):
+            if not case.get("expect", {}).get("stdout", "").startswith("Member "):
+                continue
+            padded = case["expect"] | {"stdout": case["expect"]["stdout"].replace(" ", "   ", 1)}
+            for got, is_equal in ((padded, True), (padded | {"exit": 7}, False)):
+                [line] = without_padding(corpus, [{"id": case["id"], "ok": False, "got": got}])
+                assert line["ok"] == is_equal
