@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from coordinator.api.registry import Change, ListQuery, Query
 from coordinator.domains import apis
-from coordinator.domains.topics.consumers.rules import name_taken
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.cluster import Hello, Ping
 from coordinator_sdk.protocol.consumers import (
@@ -43,6 +42,10 @@ FEW = 3
 """Objects of each kind that team A starts with."""
 GONE = MANY - 1
 """The number of the objects that team B has removed."""
+TAKEN = 3
+"""The number of the name that a consumer group of team B has in both clusters."""
+INHERITED = 9000
+"""The number of the name of team A's consumer group that once had a topic of team B."""
 PAGES_MAX = 5
 FREE_PORT = ("http://127.0.0.1:0",)
 OPERATOR = 0x30_0000
@@ -85,6 +88,8 @@ class Cluster:
         if self.is_rich:
             await self._b.perform([each for number in range(1, MANY) for each in b.ids(number)])
             self.b_tokens = await furnish(self._b, b, range(MANY))
+        else:  # Whoever may subscribe in a namespace may know which group names are taken.
+            await self._b.perform([ConsumerGroupSet(b.namespace, b.name(TAKEN), f"{b.user}.>")])
         await self.wire.perform([each for number in range(FEW) for each in a.ids(number)])
         self.own = Target(a, 0, await furnish(self.wire, a, range(FEW)))
         await self._link_teams(root)
@@ -115,7 +120,7 @@ class Cluster:
 
     async def _hand_over_group(self, root: Wire) -> None:
         """Give team A a group that had another pattern; in the rich cluster, with messages."""
-        group, topic = (self.a.namespace, f"{self.a.user}.inherited"), f"{self.b.user}.former"
+        group, topic = (self.a.namespace, self.a.name(INHERITED)), f"{self.b.user}.former"
         await root.perform([ConsumerGroupSet(*group, topic, ack_within_ms=LONG_MS)])
         if self.is_rich and self.a.namespace == self.b.namespace:
             await root.perform([TopicPublish(group[0], topic, SECRET.encode())] * 3)
@@ -143,9 +148,15 @@ class Cluster:
         for request in _activity(a):
             await self.wire.perform([request])
 
-    def aims(self, b_tokens: dict[str, int]) -> dict[str, Aim]:
-        """Return the aims of team A, which has guessed the tokens of team B."""
-        return aims(self.own, Target(self.b, 0, b_tokens), Target(self.b, GONE, {}), self.past)
+    def aims(self, b_tokens: dict[str, int], family: str) -> dict[str, Aim]:
+        """Return the aims of team A for a family of operations; it has guessed team B's tokens."""
+        own, past = self.own, self.past
+        found = aims(own, Target(self.b, 0, b_tokens), Target(self.b, GONE, {}), past)
+        if family == "consumers":
+            taken, inherited = Target(self.b, TAKEN, {}), Target(self.a, INHERITED, {})
+            found["the other's group name, linked to own names"] = Aim(taken, own, own, past)
+            found["an inherited group"] = Aim(inherited, inherited, own, past)
+        return found
 
     async def converse(self, requests: list[Any]) -> list[tuple[int, list[Any]]]:
         """Send requests of one kind as team A; return the id and the answers, by page, of each."""
@@ -210,33 +221,20 @@ class Pair:
         elif SECRET in repr(rich):
             self.differences.append(f"{label}\n  has a value of team B: {rich}")
 
-    def aims(self) -> Iterator[tuple[str, list[Aim]]]:
+    def aims(self, family: str = "") -> Iterator[tuple[str, list[Aim]]]:
         """Yield the description of each aim, and the aim for each cluster."""
-        both = [cluster.aims(self.clusters[0].b_tokens) for cluster in self.clusters]
+        both = [cluster.aims(self.clusters[0].b_tokens, family) for cluster in self.clusters]
         for label in both[0]:
             yield label, [each[label] for each in both]
 
     def _requests(self, kind: type[Any]) -> Iterator[tuple[str, Any, Any]]:
         seen, password = set(), self.clusters[0].a.password
-        for label, both in self.aims():
+        for label, both in self.aims(family_of(kind)):
             made = zip(*(requests_of(kind, aim, password) for aim in both), strict=True)
             for (option, rich), (_, bare) in made:
                 if repr(rich) not in seen:
                     seen.add(repr(rich))
                     yield f"{kind.__struct_config__.tag}, {label}, {option}: {rich}", rich, bare
-
-    def _takes_a_group_name(self, request: Any) -> bool:
-        """Return whether team A would create a group under a name of team B, in one namespace.
-
-        Like an id, that name is either free or taken: the answer may reveal that, and no more.
-        """
-        a, b = self.clusters[0].a, self.clusters[0].b
-        return (
-            isinstance(request, ConsumerGroupSet)
-            and request.namespace == a.namespace
-            and request.name == b.name(0)
-            and request.pattern.startswith(a.user)
-        )
 
     async def renew_targets(self, family: str) -> None:
         """Give team A new objects of one kind in both clusters."""
@@ -248,13 +246,7 @@ class Pair:
         (rich, bare), sent = self.clusters, []
         if kind.is_change:
             await self.renew_targets(family_of(kind))
-        compared = []
-        for label, request, other in self._requests(kind):
-            if self._takes_a_group_name(request):
-                self.compare(label, await rich.wire.ask(request), _name_taken(request.name))
-            else:
-                compared.append((label, request, other))
-        labels, to_rich, to_bare = map(list, zip(*compared, strict=True))
+        labels, to_rich, to_bare = map(list, zip(*self._requests(kind), strict=True))
         answered = await asyncio.gather(rich.converse(to_rich), bare.converse(to_bare))
         for label, (rich_id, one), (bare_id, other) in zip(labels, *answered, strict=True):
             self.compare(label, one, other)
@@ -288,11 +280,6 @@ class Pair:
             self.compare(label, one, other)
         await rich.wire.perform([Cancel(id) for _, id, _ in streams])
         await bare.wire.perform([Cancel(id) for _, _, id in streams])
-
-
-def _name_taken(name: str) -> dict[str, Any]:
-    error = name_taken(name)
-    return {"refused": error.code, "message": error.message, "details": error.details}
 
 
 def _flat(items: list[Any]) -> list[Any]:

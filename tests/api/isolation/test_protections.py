@@ -4,13 +4,19 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import pytest_asyncio
 from msgspec.structs import astuple
 
 from coordinator.domains import apis
-from coordinator.domains.topics.consumers import former_messages, group_patterns, records
+from coordinator.domains.topics.consumers import (
+    former_messages,
+    group_patterns,
+    open_group,
+    records,
+)
 from coordinator.wire.command import TimerFire
 from coordinator_sdk import Client
 from coordinator_sdk.credentials import Password
@@ -197,7 +203,7 @@ async def test_totals_of_a_group_count_only_readable_messages(member: Running) -
 async def test_hidden_messages_are_not_deleted_with_their_group(
     member: Running, state: str
 ) -> None:
-    """A rewind or removal is refused, also to the creator, until those messages are gone."""
+    """A rewind or removal is refused, also to the creator, until an operator has rewound it."""
     group, hidden = ("deleting", state), f"pay.{state}"
     await allow(member, "operator", DomainPermission("topic:*", "deleting", "shop.*"))
     await allow(member, "creator", DomainPermission("topic:subscribe", "deleting", "shop.*"))
@@ -233,36 +239,83 @@ async def test_hidden_messages_are_not_deleted_with_their_group(
     await ask(member, "creator", remove)
 
 
-async def take_too_many_to_check(member: Running, group: tuple[str, str]) -> None:
-    """Put more messages in flight than one entry checks, in a few large batches."""
-    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.order", ack_within_ms=LONG_MS))
-    take = MessageTake(*group, await session_of(member, ROOT), TAKE_MAX)
-    drafts = [MessageDraft("shop.order", b"")] * TAKE_MAX
-    for _ in range(former_messages.MESSAGES_MAX // TAKE_MAX + 1):
-        await ask(member, ROOT, TopicPublishMany(group[0], drafts))
-        assert len((await ask(member, ROOT, take)).deliveries) == TAKE_MAX
-
-
-async def test_a_group_too_large_to_check_needs_its_former_patterns(member: Running) -> None:
-    """The check is bounded in messages, not in records, and refuses what it could not see."""
-    group = "large", "workers"
-    await allow(member, "tenant", DomainPermission("topic:*", "large", "shop.*"))
-    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>"))
-    await take_too_many_to_check(member, group)
+async def test_a_refusal_to_delete_does_not_depend_on_messages(member: Running) -> None:
+    """The former pattern decides, even if nothing was ever published to it."""
+    group = "empty", "workers"
+    await allow(member, "tenant", DomainPermission("topic:*", "empty", "shop.*"))
+    for pattern in ("pay.>", "shop.>"):
+        await ask(member, ROOT, ConsumerGroupSet(*group, pattern))
     with pytest.raises(PermissionDenied, match="former patterns"):
         await ask(member, "tenant", ConsumerGroupRemove(*group))
-    await allow(member, "tenant", DomainPermission("topic:operate", "large", "pay.*"))
+    await ask(member, ROOT, ConsumerGroupRewind(*group, "latest"))
+    await ask(member, "tenant", ConsumerGroupSet(*group, "shop.new"))
     await ask(member, "tenant", ConsumerGroupRemove(*group))
 
 
-async def test_many_changes_of_pattern_need_no_further_permission(member: Running) -> None:
-    """The former patterns are merged under their common parent, not into all topics."""
-    group = "deployed", "workers"
-    await allow(member, "deployer", DomainPermission("topic:*", "deployed", "shop.*"))
+@pytest.mark.parametrize("prefixes", [["shop."], ["shop-"], ["cart.", "shop."]])
+async def test_many_changes_of_pattern_need_no_further_permission(
+    member: Running, prefixes: list[str]
+) -> None:
+    """The former patterns are merged within the prefixes that the user has."""
+    user = "deployer" + "".join(prefixes)
+    group = "deployed", user
+    await allow(member, user, *(DomainPermission("topic:*", group[0], f"{p}*") for p in prefixes))
     for version in range(group_patterns.PATTERNS_MAX + 2):
-        await ask(member, "deployer", ConsumerGroupSet(*group, f"shop.v{version}.>"))
-    await take_too_many_to_check(member, group)
-    await ask(member, "deployer", ConsumerGroupRewind(*group, "latest"))
+        for prefix in prefixes:
+            await ask(member, user, ConsumerGroupSet(*group, f"{prefix}{version}.>"))
+    await ask(member, user, ConsumerGroupRewind(*group, "latest"))
+
+
+async def take(member: Running, group: tuple[str, str], topic: str, count: int) -> MessageSettle:
+    """Publish and take messages; return the request that makes dead letters of them."""
+    await ask(member, ROOT, TopicPublishMany(group[0], [MessageDraft(topic, b"")] * count))
+    session = await session_of(member, ROOT)
+    taken = await ask(member, ROOT, MessageTake(*group, session, count))
+    assert [each.message.topic for each in taken.deliveries] == [topic] * count
+    back = [GivenBack(number, is_dead=True) for number in range(count)]
+    return MessageSettle(*group, session, taken.token, back=back)
+
+
+async def reject(member: Running, group: tuple[str, str], topic: str, count: int) -> None:
+    """Make dead letters of new messages."""
+    for done in range(0, count, TAKE_MAX):
+        await ask(member, ROOT, await take(member, group, topic, min(TAKE_MAX, count - done)))
+
+
+@pytest.mark.slow
+async def test_hidden_messages_do_not_stop_a_holding_group(member: Running) -> None:
+    """They use neither its room for dead letters nor its turn, and none of them is lost."""
+    group = "stopped", "workers"
+    await allow(member, "successor", DomainPermission("topic:*", "stopped", "shop.*"))
+    await ask(member, ROOT, ConsumerGroupSet(*group, "pay.>", hold=True, ack_within_ms=LONG_MS))
+    late = await take(member, group, "pay.card", 1)
+    await reject(member, group, "pay.card", open_group.DEAD_MAX + 1)
+    assert (await ask(member, ROOT, ConsumerGroupGet(*group))).is_stopped
+    await ask(member, ROOT, ConsumerGroupSet(*group, "shop.>"))
+    await ask(member, ROOT, late)
+    await reject(member, group, "shop.order", 3)
+    info = await ask(member, "successor", ConsumerGroupGet(*group))
+    assert (info.is_stopped, info.dead, info.waiting) == (False, 3, 0)
+    assert astuple(await ask(member, "successor", DeadLetterDrop(*group)))[1:] == (3, 0)
+    info = await ask(member, ROOT, ConsumerGroupGet(*group))
+    assert (info.dead, info.waiting, info.dropped) == (open_group.DEAD_MAX, 2, 0)
+    again = MessageTake(*group, await session_of(member, ROOT), 10, pattern="pay.>")
+    assert len((await ask(member, ROOT, again)).deliveries) == 2
+
+
+async def test_a_drop_checks_a_bounded_number_of_hidden_letters(
+    member: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It still finds the user's own letters behind them."""
+    group, checked = ("dropping", "workers"), former_messages.LETTERS_CHECKED_MAX
+    await allow(member, "dropper", DomainPermission("topic:*", "dropping", "shop.*"))
+    for topic, count in (("pay.card", 2 * checked), ("shop.order", 1)):
+        await ask(member, ROOT, ConsumerGroupSet(*group, topic))
+        await reject(member, group, topic, count)
+    decode = Mock(wraps=records.decode_dead_head)
+    monkeypatch.setattr(records, "decode_dead_head", decode)
+    assert astuple(await ask(member, "dropper", DeadLetterDrop(*group)))[1:] == (1, 0)
+    assert decode.call_count <= 2 * checked + 1
 
 
 async def test_a_permission_spelled_like_a_pattern_deletes_nothing(member: Running) -> None:

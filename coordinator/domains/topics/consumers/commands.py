@@ -161,6 +161,8 @@ def rewound_group(
         overflow=0,
         gaps=[],
         alone=[],
+        leftover=[],
+        has_older_messages=False,
     )
 
 
@@ -169,13 +171,14 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
 
     Raises:
         NotFound: There is no such group.
-        PermissionDenied: It has messages that the sender may not operate.
+        PermissionDenied: It has former patterns that the sender may not operate.
         Conflict: It has dead letters, which would be lost.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     former = group.record.created_revision
     former_messages.require_right_to_delete(group, "topic:operate")
-    if dead := group.record.dead:
+    if group.record.dead:
+        dead = _count_operable(group) or "other users'"
         raise Conflict(
             f"consumer group {command.name!r} has {dead} dead letters: replay or drop them first",
             name=command.name,
@@ -211,7 +214,7 @@ def apply_remove(txn: DomainTxn, command: ConsumerGroupRemove) -> ConsumerGroupR
 
     Raises:
         NotFound: There is no such group.
-        PermissionDenied: It has messages that the sender may not delete.
+        PermissionDenied: It has former patterns whose messages the sender may not delete.
     """
     group = OpenGroup(txn, command.namespace, command.name)
     as_creator = ["topic:subscribe"] if rules.is_own(group.record, txn.meta.actor) else []
@@ -412,7 +415,7 @@ def apply_drop(txn: DomainTxn, command: DeadLetterDrop) -> DeadLetterResult:
 def _letters(group: OpenGroup, ids: list[str]) -> list[KeyValue]:
     """Return the letters that a request names, or the oldest; only those the sender may operate."""
     if not ids:
-        oldest = former_messages.stored_records(group, "dead")
+        oldest = former_messages.oldest_letters(group)
         return list(islice(_operable(group, oldest), LETTERS_MAX))
     keys = dict.fromkeys(group.key("dead", *records.parse_letter_id(letter)) for letter in ids)
     return list(_operable(group, filter(None, map(group.txn.get, keys))))
@@ -427,11 +430,15 @@ def _operable(group: OpenGroup, letters: Iterable[KeyValue]) -> Iterator[KeyValu
 
 
 def _count_operable(group: OpenGroup) -> int:
-    """Return the number of dead letters that the sender may operate."""
+    """Return the number of dead letters that the sender may operate, as far as it is checked."""
     may = former_messages.allowed_topics(group, "topic:operate")
     if former_messages.are_all_allowed(group, may):
         return group.record.dead
-    return sum(1 for _ in _operable(group, former_messages.stored_records(group, "dead")))
+    checked = list(former_messages.oldest_letters(group))
+    count = sum(1 for _ in _operable(group, checked))
+    # A group from before format 6 rarely has letters of other topics.
+    is_own = count == len(checked) and all(map(may, group.record.leftover))
+    return group.record.dead if is_own else count
 
 
 def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResult:

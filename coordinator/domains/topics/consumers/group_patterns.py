@@ -10,6 +10,7 @@ ordering value. It is removed after a day, and its cursors stay.
 
 from __future__ import annotations
 
+from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model as topics
@@ -34,7 +35,7 @@ def start(group: OpenGroup) -> None:
     """Give a new group, or one of an earlier format, its first pattern."""
     record = group.record
     if record.waiting or record.dead or group.txn.scan(*group.all_of("batch"), limit=1):
-        record.former = [records.ALL_TOPICS]
+        record.has_older_messages = True
     _add(group, record.pattern).is_default = True
 
 
@@ -114,20 +115,32 @@ def _may_displace(group: OpenGroup, pattern: GroupPattern) -> bool:
 
 def _remove(group: OpenGroup, pattern: GroupPattern) -> None:
     record = group.record
-    former = sorted({*record.former, pattern.pattern})
-    record.former = former if len(former) <= PATTERNS_MAX else [_covering(former)]
+    record.former = _including(record.former, pattern.pattern)
+    record.leftover = _including(record.leftover, pattern.pattern)
+    _inherit_letters(record)
     record.narrowed_revision = group.txn.revision
     _stop(group, pattern)
 
 
-def _covering(patterns: list[str]) -> str:
-    """Return one pattern for the topics of several, under the parent that they have in common."""
-    parents = []
-    for tokens in zip(*(each.split(".")[:-1] for each in patterns), strict=False):
-        if len(set(tokens)) > 1:
-            break
-        parents.append(tokens[0])
-    return ".".join([*parents, records.ALL_TOPICS])
+def _inherit_letters(record: records.ConsumerGroupRecord) -> None:
+    """Keep the present dead letters from using the room of the patterns that stay active."""
+    record.inherited_dead, record.inherited_bytes = record.dead, record.dead_bytes
+
+
+def _including(patterns: list[str], pattern: str) -> list[str]:
+    """Add to a list of former patterns; in a full one, the two most similar are merged."""
+    patterns = sorted({*patterns, pattern})
+    if len(patterns) <= PATTERNS_MAX:
+        return patterns
+    pair = max(pairwise(patterns), key=lambda pair: len(_common_prefix(*pair)))
+    return sorted({*patterns} - {*pair} | {_common_prefix(*pair) + records.ALL_TOPICS})
+
+
+def _common_prefix(*patterns: str) -> str:
+    """Return the text with which all topics of some patterns begin."""
+    columns = zip(*patterns, strict=False)
+    shared = takewhile(lambda each: len(set(each)) == 1 and each[0] not in "*>", columns)
+    return "".join(each[0] for each in shared)
 
 
 def _stop(group: OpenGroup, pattern: GroupPattern) -> None:
@@ -157,7 +170,9 @@ def check_attendance(group: OpenGroup) -> None:
         for pattern in list(record.patterns):
             pattern.absences = 0 if pattern.is_attended else pattern.absences + 1
             pattern.is_attended = False
-            if pattern.absences >= ABSENCES_MAX:
+            if pattern.absences == records.DORMANT_ABSENCES:
+                _inherit_letters(record)
+            elif pattern.absences >= ABSENCES_MAX:
                 _remove(group, pattern)
         if record.pattern not in (active := records.active_patterns(record)):
             record.pattern = active[-1]

@@ -93,7 +93,10 @@ class OpenGroup:
         while self._backing_off:
             delay_ms, items = self._backing_off.popitem()
             self.redeliver(items, delay_ms)
-        del self.record.gaps[:-GAPS_MAX]
+        record = self.record
+        del record.gaps[:-GAPS_MAX]
+        record.inherited_dead = min(record.inherited_dead, record.dead)
+        record.inherited_bytes = min(record.inherited_bytes, record.dead_bytes)
         self.save_dead_bytes(self.record.dead_room)
         value = records.encode_group(self.record)
         if value == self._stored:
@@ -408,6 +411,8 @@ class OpenGroup:
             self._add_dead_letter_before_6(item)
         elif records.is_stopped(self.record) or not self._bury(item):
             self.hold(item)
+            if self._wait_for_pattern(item):
+                return
             self.txn.put(self.new_key("overflow"), self.encode([item]))
             self.record.overflow += 1
             self.record.waiting += 1
@@ -415,7 +420,8 @@ class OpenGroup:
     def bury_overflow(self) -> None:
         """Make dead letters of the messages that had no room, as far as there is room now."""
         for stored in self.txn.scan(*self.all_of("overflow"), limit=BURIED_PER_ENTRY):
-            if not self._bury(*records.decode_items(stored.value)):
+            (item,) = records.decode_items(stored.value)
+            if not (self._bury(item) or self._wait_for_pattern(item)):
                 return
             self.txn.delete(stored.key)
             self.record.overflow -= 1
@@ -423,6 +429,23 @@ class OpenGroup:
         if self.record.overflow:
             self.has_more = True
             self.txn.set_timer(self.key("bury"), BURY_RETRY_MS)
+
+    def _is_orphan(self, item: Item) -> bool:
+        """Return whether a message is of a former or dormant pattern only."""
+        patterns = records.active_patterns(self.record)
+        return not any(topics.matches(each, item.topic) for each in patterns)
+
+    def _wait_for_pattern(self, item: Item) -> bool:
+        """Keep an orphan that has no room as a dead letter for its pattern; False for others.
+
+        It would otherwise stop consumers that can neither read nor drop it.
+        """
+        if not (self.record.hold and self._is_orphan(item)):
+            return False
+        self.txn.put(self.new_key("stray"), self.encode([item]))
+        self.record.waiting += 1
+        self.release_order(item)
+        return True
 
     def _bury(self, item: Item) -> bool:
         """Settle a message as a dead letter or a gap; False if it must wait for room."""
@@ -447,22 +470,33 @@ class OpenGroup:
         if must_wait:
             txn.set_timer(self.key("bury"), BURY_RETRY_MS)
             return False
-        if record.hold and not self._has_room(record.dead, record.dead_bytes + size):
+        is_orphan = self._is_orphan(item)
+        if record.hold and not self._has_room(record.dead, record.dead_bytes + size, is_orphan):
             return False
         if not is_over_quota and self._make_room(size, growth_max):
             dead = DeadRecord(item, txn.meta.clock_ms, message.value, size)
             txn.put(self.new_key("dead"), records.encode(dead))
             record.dead += 1
             record.dead_bytes += size
+            if is_orphan:
+                record.inherited_dead += 1
+                record.inherited_bytes += size
             record.dead_room = max(record.dead_room, record.dead_bytes)
         else:
             self._report_dropped(item)
         self.settle([item])
         return True
 
-    def _has_room(self, letters: int, total_bytes: int) -> bool:
-        """Return whether one more letter fits beside others, given their size together."""
+    def _has_room(self, letters: int, total_bytes: int, is_orphan: bool = False) -> bool:
+        """Return whether one more letter fits beside others, given their size together.
+
+        Inherited letters have a room of their own, so that they leave the current patterns theirs.
+        """
         quota, record = self.txn.quota_bytes, self.record
+        letters_max, share_bytes = DEAD_MAX, quota // DEAD_QUOTA_SHARE
+        if not is_orphan:
+            letters_max += min(record.inherited_dead, letters_max)
+            share_bytes += min(record.inherited_bytes, share_bytes)
         others = self._dead_bytes_of_others()
         if not letters:
             first_max = max(quota // FIRST_DEAD_QUOTA_SHARE - others, record.dead_room)
@@ -471,8 +505,8 @@ class OpenGroup:
         share = RESERVE_DEAD_QUOTA_SHARE if is_small else NAMESPACE_DEAD_QUOTA_SHARE
         left_by_others = quota // share - others
         # Other groups can keep this one from growing, but never take the room that it has.
-        bytes_max = min(quota // DEAD_QUOTA_SHARE, max(left_by_others, record.dead_room))
-        return letters < DEAD_MAX and total_bytes <= bytes_max
+        bytes_max = min(share_bytes, max(left_by_others, record.dead_room))
+        return letters < letters_max and total_bytes <= bytes_max
 
     def _make_room(self, size: int, growth_max: int) -> bool:
         """Drop the oldest letters to make room for one; False if that takes too many.

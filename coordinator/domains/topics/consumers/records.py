@@ -41,6 +41,7 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.domains.topics import model as topics
+from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.selection import first_where, is_since, selected
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
@@ -149,9 +150,13 @@ class ConsumerGroupRecord(Struct, array_like=True):
             ``dead_bytes`` since letters were last replayed or dropped on request.
         creator: The user who created it; empty if that is not known.
         held_by: The user who last switched ``hold`` on.
-        former: Patterns that cover all topics of the patterns that it has lost; it may still have
-            messages of these.
+        former: Patterns that cover all topics of the patterns that it has lost.
         narrowed_revision: When it last lost a pattern.
+        leftover: Like ``former``, since it was last rewound; it may still have messages of these.
+        has_older_messages: Whether it may have messages from before format 6, of any topic.
+        inherited_dead: Number of dead letters that do not use the room of its current patterns:
+            those that it had when a pattern last became inactive, and later ones of such patterns.
+        inherited_bytes: Their size.
     """
 
     pattern: str
@@ -185,6 +190,10 @@ class ConsumerGroupRecord(Struct, array_like=True):
     held_by: str = ""
     former: list[str] = []
     narrowed_revision: int = 0
+    leftover: list[str] = []
+    has_older_messages: bool = False
+    inherited_dead: int = 0
+    inherited_bytes: int = 0
 
 
 class Item(Struct, array_like=True, gc=False, omit_defaults=True):
@@ -325,7 +334,13 @@ def former_patterns(group: ConsumerGroupRecord) -> list[str]:
 
     Formats before 6 do not record them.
     """
-    return group.former if group.patterns else [ALL_TOPICS]
+    return group.leftover if group.patterns and not group.has_older_messages else [ALL_TOPICS]
+
+
+def covered_prefix(pattern: str) -> str | None:
+    """Like `pattern_prefix`, also for merged former patterns, such as ``shop-v>``."""
+    prefix = pattern_prefix(pattern)
+    return pattern[:-1] if prefix is None and pattern.endswith(ALL_TOPICS) else prefix
 
 
 def active_patterns(group: ConsumerGroupRecord) -> list[str]:

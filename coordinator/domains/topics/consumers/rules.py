@@ -2,7 +2,7 @@
 
 A group is authorized by its patterns, and each message by its own topic: a group keeps the messages
 of a pattern that it has lost. A user with no right to any of its patterns is answered as if the
-group did not exist.
+group did not exist, except that its name is taken: all subscribers of a namespace share the names.
 """
 
 from __future__ import annotations
@@ -70,13 +70,13 @@ def _of_group(check: Callable[[Requester, Any, Group], bool]) -> Callable[[Reque
             if not isinstance(request, ConsumerGroupSet):
                 is_query = not (request.is_change or isinstance(request, ConsumerGroupFollow))
                 raise records.no_group(request.name, is_query=is_query)
-            raise name_taken(request.name) if request.pattern else records.no_pattern(request.name)
+            raise _name_taken(request.name) if request.pattern else records.no_pattern(request.name)
         return False
 
     return allows
 
 
-def name_taken(name: str) -> PermissionDenied:
+def _name_taken(name: str) -> PermissionDenied:
     """Return the error for creating a group under a hidden group's name; it reveals only that."""
     text = f"the name {name!r} is taken by a consumer group of topics on which you lack"
     return PermissionDenied(f"{PERMISSION_DENIED}: {text} topic:subscribe", missing=[])
@@ -149,7 +149,7 @@ def _may_consume(requester: Requester, request: Any, group: Group) -> bool:
 
 
 def _may(requester: Requester, action: str, namespace: str, pattern: str) -> bool:
-    prefix, rights = pattern_prefix(pattern), requester.rights
+    prefix, rights = records.covered_prefix(pattern), requester.rights
     if prefix is None:
         return rights.may(action, namespace, pattern)
     return rights.may_all(action, namespace, prefix)

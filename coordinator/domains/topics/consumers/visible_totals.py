@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.consumers import ConsumerGroupInfo
     from coordinator_sdk.protocol.kv import KeyValue
 
-RECORDS_MAX: Final = DEAD_MAX
+RECORDS_MAX: Final = 2 * DEAD_MAX
 """Most records of one kind that are counted."""
 
 
