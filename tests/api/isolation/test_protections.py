@@ -87,8 +87,14 @@ async def session_of(member: Running, user: str) -> int:
 async def create_dormant(member: Running, request: ConsumerGroupSet, successor: str) -> None:
     """Create a group, and consume another pattern until the first one is dormant."""
     group = request.namespace, request.name
-    created = await ask(member, ROOT, request)
-    attendance = records.key("attendance", *group, created.revision - 1)
+    await make_dormant(member, group, (await ask(member, ROOT, request)).revision, successor)
+
+
+async def make_dormant(
+    member: Running, group: tuple[str, str], created: int, successor: str
+) -> None:
+    """Consume a pattern until the others are dormant, in a group created at a revision."""
+    attendance = records.key("attendance", *group, created - 1)
     session, timers = await session_of(member, ROOT), member.node.machine.timers
     for _ in range(records.DORMANT_ABSENCES + 1):
         await ask(member, ROOT, MessageTake(*group, session, 1, pattern=successor))
@@ -309,13 +315,43 @@ async def test_a_drop_checks_a_bounded_number_of_hidden_letters(
     """It still finds the user's own letters behind them."""
     group, checked = ("dropping", "workers"), former_messages.LETTERS_CHECKED_MAX
     await allow(member, "dropper", DomainPermission("topic:*", "dropping", "shop.*"))
-    for topic, count in (("pay.card", 2 * checked), ("shop.order", 1)):
+    for topic, count in (("pay.card", checked), ("shop.order", 1)):
         await ask(member, ROOT, ConsumerGroupSet(*group, topic))
         await reject(member, group, topic, count)
     decode = Mock(wraps=records.decode_dead_head)
     monkeypatch.setattr(records, "decode_dead_head", decode)
     assert astuple(await ask(member, "dropper", DeadLetterDrop(*group)))[1:] == (1, 0)
-    assert decode.call_count <= 2 * checked + 1
+    assert decode.call_count <= checked + 1
+
+
+@pytest.mark.parametrize("past", ["dormant", "removed"])
+async def test_a_drop_reaches_own_letters_after_any_change_of_patterns(
+    member: Running, past: str
+) -> None:
+    """Later changes do not put them out of reach behind the letters of a hidden pattern."""
+    group = "reaching", past
+    await allow(member, past, DomainPermission("topic:*", "reaching", "shop.*"))
+    created = await ask(member, ROOT, ConsumerGroupSet(*group, f"pay.{past}", joins=True))
+    await reject(member, group, f"pay.{past}", former_messages.LETTERS_CHECKED_MAX)
+    if past == "dormant":
+        await make_dormant(member, group, created.revision, f"shop.{past}")
+    else:
+        await ask(member, ROOT, ConsumerGroupSet(*group, f"shop.{past}"))
+    await reject(member, group, f"shop.{past}", 3)
+    for version in range(former_messages.PERIODS_MAX + 1):
+        await ask(member, ROOT, ConsumerGroupSet(*group, f"shop.v{version}"))
+    assert astuple(await ask(member, past, DeadLetterDrop(*group)))[1:] == (3, 0)
+
+
+async def test_letters_of_a_dormant_pattern_leave_the_others_their_room(member: Running) -> None:
+    """A new letter would otherwise displace one of them."""
+    group = "roomy", "workers"
+    created = await ask(member, ROOT, ConsumerGroupSet(*group, "pay.card", joins=True))
+    await reject(member, group, "pay.card", open_group.DEAD_MAX)
+    await make_dormant(member, group, created.revision, "shop.order")
+    await reject(member, group, "shop.order", 3)
+    info = await ask(member, ROOT, ConsumerGroupGet(*group))
+    assert (info.dead, info.dropped) == (open_group.DEAD_MAX + 3, 0)
 
 
 async def test_a_permission_spelled_like_a_pattern_deletes_nothing(member: Running) -> None:

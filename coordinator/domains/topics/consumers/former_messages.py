@@ -7,7 +7,7 @@ Whether it is allowed never depends on the messages themselves, which its sender
 from __future__ import annotations
 
 from functools import cache
-from itertools import islice
+from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics.consumers import records
@@ -20,11 +20,13 @@ if TYPE_CHECKING:
     from coordinator.domains.topics.consumers.open_group import OpenGroup
     from coordinator_sdk.protocol.kv import KeyValue
 
-LETTERS_CHECKED_MAX: Final = 500
-"""Most dead letters from before the last loss of a pattern that one entry checks, and from after.
+LETTERS_CHECKED_MAX: Final = 1000
+"""Most dead letters that one search checks.
 
 A request that finds none can be repeated at will, and every member applies it, so it must be cheap.
 """
+PERIODS_MAX: Final = 10
+"""Most periods among which those are divided; each still has enough for a full request."""
 _RECORDS_PER_SCAN: Final = 100
 
 
@@ -60,12 +62,26 @@ def require_right_to_delete(group: OpenGroup, *actions: str) -> None:
         )
 
 
+def end_period(group: OpenGroup) -> None:
+    """Separate the present dead letters from later ones; periods without letters are forgotten."""
+    ends = [*group.record.letter_periods, group.txn.revision]
+    periods = zip(ends, _periods(group), strict=True)
+    used = [end for end, keys in periods if group.txn.scan(*keys, limit=1)]
+    # The oldest end stays: the letters of a group's first owner are the likeliest to be hidden.
+    group.record.letter_periods = used[:1] + used[1:][2 - PERIODS_MAX :]
+
+
 def oldest_letters(group: OpenGroup) -> Iterator[KeyValue]:
-    """Yield the oldest dead letters from before the last loss of a pattern, and from after it."""
+    """Yield the oldest dead letters of each period between changes of the group's patterns."""
+    periods = _periods(group)
+    for keys in periods:
+        yield from islice(_scan(group, *keys), LETTERS_CHECKED_MAX // len(periods))
+
+
+def _periods(group: OpenGroup) -> list[tuple[bytes, bytes]]:
     first, end = group.all_of("dead")
-    middle = group.key("dead", group.record.narrowed_revision + 1)
-    yield from islice(_scan(group, first, middle), LETTERS_CHECKED_MAX)
-    yield from islice(_scan(group, middle, end), LETTERS_CHECKED_MAX)
+    between = (group.key("dead", revision + 1) for revision in group.record.letter_periods)
+    return list(pairwise([first, *between, end]))
 
 
 def _scan(group: OpenGroup, start: bytes, end: bytes) -> Iterator[KeyValue]:

@@ -117,13 +117,15 @@ def _remove(group: OpenGroup, pattern: GroupPattern) -> None:
     record = group.record
     record.former = _including(record.former, pattern.pattern)
     record.leftover = _including(record.leftover, pattern.pattern)
-    _inherit_letters(record)
+    _inherit_letters(group)
     record.narrowed_revision = group.txn.revision
     _stop(group, pattern)
 
 
-def _inherit_letters(record: records.ConsumerGroupRecord) -> None:
-    """Keep the present dead letters from using the room of the patterns that stay active."""
+def _inherit_letters(group: OpenGroup) -> None:
+    """Keep the present dead letters from taking the room of later ones, and from hiding them."""
+    former_messages.end_period(group)
+    record = group.record
     record.inherited_dead, record.inherited_bytes = record.dead, record.dead_bytes
 
 
@@ -171,7 +173,7 @@ def check_attendance(group: OpenGroup) -> None:
             pattern.absences = 0 if pattern.is_attended else pattern.absences + 1
             pattern.is_attended = False
             if pattern.absences == records.DORMANT_ABSENCES:
-                _inherit_letters(record)
+                _inherit_letters(group)
             elif pattern.absences >= ABSENCES_MAX:
                 _remove(group, pattern)
         if record.pattern not in (active := records.active_patterns(record)):

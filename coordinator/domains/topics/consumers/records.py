@@ -157,6 +157,8 @@ class ConsumerGroupRecord(Struct, array_like=True):
         inherited_dead: Number of dead letters that do not use the room of its current patterns:
             those that it had when a pattern last became inactive, and later ones of such patterns.
         inherited_bytes: Their size.
+        letter_periods: The last revisions at which a pattern became inactive, and that have dead
+            letters between them. A search for a user's letters starts anew after each.
     """
 
     pattern: str
@@ -194,6 +196,7 @@ class ConsumerGroupRecord(Struct, array_like=True):
     has_older_messages: bool = False
     inherited_dead: int = 0
     inherited_bytes: int = 0
+    letter_periods: list[int] = []
 
 
 class Item(Struct, array_like=True, gc=False, omit_defaults=True):
