@@ -160,6 +160,13 @@ def _operations() -> Iterator[str]:
     yield "/** The domains with grants, which therefore have a history of holders. */"
     yield f"export const GRANT_DOMAINS = {json.dumps(tickets.GRANT_DOMAINS)} as const;"
     yield "export type GrantDomain = (typeof GRANT_DOMAINS)[number];"
+    yield ""
+    yield "/** The operations that have each of the common parameters. */"
+    yield "export const OPERATIONS_WITH = {"
+    for name in ("namespace", "page", "revision", "serializable"):
+        tags = [_tag(kind) for kind in requests if name in kind.__struct_fields__]
+        yield f"  {name}: {json.dumps(tags)},"
+    yield "};"
 
 
 def render() -> str:
