@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote_to_bytes
@@ -16,8 +15,10 @@ from starlette.routing import Match
 from coordinator import __version__
 from coordinator.api.dispatch import Dispatcher
 from coordinator.api.domain_api import DomainApi
+from coordinator.api.http import heartbeats
 from coordinator.api.http.description import Description
 from coordinator.api.http.errors import answer_error
+from coordinator.api.http.models import invalid_field
 from coordinator.api.http.routes import age, router_of
 from coordinator.api.limits.connection_slots import ConnectionSlots
 from coordinator.api.limits.quotas import Quotas
@@ -143,6 +144,7 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     for router in (
         keyspace_routes.router,
         login.router,
+        heartbeats.router,
         *(_router_of(tag, table) for tag, table in tables.items()),
         *(router for domain in domains for router in domain.routers),
         maintenance.router,
@@ -209,14 +211,7 @@ async def _on_validation_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, RequestValidationError)
     problem = error.errors()[0]
     location = [part for part in problem["loc"] if part not in ("body", "query", "path", "header")]
-    field = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
-    field = field.removeprefix(".") or "body"
-    reason = str(problem["msg"]).removeprefix("Value error, ")
-    return answer_error(InvalidRequest(f"{_printable(field)}: {reason}", field=_printable(field)))
-
-
-def _printable(text: str) -> str:
-    return re.sub(r"[\ud800-\udfff]", "\N{REPLACEMENT CHARACTER}", text)[:200]
+    return answer_error(invalid_field(location, problem["msg"], "body"))
 
 
 async def _on_http_error(request: Request, error: Exception) -> Response:

@@ -149,7 +149,7 @@ def _operations() -> Iterator[str]:
         yield f'  "{_tag(kind)}": {{ params: {kind.__name__}; result: {result}; item: {item} }};'
     yield from ("}", "")
     changes = [_tag(kind) for kind in requests if kind.is_change]
-    yield "/** The operations that are applied at most once; resend them only under their old id. */"
+    yield "/** Operations that are applied at most once; resend them only under their old id. */"
     yield "export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set(["
     yield from (f'  "{tag}",' for tag in changes)
     yield from ("]);", "")

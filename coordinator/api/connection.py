@@ -35,7 +35,7 @@ from coordinator_sdk.errors import (
     UnknownOperation,
 )
 from coordinator_sdk.protocol.auth import INVALID_TOKEN, PERMISSION_DENIED
-from coordinator_sdk.protocol.codec import MSGPACK, Codec
+from coordinator_sdk.protocol.codec import MSGPACK, ServerCodec
 from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
@@ -105,7 +105,7 @@ class Responder:
 
     node: Node
     caller: Caller
-    codec: Codec = MSGPACK
+    codec: ServerCodec = MSGPACK
     limits: Limits
     is_closed: bool
     floor: int = 0
@@ -195,7 +195,7 @@ class Connection(Responder):
     gives_credit = True
     encodes_answers = False
 
-    def __init__(self, node: Node, caller: Caller, codec: Codec, limits: Limits) -> None:
+    def __init__(self, node: Node, caller: Caller, codec: ServerCodec, limits: Limits) -> None:
         self.node = node
         self.caller = caller
         self.identify: Callable[[], Caller] | None = None

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from msgspec import Raw
 
     from coordinator.node.node import Node
-    from coordinator_sdk.protocol.codec import Codec
+    from coordinator_sdk.protocol.codec import ServerCodec
 
 ITEMS_PER_TURN: Final = 1000
 """How many items of a list are encoded in one turn."""
@@ -25,7 +25,7 @@ def long_list_of(value: Struct) -> str:
     return ""
 
 
-async def encoded_in_turns(node: Node, codec: Codec, value: Struct) -> Struct | Raw:
+async def encoded_in_turns(node: Node, codec: ServerCodec, value: Struct) -> Struct | Raw:
     """Pre-encode a struct if it has a long list; `Codec.encode_result` takes either form."""
     field = long_list_of(value)
     if not field:

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from coordinator.api.connection import Connection
+from coordinator.api.http.params import ParamsReader
 from coordinator.api.limits.partial_requests import PartialRequests
 from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.login.authentication import Authenticator
@@ -54,7 +55,8 @@ class Serving:
         authenticator: Identifies callers.
         limits: The limits for clients.
         quotas: Counts the connections and streams of each user.
-        decoders: Frame decoders by subprotocol.
+        decoders: Frame decoders by positional subprotocol.
+        params: Reads the requests of the named subprotocol.
         websockets: Every WebSocket, as keys.
         http_streams: The open HTTP streams, each with its share of the user's quota.
         partial_requests: Limits the memory of partly received requests.
@@ -88,6 +90,7 @@ class Serving:
             name: RequestDecoder(tuple(dispatcher.operations), codec)
             for name, codec in CODECS.items()
         }
+        self.params = ParamsReader(dispatcher.operations)
         self.websockets: dict[WebSocketConnection, None] = {}
         self.http_streams: dict[StreamedAnswer, QuotaUse | None] = {}
         self.large_change_budget = dispatcher.large_change_budget

@@ -1,6 +1,7 @@
 """Convert the structs of the protocol to JSON objects, and validated request bodies to structs.
 
-On the WebSocket these structs are arrays. Over HTTP they are objects, by these conventions:
+In the positional WebSocket subprotocols these structs are arrays. Over HTTP and in the named
+subprotocol they are objects, by these conventions:
 
 * ids are 16 hexadecimal digits;
 * bytes are text with a field ``encoding`` beside them, ``utf-8`` or ``base64``;
@@ -288,7 +289,7 @@ def struct_of(kind: type[StructT], body: BaseModel | None = None, **rest: Any) -
     result: StructT = _struct(plan, body, rest)
     for name in plan.parts:
         for part in getattr(result, name):
-            part.namespace = rest["namespace"]
+            part.namespace = result.namespace  # type: ignore[attr-defined]
     return result
 
 

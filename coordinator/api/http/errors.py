@@ -64,10 +64,14 @@ def error_headers(error: CoordinatorError) -> dict[str, str]:
 
 def error_body(error: CoordinatorError) -> bytes:
     """Encode the body of an error response."""
-    fields = {
+    return msgspec.json.encode({"error": error_facts(error)}, enc_hook=str)
+
+
+def error_facts(error: CoordinatorError) -> dict[str, Any]:
+    """Convert an error to the plain values that `ErrorFacts` describes."""
+    return {
         "code": error.code,
         "message": error.message,
         "details": error.details,
         "retryable": error.retryable,
     }
-    return msgspec.json.encode({"error": fields}, enc_hook=str)

@@ -6,8 +6,12 @@ that `coordinator.api.http.conversion` reads and writes.
 
 from __future__ import annotations
 
+import re
+import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from copy import copy
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Annotated, Any, ForwardRef, Literal, Union
 
 from msgspec import Struct, inspect
@@ -23,6 +27,7 @@ from coordinator.api.http.conversion import (
     is_part,
     plan_of,
 )
+from coordinator_sdk.errors import InvalidRequest
 
 INT64_MAX = (1 << 63) - 1
 
@@ -62,6 +67,21 @@ _MODELS: dict[str, type[BaseModel]] = {}
 """All models by name; also the namespace in which forward references are resolved."""
 _UNFINISHED: list[str] = []
 """Names of the models under construction, the outermost first."""
+_BUILDING = threading.RLock()
+"""Guards both: the API's descriptions are built in a thread while requests need new models."""
+
+
+def invalid_field(location: Iterable[int | str], message: str, whole: str) -> InvalidRequest:
+    """Return the error for a problem that validation has found.
+
+    Args:
+        location: The path to the field, as pydantic reports it.
+        message: The problem.
+        whole: The name to use if the path is empty.
+    """
+    path = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in location)
+    field = re.sub(r"[\ud800-\udfff]", "\N{REPLACEMENT CHARACTER}", path.removeprefix("."))
+    return invalid(field[:200] or whole, message.removeprefix("Value error, "))
 
 
 def body_model(
@@ -84,6 +104,33 @@ def body_model(
     )
     if example is not None:  # The model may be cached, as part of another body.
         model.model_config["json_schema_extra"] = {"examples": [dict(example)]}
+    return model
+
+
+def with_timeout(model: type[BaseModel]) -> type[BaseModel]:
+    """Extend the model of a request body by ``timeout_ms``, for a route that waits."""
+    description = "How long to wait; 0 does not wait. Default: no limit."
+    field = Field(None, strict=True, ge=0, le=INT64_MAX, description=description)
+    return create_model(f"Waiting{model.__name__}", __base__=model, timeout_ms=(int | None, field))
+
+
+def params_model(
+    kind: type[Struct],
+    exclude: frozenset[str],
+    descriptions: Mapping[str, str],
+    defaults: Mapping[str, Any],
+) -> type[BaseModel]:
+    """Make the model of a whole request; ``defaults`` replace those of the struct."""
+    model: type[BaseModel] = _model(
+        kind, f"{kind.__name__}Params", True, exclude, descriptions, defaults=defaults
+    )
+    return model
+
+
+def item_model(kind: type[Struct]) -> type[BaseModel]:
+    """Make the model that documents a stream item, with its tag as ``type`` if it has one."""
+    tag = plan_of(kind).tag
+    model: type[BaseModel] = _model(kind, kind.__name__ + ("Item" if tag else ""), False, tag=tag)
     return model
 
 
@@ -146,28 +193,33 @@ def _model(
     exclude: frozenset[str] = frozenset(),
     descriptions: Mapping[str, str] | None = None,
     tag: str | None = None,
+    defaults: Mapping[str, Any] | None = None,
 ) -> Any:
-    if name in _UNFINISHED:
-        return ForwardRef(name)
-    if name in _MODELS:
-        return _MODELS[name]
-    _UNFINISHED.append(name)
-    fields: dict[str, Any] = {}
-    if tag is not None:
-        fields["type"] = (Literal[tag], ...)
-    for part in plan_of(kind).fields:
-        if part.name not in exclude:
-            _add_field(fields, kind, part, is_body, (descriptions or {}).get(part.name))
-    new_model: type[BaseModel] = create_model(
-        name, __base__=_Body if is_body else _Answer, __doc__=kind.__doc__, **fields
-    )
-    _MODELS[name] = new_model
-    _UNFINISHED.remove(name)
-    if not _UNFINISHED:
-        for model in _MODELS.values():
-            if not model.__pydantic_complete__:
-                model.model_rebuild(_types_namespace=_MODELS)
-    return new_model
+    with _BUILDING:
+        if name in _UNFINISHED:
+            return ForwardRef(name)
+        if name in _MODELS:
+            return _MODELS[name]
+        _UNFINISHED.append(name)
+        fields: dict[str, Any] = {}
+        if tag is not None:
+            fields["type"] = (Literal[tag], ...)
+        for part in plan_of(kind).fields:
+            if part.name not in exclude:
+                shown = part
+                if defaults and part.name in defaults:
+                    shown = replace(part, default=partial(copy, defaults[part.name]))
+                _add_field(fields, kind, shown, is_body, (descriptions or {}).get(part.name))
+        new_model: type[BaseModel] = create_model(
+            name, __base__=_Body if is_body else _Answer, __doc__=kind.__doc__, **fields
+        )
+        _MODELS[name] = new_model
+        _UNFINISHED.remove(name)
+        if not _UNFINISHED:
+            for model in _MODELS.values():
+                if not model.__pydantic_complete__:
+                    model.model_rebuild(_types_namespace=_MODELS)
+        return new_model
 
 
 def _add_field(

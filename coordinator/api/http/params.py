@@ -8,12 +8,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.api.http.conversion import plan_of
+from pydantic import BaseModel, ValidationError
+
+from coordinator.api.http.conversion import plan_of, struct_of
+from coordinator.api.http.models import invalid_field, params_model
 from coordinator_sdk.protocol.requests import BaseRequest, items_of
 from coordinator_sdk.protocol.tickets import TicketState
+from coordinator_sdk.protocol.topics import Retention, TopicCreate
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from msgspec import Struct
+
+    from coordinator.api.registry import Operation
 
 MEMBER_FIELDS: Final = frozenset({"password_hash", "secret_hash", "verified_at"})
 """Fields of requests that only the member fills in."""
@@ -28,3 +36,47 @@ def implied_defaults(kind: type[Struct]) -> dict[str, Any]:
 def stream_items(kind: type[BaseRequest[Any]]) -> tuple[type[Struct], ...]:
     """Return the item types of a request's stream, including that of a followed ticket."""
     return items_of(kind) or ((TicketState,) if "follow" in kind.__struct_fields__ else ())
+
+
+def omitted_limits(retention: Mapping[str, Any]) -> list[str]:
+    """List the limits that a retention in JSON does not name; an existing topic keeps them."""
+    return [name for name in Retention.__struct_fields__ if name not in retention]
+
+
+class ParamsReader:
+    """Builds requests from their parameters; an operation's model is built on first use.
+
+    Attributes:
+        kinds: The request types by the name of their operation.
+    """
+
+    def __init__(self, operations: Mapping[type[Any], Operation]) -> None:
+        self._operations = operations
+        self._models: dict[type[Struct], type[BaseModel]] = {}
+        self.kinds = {str(kind.__struct_config__.tag): kind for kind in operations}
+
+    def model(self, kind: type[Struct]) -> type[BaseModel]:
+        """Return the model that validates and documents the parameters of an operation."""
+        model = self._models.get(kind)
+        if model is None:
+            route = self._operations[kind].route
+            defaults = {**implied_defaults(kind), **(route.defaults if route else {})}
+            descriptions = route.descriptions if route else {}
+            model = self._models[kind] = params_model(kind, MEMBER_FIELDS, descriptions, defaults)
+        return model
+
+    def read(self, kind: type[Struct], params: dict[str, Any]) -> Struct:
+        """Build a request.
+
+        Raises:
+            InvalidRequest: A field is unknown, missing or of the wrong type; the error names it.
+        """
+        try:
+            body = self.model(kind).model_validate(params)
+        except ValidationError as error:
+            problem = error.errors(include_url=False, include_input=False)[0]
+            raise invalid_field(problem["loc"], problem["msg"], "params") from None
+        request = struct_of(kind, body)
+        if isinstance(request, TopicCreate) and request.retention is not None:
+            request.keep = [*request.keep, *omitted_limits(params["retention"])]
+        return request

@@ -5,9 +5,10 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
+from coordinator.api.http.params import omitted_limits
 from coordinator.api.http.routes import answer_json, call
 from coordinator_sdk.errors import NotFound
-from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicGet
+from coordinator_sdk.protocol.topics import TopicCreate, TopicGet
 
 if TYPE_CHECKING:
     from fastapi import Request, Response
@@ -16,8 +17,7 @@ if TYPE_CHECKING:
 async def serve_create(request: Request, body: TopicCreate) -> Response:
     """Create a topic, or change the limits that the JSON body names."""
     if body.retention is not None:
-        given = (await request.json())["retention"]
-        omitted = [name for name in Retention.__struct_fields__ if name not in given]
+        omitted = omitted_limits((await request.json())["retention"])
         if request.app.state.node.machine.format >= 6:
             body.keep = [*body.keep, *omitted]
         elif omitted:  # Older members do not know `keep`.

@@ -37,11 +37,12 @@ from coordinator.server.websocket.greeting import Greeting, greet, record_depart
 from coordinator.server.websocket.handshake import (
     admit_upgrade,
     frame_head,
-    frame_of,
+    header_of,
     new_core,
     refusal_response,
 )
 from coordinator.server.websocket.large_changes import ConnectionLargeChanges
+from coordinator.server.websocket.named import NamedCodec
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
 from coordinator_sdk.errors import (
     CoordinatorError,
@@ -51,8 +52,9 @@ from coordinator_sdk.errors import (
     Unauthenticated,
 )
 from coordinator_sdk.protocol.auth import Login, Reauthenticate
-from coordinator_sdk.protocol.cluster import HelloResult
+from coordinator_sdk.protocol.cluster import Hello, HelloResult
 from coordinator_sdk.protocol.codec import CODECS, JSON, Request
+from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
 
 if TYPE_CHECKING:
     from coordinator.api.limits.connection_slots import ConnectionSlot
@@ -75,6 +77,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         serving: The state that all connections share.
         client: Host and port of the client; the transport no longer knows them after a reset.
         slot: Its connection slot.
+
+    Attributes:
+        named: Its codec if it uses the named subprotocol; None otherwise.
     """
 
     transport: asyncio.Transport
@@ -95,6 +100,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._core = new_core(self.limits.text_bytes)
         self._is_open = self._is_closing = self._is_greeted = False
         self.greeting: Greeting | None = None
+        self.named: NamedCodec | None = None
+        self._awaits_greeting: tuple[Request[Any], int] | None = None
+        """The request, with its send time, for which the client is being greeted implicitly."""
         self.parts = Parts(self)
         self._large = ConnectionLargeChanges(self, serving.large_change_budget)
         self._first_byte = self._message_max = 0
@@ -158,7 +166,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._is_closing = True  # Set first: the write below may call `cut_off`.
         items, self._items = self._items, []
         if items:
-            self._write_frame(frame_of(self, items))
+            self._write_items(items)
         if self._core.state is OPEN:
             self._core.send_close(code, reason[:120])
         self._send_core()
@@ -219,8 +227,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         core.send_response(core.accept(request))
         if core.state is not OPEN:
             return
-        self.codec = CODECS.get(core.subprotocol or JSON.name, JSON)
-        self._decode = self._serving.decoders[self.codec.name].decode_timed
+        if core.subprotocol == SUBPROTOCOL_NAMED:
+            self.codec = self.named = NamedCodec(self._serving.params, self.put)
+            self._decode = self.named.decode_timed
+        else:
+            self.codec = CODECS.get(core.subprotocol or JSON.name, JSON)
+            self._decode = self._serving.decoders[self.codec.name].decode_timed
         self._first_byte = 0x82 if self.codec.binary else 0x81  # FIN, and the opcode.
         limits = self.limits
         self._message_max = limits.message_bytes if self.codec.binary else limits.text_bytes
@@ -452,7 +464,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             if not self._is_greeted:
                 if self.in_flight:
                     break
-                self._greet(backlog.popleft()[0])
+                self._greet(*backlog.popleft())
                 continue
             if self.in_flight >= limit or self.is_full:
                 break
@@ -488,10 +500,15 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     # ------------------------------------------------------------- the greeting
 
-    def _greet(self, request: Request[Any]) -> None:
+    def _greet(self, request: Request[Any], sent_ms: int) -> None:
         self.in_flight += 1
+        self._awaits_greeting = None
         if type(request.body) in BEFORE_HELLO:
             self._serve(request)
+        elif self.named is not None and type(request.body) is not Hello:
+            # The greeting borrows the request's id, so that its failure answers the request.
+            self._awaits_greeting = request, sent_ms
+            greet(self, Request(request.id, Hello()))
         else:
             greet(self, request)
 
@@ -499,7 +516,14 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Answer the greeting, and serve the requests that waited for it."""
         self.caller = self.caller.greeted(0 if result.leaderless_ms else result.client)
         self._is_greeted = True
-        self.answer(id, revision, result)
+        if self._awaits_greeting is None:
+            self.answer(id, revision, result)
+            return
+        self.in_flight -= 1
+        self._backlog.appendleft(self._awaits_greeting)
+        self._awaits_greeting = None
+        self._sent_members_version = self.node.machine.members_version
+        self.node.soon(self.pump)
 
     # ------------------------------------------------------------- writing
 
@@ -556,7 +580,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def deliver(self, ids: Sequence[int], revision: int, batch: bytes) -> None:
         """Send an encoded item to the streams ``ids``."""
-        self.put(self.codec.encode_stream(ids, batch))
+        if self.named is None:
+            self.put(self.codec.encode_stream(ids, batch))
+            return
+        for id in tuple(ids):  # A full buffer ends the streams, which may change the list.
+            if not self._is_closing:
+                self.put(self.named.encode_stream((id,), batch))
 
     def defer(self, work: Callable[[], None]) -> bool:
         """Call ``work`` once the client has caught up; False, without a call, if it already has."""
@@ -585,18 +614,25 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._flush()
 
     def _flush(self) -> None:
-        """Send everything that was queued in this turn as one message."""
+        """Send everything that was queued in this turn."""
         items, members = self._items, self.node.machine.members_version
         members_changed = self._is_greeted and members != self._sent_members_version
         if (items or members_changed) and not (self._is_closing or self.transport.is_closing()):
             self._items, self._queued_bytes, self._sent_members_version = [], 0, members
-            self._write_frame(frame_of(self, items))
+            self._write_items(items)
         if self._deferred or self._backlog:
             self._resume()
 
-    def _write_frame(self, body: bytes) -> None:
+    def _write_items(self, items: list[bytes]) -> None:
+        """Write the items as one message or, in the named subprotocol, as one message each."""
+        if self.named is None:
+            body = self.codec.join_frame(header_of(self), items)
+            head = frame_head(self._first_byte, len(body))
+        else:
+            messages = self.named.messages(header_of(self), items)
+            head = b""
+            body = b"".join([frame_head(self._first_byte, len(each)) + each for each in messages])
         transport, size = self.transport, len(body)
-        head = frame_head(self._first_byte, size)
         if size <= SMALL_BYTES:
             transport.write(head + body)
         else:

@@ -29,6 +29,7 @@ from coordinator_sdk.protocol.cluster import (
     ALONE,
     CLIENT_FEATURES,
     GRANTS,
+    PARTS,
     PROTOCOL_VERSION,
     ClientRegister,
     Hello,
@@ -58,6 +59,7 @@ FEATURES = [
     *CLIENT_FEATURES,
 ]
 """The features that this member announces to clients."""
+NAMED_FEATURES = [feature for feature in FEATURES if feature != PARTS]
 _GOODBYES = (CloseCode.NORMAL_CLOSURE, CloseCode.GOING_AWAY)
 
 
@@ -232,7 +234,7 @@ class Greeting:
             member=node.member_id,
             member_name=node.name,
             server=f"coordinator/{__version__}",
-            features=FEATURES,
+            features=NAMED_FEATURES if self._connection.named else FEATURES,
             endpoints=node.client_urls(),
             max_request_bytes=limits.request_bytes,
             max_in_flight=limits.in_flight,

@@ -16,18 +16,21 @@ from coordinator.api.http.credentials import CHALLENGE, credential_of
 from coordinator.api.http.targets import check_parameters
 from coordinator_sdk.errors import CoordinatorError, NotFound
 from coordinator_sdk.protocol.codec import CODECS
-from coordinator_sdk.protocol.frames import WEBSOCKET_PATH, Header
+from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED, WEBSOCKET_PATH, Header
 
 if TYPE_CHECKING:
     from coordinator.api.connection import Connection
     from coordinator.server.serving import Serving
     from coordinator.server.websocket.connection import WebSocketConnection
 
+SUBPROTOCOLS = (*CODECS, SUBPROTOCOL_NAMED)
+"""In the order of preference."""
+
 
 def new_core(message_bytes: int) -> ServerProtocol:
     """Make the sans-I/O protocol object of one connection."""
     return ServerProtocol(
-        subprotocols=list(CODECS),  # type: ignore[arg-type]
+        subprotocols=list(SUBPROTOCOLS),  # type: ignore[arg-type]
         select_subprotocol=_select_subprotocol,  # type: ignore[arg-type]
         max_size=message_bytes,
         logger=_QUIET,
@@ -77,11 +80,11 @@ def frame_head(first_byte: int, size: int) -> bytes:
     return bytes((first_byte, 127)) + size.to_bytes(8, "big")
 
 
-def frame_of(connection: WebSocketConnection, items: Sequence[bytes]) -> bytes:
-    """Join encoded items into one message, after a header with the member's status."""
+def header_of(connection: WebSocketConnection) -> Header:
+    """Build the header of a message, with the member's status."""
     node, greeting = connection.node, connection.greeting
     machine, replica = node.machine, node.replica
-    header = Header(
+    return Header(
         node.cluster_id,
         node.member_id,
         replica.standing.term,
@@ -91,16 +94,15 @@ def frame_of(connection: WebSocketConnection, items: Sequence[bytes]) -> bytes:
         # At least 1 while the client's registration is pending.
         node.cluster.leader_watch.leaderless_ms or int(greeting is not None and greeting.is_early),
     )
-    return connection.codec.join_frame(header, items)
 
 
 def _select_subprotocol(core: ServerProtocol, offered: Sequence[str]) -> str | None:
-    """Choose MessagePack if the client offers it; without an offer it is JSON."""
-    for name in CODECS:
+    """Choose MessagePack if the client offers it; without an offer it is positional JSON."""
+    for name in SUBPROTOCOLS:
         if name in offered:
             return name
     if offered:
-        raise NegotiationError(f"the subprotocols are {' and '.join(CODECS)}")
+        raise NegotiationError(f"the subprotocols are {', '.join(SUBPROTOCOLS)}")
     return None
 
 

@@ -23,7 +23,7 @@ from .shapes import INT64_MAX, shape_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-__all__ = ["CODECS", "JSON", "MSGPACK", "Codec", "Request", "RequestDecoder"]
+__all__ = ["CODECS", "JSON", "MSGPACK", "Codec", "Request", "RequestDecoder", "ServerCodec"]
 
 T = TypeVar("T")
 BodyT = TypeVar("BodyT")
@@ -68,8 +68,8 @@ class _RawFrame(Struct, array_like=True, gc=False):
 DecodedFrame = tuple[int, list[Request[Any]], list[tuple[int, CoordinatorError]], int]
 
 
-class Codec(Protocol):
-    """Encodes and decodes frames; there is one for each subprotocol."""
+class ServerCodec(Protocol):
+    """Encodes what a server sends; there is one for each subprotocol."""
 
     name: str
     """The WebSocket subprotocol."""
@@ -96,6 +96,10 @@ class Codec(Protocol):
 
     def join_frame(self, header: Header, items: Sequence[bytes]) -> bytes:
         """Join encoded items into a server's frame."""
+
+
+class Codec(ServerCodec, Protocol):
+    """Encodes and decodes the frames of a positional subprotocol, for both sides."""
 
     def encode_requests(
         self, floor: int, requests: Iterable[tuple[int, Struct]], sent_ms: int = 0

@@ -20,6 +20,7 @@ from .kv import Id
 
 SUBPROTOCOL_MSGPACK = "coordinator.v1.msgpack"
 SUBPROTOCOL_JSON = "coordinator.v1.json"
+SUBPROTOCOL_NAMED = "coordinator.v2.json"
 WEBSOCKET_PATH = "/v1/ws"
 
 

@@ -2948,7 +2948,7 @@ export interface Operations {
   "watch.progress": { params: Progress; result: null; item: never };
 }
 
-/** The operations that are applied at most once; resend them only under their old id. */
+/** Operations that are applied at most once; resend them only under their old id. */
 export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set([
   "api_keys.create",
   "api_keys.revoke",

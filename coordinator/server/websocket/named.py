@@ -1,0 +1,229 @@
+"""The subprotocol ``coordinator.v2.json``, whose messages are JSON objects with named fields.
+
+Parameters, results and stream items are converted as the HTTP API converts them; this module adds
+the envelope. ``docs/protocol.md`` describes it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+from msgspec import Raw, Struct
+
+from coordinator.api.field_rules import invalid
+from coordinator.api.http.conversion import to_json
+from coordinator.api.http.errors import error_facts
+from coordinator.api.http.models import invalid_field
+from coordinator_sdk.errors import CoordinatorError, InvalidRequest, UnknownOperation
+from coordinator_sdk.protocol.codec import DECODE_ERRORS, DecodedFrame, Request
+from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED, Header
+from coordinator_sdk.protocol.requests import items_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from coordinator.api.http.params import ParamsReader
+
+SAFE_INTEGER_MAX: Final = (1 << 53) - 1
+"""The largest integer that JavaScript represents exactly; larger ones are sent as strings."""
+ENVELOPE: Final = ("id", "op", "params", "floor", "sent_ms")
+"""The fields of a request."""
+
+_encode = msgspec.json.Encoder(enc_hook=str).encode
+_decode = msgspec.json.Decoder().decode
+_has_long_number = re.compile(rb"[:,\[]-?\d{16}").search
+_has_surrogate = re.compile(r"[\ud800-\udfff]").search
+
+
+def _json(plain: Any) -> bytes:
+    """Encode plain values, without any number that JavaScript would round."""
+    encoded = _encode(plain)
+    return _encode(_exact(plain)) if _has_long_number(encoded) else encoded
+
+
+def _exact(plain: Any) -> Any:
+    if isinstance(plain, dict):
+        return {name: _exact(value) for name, value in plain.items()}
+    if isinstance(plain, list | tuple):
+        return [_exact(value) for value in plain]
+    return str(plain) if isinstance(plain, int) and abs(plain) > SAFE_INTEGER_MAX else plain
+
+
+def _failure(id: int | None, error: CoordinatorError) -> bytes:
+    return b'"type":"error","id":%b,"error":%b' % (_encode(id), _json(error_facts(error)))
+
+
+def _parse(text: str) -> tuple[Any, bool]:
+    """Parse a message; also return whether it is strict JSON.
+
+    JavaScript writes half of a surrogate pair as an escape, which the strict parser refuses. The
+    lenient one then finds the ids, so that only the request with that text fails.
+
+    Raises:
+        InvalidRequest: It is not JSON.
+    """
+    try:
+        return _decode(text), True
+    except RecursionError:
+        raise invalid("message", "nested too deeply") from None
+    except DECODE_ERRORS as error:
+        try:
+            return json.loads(text), False
+        except DECODE_ERRORS:
+            raise invalid("message", f"not valid JSON: {error}") from None
+
+
+def _check_text(request: dict[str, Any]) -> None:
+    """Check that all text in a request is valid Unicode."""
+    waiting: list[tuple[tuple[int | str, ...], Any]] = [((), request)]
+    while waiting:
+        path, value = waiting.pop()
+        if isinstance(value, dict):
+            waiting += [(path, name) for name in value]
+            waiting += [((*path, name), inner) for name, inner in value.items()]
+        elif isinstance(value, list):
+            waiting += [((*path, index), inner) for index, inner in enumerate(value)]
+        elif isinstance(value, str) and _has_surrogate(value):
+            raise invalid_field(path[1:] or path, "has half of a surrogate pair", "message")
+
+
+def _integer(request: dict[str, Any], name: str, least: int = 0) -> int:
+    value = request.get(name, 0)
+    if type(value) is not int or not least <= value <= SAFE_INTEGER_MAX:
+        raise invalid(name, f"must be an integer from {least} to {SAFE_INTEGER_MAX}")
+    return value
+
+
+def _id_of(request: Any) -> int:
+    if not isinstance(request, dict):
+        raise invalid("message", 'a request is an object, such as {"id": 1, "op": "ping"}')
+    return _integer(request, "id", 1)
+
+
+class NamedCodec:
+    """Reads and writes the messages of one connection.
+
+    An encoded item is the inside of an object; `messages` adds the header and the braces.
+
+    Args:
+        params: Builds requests from their parameters.
+        put: Queues an encoded item; used for errors that belong to no request id.
+    """
+
+    name = SUBPROTOCOL_NAMED
+    binary = False
+
+    def __init__(self, params: ParamsReader, put: Callable[[bytes], None]) -> None:
+        self._params = params
+        self._put = put
+        self._sends_floor = False
+        self._unanswered: set[int] = set()
+        """Unanswered changes, while the client has sent no floor; the lowest stands in for it."""
+
+    def decode_timed(self, data: Any) -> DecodedFrame:
+        """Decode the text of one message, as `RequestDecoder.decode_timed` does; never raises."""
+        try:
+            plain, is_strict = _parse(data)
+        except InvalidRequest as error:
+            self._put(_failure(None, error))
+            return 0, [], [], 0
+        requests: list[Request[Any]] = []
+        failures: list[tuple[int, CoordinatorError]] = []
+        floors: list[int] = []
+        times: list[int] = []
+        is_reported = False
+        for each in plain if isinstance(plain, list) else (plain,):
+            try:
+                id = _id_of(each)
+            except InvalidRequest as error:
+                if not is_reported:  # Further errors without an id would add nothing.
+                    is_reported = True
+                    self._put(_failure(None, error))
+                continue
+            try:
+                if not is_strict:
+                    _check_text(each)
+                floor, sent_ms = _integer(each, "floor"), _integer(each, "sent_ms")
+                requests.append(Request(id, self._body(each)))
+            except CoordinatorError as error:
+                failures.append((id, error))
+                continue
+            if "floor" in each:
+                floors.append(floor)
+            if sent_ms:
+                times.append(sent_ms)
+        return self._floor(floors, requests), requests, failures, min(times, default=0)
+
+    def _body(self, request: dict[str, Any]) -> Struct:
+        for name in request:
+            if name not in ENVELOPE:
+                rule = f"a request has only {', '.join(ENVELOPE)}; other fields belong in params"
+                raise invalid_field((name,), rule, "message")
+        name, params = request.get("op"), request.get("params")
+        if not isinstance(name, str):
+            raise invalid("op", "must be the name of an operation")
+        kind = self._params.kinds.get(name)
+        if kind is None:
+            name = name[:80]
+            similar = get_close_matches(name, self._params.kinds, 1, 0.8)
+            hint = f"; did you mean {similar[0]!r}?" if similar else ""
+            raise UnknownOperation(f"unknown operation {name!r}{hint}", operation=name)
+        if not isinstance(params, dict | None):
+            raise invalid("params", "must be an object")
+        try:
+            return self._params.read(kind, params or {})
+        except RecursionError:
+            raise invalid("params", "nested too deeply") from None
+
+    def _floor(self, floors: list[int], requests: list[Request[Any]]) -> int:
+        self._sends_floor = self._sends_floor or bool(floors)
+        if self._sends_floor:
+            return min(floors, default=0)
+        changes = [request.id for request in requests if request.body.is_change]
+        self._unanswered.update(changes)
+        return min(self._unanswered) if changes else 0
+
+    def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
+        """Encode the answer to request ``id``."""
+        self._unanswered.discard(id)
+        value = _json(to_json(result) if isinstance(result, Struct) else result)
+        return b'"type":"result","id":%d,"revision":%d,"result":%b' % (id, revision, value)
+
+    def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
+        """Encode a struct whose ``field`` is a list of items already encoded by `encode_value`."""
+        is_item = any(type(value) in items_of(kind) for kind in self._params.kinds.values())
+        plain = to_json(msgspec.structs.replace(value, **{field: []}), named=is_item)
+        return Raw(_json(plain | {field: Raw(b"[%b]" % b",".join(items))}))
+
+    def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
+        """Encode the failure of request ``id``, or the end of stream ``id``."""
+        self._unanswered.discard(id)
+        return _failure(id, error)
+
+    def encode_value(self, value: Struct) -> bytes:
+        """Encode a stream's value once, for the streams of all connections."""
+        return _json(to_json(value, named=True))
+
+    def encode_stream(self, ids: Sequence[int], value: bytes) -> bytes:
+        """Encode an item of a single stream around an encoded value."""
+        (id,) = ids
+        return b'"type":"item","id":%d,"item":%b' % (id, value)
+
+    def encode_closing(self, error: CoordinatorError, endpoints: Sequence[str] = ()) -> bytes:
+        """Encode the notice that the connection is about to be closed."""
+        facts = _json(error_facts(error))
+        return b'"type":"closing","error":%b,"endpoints":%b' % (facts, _encode(endpoints))
+
+    def messages(self, header: Header, items: Sequence[bytes]) -> list[bytes]:
+        """Make one message of each item; without items, one that has only the header."""
+        status = _json(to_json(header))
+        return [b'{%b,"header":%b}' % (item, status) for item in items or (b'"type":"header"',)]
+
+    def join_frame(self, header: Header, items: Sequence[bytes]) -> bytes:
+        """Make the message of at most one item."""
+        (message,) = self.messages(header, items)
+        return message
