@@ -16,7 +16,7 @@ from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.reading import KeyRange, NowView, View
 from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
-from coordinator.api.route import Route
+from coordinator.api.route import Route, WaitingRoute
 from coordinator.api.session_quota import admit_record
 from coordinator.api.states import RecordFollower
 from coordinator.state.keyspace import SYSTEM
@@ -55,7 +55,7 @@ WITHIN_MS_MAX = 3_600_000
 ACQUIRE_ERRORS = (errors.SessionNotFound, errors.WouldDeadlock, errors.AlreadyExists)
 TICKET_DESCRIPTIONS = {
     "ticket": "Repeating a request with the same ticket returns its state. Default: a new one.",
-    "timeout_ms": "How long to wait; 0 does not wait. Default: no limit.",
+    "timeout_ms": "How long the ticket may stay queued; 0 does not queue. Default: no limit.",
     "holds": "Grants that the caller holds while it waits; a wait that would deadlock is refused.",
 }
 
@@ -192,6 +192,7 @@ class GrantApi:
         raises: Sequence[type[CoordinatorError]] = ACQUIRE_ERRORS,
         example: Mapping[str, Any] | None = None,
         descriptions: Mapping[str, str] | None = None,
+        waiting: WaitingRoute | None = None,
     ) -> Change:
         """Declare the operation that acquires or queues; ``check`` must call `check_grant`."""
         route = Route(
@@ -200,6 +201,7 @@ class GrantApi:
             raises=raises,
             example=self._example_owner | dict(example or {}),
             descriptions=TICKET_DESCRIPTIONS | dict(descriptions or {}),
+            waiting=waiting,
         )
         return Change(
             check or check_grant, _name_ticket, admit=_admit, after=self._follow, route=route

@@ -47,6 +47,25 @@ class StreamPosition:
 
 
 @dataclass(frozen=True)
+class WaitingRoute:
+    """A second route of an operation, at its path plus ``/wait``, that waits for the outcome.
+
+    It has the fields of the first route, and always ``timeout_ms``.
+
+    Attributes:
+        summary: A one-line summary.
+        description: How it waits.
+        serve: Takes the HTTP request, the struct and ``timeout_ms``.
+        raises: Its errors in addition to those of the first route.
+    """
+
+    summary: str
+    description: str
+    serve: Callable[[Request, Any, int | None], Awaitable[Response]]
+    raises: Sequence[type[CoordinatorError]] = ()
+
+
+@dataclass(frozen=True)
 class Route:
     """The HTTP route of an operation, with its documentation.
 
@@ -63,6 +82,7 @@ class Route:
             resumed.
         adjust: Changes the request in place before it is served.
         serve: Replaces the default handler; takes the HTTP request and the struct.
+        waiting: The form of this route that waits, if there is one.
     """
 
     place: str
@@ -76,3 +96,4 @@ class Route:
     position: type[StreamPosition] | None = None
     adjust: Callable[[Any], None] | None = None
     serve: Callable[[Request, Any], Awaitable[Response]] | None = None
+    waiting: WaitingRoute | None = None

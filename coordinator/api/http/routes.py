@@ -245,6 +245,9 @@ def router_of(tag: str, operations: Mapping[type[Any], Operation]) -> LazyRouter
         if operation.route is not None:
             method, path = operation.route.place.split()
             router.add_lazily(path, [method], partial(_describe, kind, operation, operation.route))
+            if operation.route.waiting is not None:
+                describe = partial(_describe_waiting, kind, operation.route)
+                router.add_lazily(f"{path}/wait", [method], describe)
     return router
 
 
@@ -270,6 +273,25 @@ def _describe(
         responses=documented(answer, route.status, errors_of_kind),
         status_code=route.status,
         openapi_extra=LAST_EVENT_ID if route.position else None,
+    )
+
+
+def _describe_waiting(kind: type[BaseRequest[Any]], route: Route, router: APIRouter) -> None:
+    method, path = route.place.split()
+    waiting = route.waiting
+    assert waiting is not None
+    router.add_api_route(
+        f"{path}/wait",
+        _FieldLayout(method, path, kind, waits=True).endpoint(
+            waiting.serve, route.descriptions, route.example, route.defaults
+        ),
+        methods=[method],
+        summary=waiting.summary,
+        description=waiting.description,
+        operation_id=f"{operation_id(kind)}_wait",
+        responses=documented(
+            answer_of(kind), route.status, (*ALWAYS, *CHANGES, *route.raises, *waiting.raises)
+        ),
     )
 
 
@@ -316,10 +338,14 @@ def operation_id(kind: type[Struct]) -> str:
 
 
 class _FieldLayout:
-    """Assigns each field of a request to the path, the query or the body."""
+    """Assigns each field of a request to the path, the query or the body.
 
-    def __init__(self, method: str, path: str, kind: type[Struct]) -> None:
+    With ``waits``, the body has ``timeout_ms``, which the handler gets as a third argument.
+    """
+
+    def __init__(self, method: str, path: str, kind: type[Struct], *, waits: bool = False) -> None:
         self.kind = kind
+        self.waits = waits
         fields = [name for name in conversion.field_names(kind) if name not in NOT_OVER_HTTP]
         in_path = set(re.findall(r"{(\w+)(?::\w+)?}", path))
         assert in_path <= set(fields), (path, fields)
@@ -332,7 +358,7 @@ class _FieldLayout:
 
     def endpoint(
         self,
-        serve: Callable[[Request, Struct], Awaitable[Response]],
+        serve: Callable[..., Awaitable[Response]],
         descriptions: Mapping[str, str],
         example: Mapping[str, Any] | None,
         defaults: Mapping[str, Any],
@@ -344,7 +370,7 @@ class _FieldLayout:
         ]
         if self.body:
             arguments.append(self._body(descriptions, example))
-        kind, readers = self.kind, self.readers
+        kind, readers, waits = self.kind, self.readers, self.waits
 
         async def endpoint(request: Request, **values: Any) -> Response:
             body = values.pop("body", None)
@@ -353,7 +379,10 @@ class _FieldLayout:
                     body = body.model_copy(update={name: value})
             for name, read in readers.items():
                 values[name] = read(values[name])
-            return await serve(request, conversion.struct_of(kind, body, **values))
+            struct = conversion.struct_of(kind, body, **values)
+            if waits:
+                return await serve(request, struct, body.timeout_ms)
+            return await serve(request, struct)
 
         endpoint.__signature__ = Signature(arguments)  # type: ignore[attr-defined]
         endpoint.__name__ = operation_id(kind)
@@ -380,6 +409,8 @@ class _FieldLayout:
         model = models.body_model(
             self.kind, exclude=others, descriptions=descriptions, example=example
         )
+        if self.waits and "timeout_ms" not in model.model_fields:
+            model = models.with_timeout(model)
         default: Any = Argument.empty
         if not any(field.is_required() for field in model.model_fields.values()):
             default = model()

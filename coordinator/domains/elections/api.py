@@ -10,6 +10,7 @@ from coordinator.api.domain_api import DomainApi
 from coordinator.api.grants import GrantApi
 from coordinator.api.http.routes import HISTORY_ERRORS
 from coordinator.api.reading import View
+from coordinator.api.http.waiting_grants import waiting_for_grant
 from coordinator.api.registry import Live
 from coordinator.api.route import Route, StreamPosition
 from coordinator.api.totals.grants import GrantTally
@@ -53,6 +54,7 @@ API = DomainApi(
             "Become leader or join the candidates",
             verb="campaign",
             example={"value": "10.0.0.5:80"},
+            waiting=waiting_for_grant("Wait to become leader", ElectionCancel),
         ),
         ElectionProclaim: ELECTIONS.change(
             "proclaim", "Change the leader's value", example={"value": "10.0.0.5:81"}

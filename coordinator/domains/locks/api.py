@@ -8,6 +8,7 @@ from coordinator.api.checks import check_name
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import invalid
 from coordinator.api.grants import GrantApi
+from coordinator.api.http.waiting_grants import waiting_for_grant
 from coordinator.api.registry import Change
 from coordinator.api.route import Route
 from coordinator.api.totals.grants import GrantTally
@@ -59,6 +60,7 @@ API = DomainApi(
                 "shared": "Take it in shared mode, together with other shared holders.",
                 "also": "Other locks to take with it, all or none; they are released together.",
             },
+            waiting=waiting_for_grant("Wait for a lock, and take it", LockCancel),
         ),
         LockRelease: LOCKS.release("Release a lock"),
         LockShare: LOCKS.change("share", "Downgrade an exclusive lock to a shared one"),

@@ -6,6 +6,7 @@ from functools import partial
 
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.grants import ACQUIRE_ERRORS, GrantApi, check_grant
+from coordinator.api.http.waiting_grants import waiting_for_grant
 from coordinator.api.registry import Change
 from coordinator.api.route import Route
 from coordinator.api.totals.grants import GrantTally
@@ -44,6 +45,7 @@ API = DomainApi(
             raises=(*ACQUIRE_ERRORS, LimitDiffers),
             example={"limit": 4, "permits": 2},
             descriptions={"limit": "Total permits of the semaphore; all callers must agree."},
+            waiting=waiting_for_grant("Wait for permits, and take them", SemaphoreCancel),
         ),
         SemaphoreRelease: SEMAPHORES.release("Release permits"),
         SemaphoreCancel: SEMAPHORES.cancel(

@@ -24,7 +24,7 @@ from coordinator.api.reading import KeyRange
 from coordinator.api.registry import Change, ListQuery, Live, chosen_id
 from coordinator.api.route import Route, StreamPosition
 from coordinator.api.session_quota import admit_record
-from coordinator.domains.services import model, targets
+from coordinator.domains.services import heartbeats, model, targets
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.events import EVENTS
 from coordinator.domains.services.networks import is_ip, networks_of
@@ -256,6 +256,10 @@ API = DomainApi(
                 "Set the status of an instance",
                 raises=(errors.NotFound,),
                 example={"status": "maintenance", "reason": "kernel update"},
+                descriptions={
+                    "session": "A service that reports on itself must send its session. Without "
+                    "it the request is an operator's, and can end a maintenance.",
+                },
             ),
         ),
         ServiceDiscover: ListQuery(
@@ -300,7 +304,7 @@ API = DomainApi(
         ),
     },
     _duty,
-    (targets.router,),
+    (targets.router, heartbeats.router),
     tallies=(ServiceTally,),
     searchable_kinds=("instance",),
     events=EVENTS,

@@ -16,6 +16,7 @@ from coordinator.domains.topics.consumers import progress, records, rules, visib
 from coordinator.domains.topics.consumers.commands import LETTERS_MAX
 from coordinator.domains.topics.consumers.feed import serve_follow
 from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE
+from coordinator.domains.topics.consumers.waiting_take import WAITING_TAKE
 from coordinator.domains.topics.patterns import check_pattern, check_topic_name
 from coordinator.wire import systemkey
 from coordinator_sdk import errors
@@ -285,6 +286,7 @@ OPERATIONS: dict[type[Any], Operation] = {
                 "pattern": "Take only messages of these topics; the group's pattern if omitted.",
                 "max_bytes": "Largest size of a batch of several messages; 0 for no limit.",
             },
+            waiting=WAITING_TAKE,
         ),
     ),
     MessageSettle: Change(
