@@ -9,8 +9,8 @@ from coordinator.api.changes import ChangeSource
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.grants import GrantApi
 from coordinator.api.http.routes import HISTORY_ERRORS
-from coordinator.api.reading import View
 from coordinator.api.http.waiting_grants import waiting_for_grant
+from coordinator.api.reading import View
 from coordinator.api.registry import Live
 from coordinator.api.route import Route, StreamPosition
 from coordinator.api.totals.grants import GrantTally
