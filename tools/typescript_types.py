@@ -15,7 +15,7 @@ from coordinator.api.http.conversion import ENUMS, RESETTABLE, FieldPlan, is_id,
 from coordinator.api.http.params import MEMBER_FIELDS, implied_defaults, stream_items
 from coordinator_sdk.protocol import REQUESTS, auth, tickets
 from coordinator_sdk.protocol.frames import Header
-from coordinator_sdk.protocol.requests import answer_of
+from coordinator_sdk.protocol.requests import PassingRequest, answer_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -153,6 +153,10 @@ def _operations() -> Iterator[str]:
     yield "export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set(["
     yield from (f'  "{tag}",' for tag in changes)
     yield from ("]);", "")
+    once = json.dumps([_tag(kind) for kind in requests if issubclass(kind, PassingRequest)])
+    yield "/** The operations that bypass the log; never resend them. */"
+    yield f"export const SENT_ONCE: ReadonlySet<string> = /* @__PURE__ */ new Set({once});"
+    yield ""
     yield "/** The actions of domain permissions. */"
     yield f"export const ACTIONS = {json.dumps(auth.ACTIONS)} as const;"
     yield "export type Action = (typeof ACTIONS)[number];"

@@ -3045,6 +3045,9 @@ export const CHANGES: ReadonlySet<string> = /* @__PURE__ */ new Set([
   "users.set_certificates",
 ]);
 
+/** The operations that bypass the log; never resend them. */
+export const SENT_ONCE: ReadonlySet<string> = /* @__PURE__ */ new Set(["topics.drain", "topics.reply", "topics.request", "topics.signal"]);
+
 /** The actions of domain permissions. */
 export const ACTIONS = ["lock:acquire", "lock:read", "lock:force-release", "service:register", "service:read", "service:operate", "topic:publish", "topic:subscribe", "topic:operate", "election:campaign", "election:read", "election:operate", "job:run", "job:read", "job:operate", "discovery:create", "discovery:join", "limit:take", "limit:read", "limit:operate", "schedule:serve", "schedule:read", "schedule:operate", "session:open", "session:read", "session:operate", "lease:use", "quota:read", "cluster:read", "cluster:admin", "auth:admin", "backup:save"] as const;
 export type Action = (typeof ACTIONS)[number];

@@ -1,0 +1,112 @@
+/** The client's credential: how it is presented, and when its token is renewed. */
+
+import { CoordinatorError, hasCode, invalid } from "../errors.ts";
+import { backoff, now } from "../time.ts";
+import type { Params, Result } from "./messages.ts";
+
+const AUTH_NOT_ENABLED = "etcdserver: authentication is not enabled";
+const RECHECK_MIN_MS = 250;
+const RECHECK_MAX_MS = 60_000;
+
+/** Without any of these, a browser's cookie or certificate identifies the user. */
+export interface Credentials {
+  /** A token or an API key, or a function that returns a fresh one; it is called before the last expires. */
+  token?: string | (() => string | Promise<string>);
+  /** The user to log in as, with `password`. The client logs in again before its token expires. */
+  user?: string;
+  password?: string;
+}
+
+type Send = <K extends "auth.login" | "auth.reauthenticate">(op: K, params: Params<K>) => Promise<Result<K>>;
+
+export class Authentication {
+  /** When to present a new token. */
+  renewAt = Infinity;
+  readonly #credentials: Credentials;
+  /** Whether the cluster declined the credential because authentication is off. */
+  #isAnonymous = false;
+  #token = "";
+  #expiresAt = Infinity;
+  #failures = 0;
+  #retryAt = 0;
+
+  constructor({ token, user, password }: Credentials) {
+    if ((user === undefined) !== (password === undefined)) throw invalid("password", "pass it together with user");
+    if (token !== undefined && user !== undefined) throw invalid("token", "pass a token or a password, not both");
+    this.#credentials = { token, user, password };
+  }
+
+  get hasCredentials(): boolean {
+    return this.#credentials.token !== undefined || this.#credentials.user !== undefined;
+  }
+
+  /** Whether presenting the credential again could fix a refusal. */
+  mayFix(error: CoordinatorError): boolean {
+    if (error.code === "permission_denied") return this.#isAnonymous;
+    return error.code === "unauthenticated" && this.hasCredentials;
+  }
+
+  /** Make the renewal due, as soon as the pause after the last failure has passed. */
+  renewSoon(): void {
+    this.renewAt = this.#retryAt;
+  }
+
+  /** Authenticate a new connection, with the cached token if the cluster still accepts it. */
+  async introduce(send: Send): Promise<void> {
+    if (this.#token && now() < this.#expiresAt) {
+      try {
+        await send("auth.reauthenticate", { token: this.#token });
+        return;
+      } catch (error) {
+        if (!hasCode(error, "unauthenticated", "conflict")) throw error;
+        this.#token = "";
+      }
+    }
+    if (this.hasCredentials) await this.renew(send);
+  }
+
+  /** Get a new token and present it. */
+  async renew(send: Send): Promise<void> {
+    const { user, password = "" } = this.#credentials;
+    const sentAt = now();
+    try {
+      if (user === undefined) {
+        const token = await this.#fetchToken();
+        this.#accept(token, await send("auth.reauthenticate", { token }), sentAt);
+      } else {
+        const result = await send("auth.login", { user, password });
+        this.#accept(result.token, result, sentAt);
+      }
+    } catch (error) {
+      this.#isAnonymous = hasCode(error, "conflict") && error.message === AUTH_NOT_ENABLED;
+      // Repeating a wrong password would lock the user out; a function may yet return a valid token.
+      const isWrong = hasCode(error, "unauthenticated") && typeof this.#credentials.token !== "function";
+      this.#retryAt = now() + backoff(++this.#failures);
+      this.renewAt = this.#isAnonymous || isWrong ? Infinity : this.#retryAt;
+      if (!this.#isAnonymous) throw error;
+    }
+  }
+
+  async #fetchToken(): Promise<string> {
+    let { token } = this.#credentials;
+    try {
+      if (typeof token === "function") token = await token();
+    } catch (cause) {
+      throw new CoordinatorError("connect_failed", "the token function failed", {}, { cause });
+    }
+    if (typeof token === "string" && token.trim()) return token.trim();
+    throw new CoordinatorError("unauthenticated", "token: expected a string that is not empty");
+  }
+
+  #accept(token: string, result: { expires_ms: number; clock_ms: number }, sentAt: number): void {
+    const lifetime = result.expires_ms ? result.expires_ms - (result.clock_ms || Date.now()) : Infinity;
+    // If the issuer has not rotated the token yet, ask again soon. Otherwise spread the clients' renewals.
+    const pause =
+      token === this.#token ? Math.min(lifetime / 4, RECHECK_MAX_MS) : lifetime * (0.5 + Math.random() / 4);
+    this.renewAt = typeof this.#credentials.token === "string" ? Infinity : sentAt + Math.max(pause, RECHECK_MIN_MS);
+    this.#expiresAt = sentAt + lifetime;
+    this.#token = token;
+    this.#isAnonymous = false;
+    this.#failures = 0;
+  }
+}

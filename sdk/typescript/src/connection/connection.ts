@@ -1,0 +1,602 @@
+/** A connection to the cluster that outlives any single socket: failover, retries and authentication. */
+
+import { CoordinatorError, hasCode, ignore } from "../errors.ts";
+import { CHANGES, SENT_ONCE } from "../generated/protocol.ts";
+import { after, backoff, checkDuration, now, type Timer } from "../time.ts";
+import { Authentication, type Credentials } from "./authentication.ts";
+import { type Call, Conversation, type Mode, type Request, WINDOW_MAX } from "./conversation.ts";
+import { Endpoints, LeaderSearch } from "./endpoints.ts";
+import { type Header, type Item, NO_ID, type Operation, type Params, type Result } from "./messages.ts";
+import type { ServerMessage } from "./messages.ts";
+import { Socket } from "./socket.ts";
+
+const TICK_MS = 100;
+const CALL_TIMEOUT_MS = 30_000;
+/** The time for connecting and greeting. It is shorter while a session is at stake. */
+const ATTEMPT_MS = 2000;
+const ATTEMPT_MIN_MS = 500;
+/** The time for a login, as verifying a password is slow on purpose, and the most for any attempt. */
+const LOGIN_MS = 10_000;
+/** How long a member may be silent; it is pinged after half of that. */
+const SILENCE_MS = 6000;
+/** How long a member gets to find a leader before others are asked. */
+const ELECTION_MS = 500;
+/** If a cookie is refused this soon after the greeting, reconnecting will not help. */
+const COOKIE_RETRY_MS = 1000;
+const BATCH_REQUESTS_MAX = 1024;
+const BATCH_BYTES_MAX = 64 * 1024;
+/** Changes wait while the socket holds this much, so that renewals do not queue up behind them. */
+const BACKLOG_BYTES_MAX = 1024 * 1024;
+
+export interface ConnectionOptions extends Credentials {
+  /** The URLs of one or more members; a string may list several, separated by commas. */
+  endpoints: string | readonly string[];
+  /** Whether to use the other members' URLs that the cluster announces. Default: true. */
+  discoverMembers?: boolean;
+  /** How long a call is retried. Default: 30,000. */
+  timeoutMs?: number;
+  /** The name that this program reports to the cluster. */
+  agent?: string;
+  /** Whether to accept another cluster at the same endpoints, instead of failing with `cluster_mismatch`. */
+  followCluster?: boolean;
+  /** Called with the header of every message. */
+  onHeader?: (header: Header) => void;
+}
+
+/**
+ * `connecting` includes reconnecting. After `refused`, the members have rejected the credential or belong to
+ * another cluster; the next call or `login` tries again.
+ */
+export type ConnectionState = "connecting" | "connected" | "refused" | "closed";
+
+export interface CallOptions {
+  /** Stops waiting. A change that was already sent then fails with `outcome_unknown`. */
+  signal?: AbortSignal;
+  /** How long the call is retried; by default the client's `timeoutMs`. */
+  timeoutMs?: number;
+}
+
+export interface StreamHandlers<K extends Operation> {
+  /** The request has been answered. Items may arrive earlier. */
+  opened?(result: Result<K>, revision: number): void;
+  item(item: Item<K>): void;
+  /** The stream was refused or has ended; with `connection_lost` if its connection broke. */
+  ended(error: CoordinatorError): void;
+}
+
+export interface StreamHandle {
+  /** Let the member send that many more items. */
+  credit(amount: number): void;
+  /** Close the stream; no handler is called afterwards. */
+  cancel(): void;
+  /** Whether the request is a change that was sent, and so can't be taken back. */
+  readonly mayBeApplied: boolean;
+}
+
+/** Parameters, or a function that returns them at the time of sending. */
+export type ParamsSource<K extends Operation> = Params<K> | (() => Params<K>);
+
+/** Calls any operation of the cluster. It starts to connect at once, and reconnects until it is closed. */
+export class Connection {
+  /** Returns the shortest TTL that depends on this connection; failures are detected in time to save it. */
+  shortestTtlMs: () => number = () => Infinity;
+
+  readonly #options: ConnectionOptions;
+  readonly #endpoints: Endpoints;
+  readonly #conversation = new Conversation();
+  readonly #search = new LeaderSearch((endpoint) => this.#moveTo(endpoint));
+  readonly #listeners = new Set<() => void>();
+  readonly #ticker: Timer;
+  #authentication: Authentication;
+  #state: ConnectionState = "connecting";
+  #error: CoordinatorError | undefined;
+  #socket: Socket | undefined;
+  #hello: Result<"hello"> | undefined;
+  #header: Header | undefined;
+  #client = NO_ID;
+  #cluster = NO_ID;
+  #revision = 0;
+  /** Limits the present attempt to connect, or starts the next. */
+  #timer: Timer | undefined;
+  #failures = 0;
+  #timeouts = 0;
+  /** The permanent refusals in this round of attempts. */
+  #refusals: CoordinatorError[] = [];
+  /** These three are times of `performance.now`, which is never ahead of the member's clock. */
+  #heardAt = 0;
+  #pingedAt = 0;
+  #greetedAt = 0;
+  #isFlushDue = false;
+  #isRenewing = false;
+  /** Whether calls wait for a new token. */
+  #needsToken = false;
+
+  constructor(options: ConnectionOptions) {
+    checkDuration("timeoutMs", options.timeoutMs);
+    this.#options = options;
+    this.#endpoints = new Endpoints(options.endpoints);
+    this.#authentication = new Authentication(options);
+    this.#ticker = setInterval(() => this.#tick(), TICK_MS);
+    this.#timer = after(0, () => this.#connect());
+  }
+
+  get state(): ConnectionState {
+    return this.#state;
+  }
+
+  /** Why the last connection or attempt failed; undefined while connected. */
+  get error(): CoordinatorError | undefined {
+    return this.#error;
+  }
+
+  /** The member's answer to the greeting; undefined unless connected. */
+  get hello(): Result<"hello"> | undefined {
+    return this.#hello;
+  }
+
+  /** The header of the last message on this connection. */
+  get header(): Header | undefined {
+    return this.#header;
+  }
+
+  /** The highest revision that any member has reported. */
+  get revision(): number {
+    return this.#revision;
+  }
+
+  /** The endpoint in use, or being tried. */
+  get endpoint(): string {
+    return this.#endpoints.current;
+  }
+
+  /** The given endpoints, and those learned from the cluster. */
+  get endpoints(): readonly string[] {
+    return this.#endpoints.all;
+  }
+
+  /** Call `listener` when `state` or `error` changes, or the member finds a leader. Returns how to stop that. */
+  subscribe(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** Wait until the client is connected. Rejects if it is refused or closed, or with `connect_failed`. */
+  ready(timeoutMs = Infinity): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const finish = (error?: CoordinatorError) => {
+        clearTimeout(timer);
+        unsubscribe();
+        if (error) reject(error);
+        else resolve();
+      };
+      const check = () => this.#state !== "connecting" && finish(this.#error);
+      const timer = after(timeoutMs, () => finish(this.#refusals[0] ?? this.#obstacle()));
+      const unsubscribe = this.subscribe(check);
+      check();
+    });
+  }
+
+  /** Connect again with other credentials, or with the present cookie, and wait as `ready` does. */
+  async login(credentials: Credentials = {}, timeoutMs?: number): Promise<void> {
+    this.#authentication = new Authentication(credentials);
+    this.reconnect();
+    await this.ready(timeoutMs);
+  }
+
+  /** Connect again at once, to the same endpoint. Streams end; calls are answered on the new connection. */
+  reconnect(): void {
+    this.#failures = 0;
+    this.#refusals = [];
+    this.#moveTo(this.endpoint);
+  }
+
+  /** Move to another member, if there is one, because this one does not get answers from the cluster. */
+  failOver(): void {
+    if (this.#hello && !this.#header?.leaderless_ms && this.endpoints.length > 1) {
+      this.#onLost(lost(`${this.endpoint} gets no answer from the cluster`));
+    }
+  }
+
+  /**
+   * Call an operation. It is retried across broken connections, and a change is applied at most once.
+   * With `once` it is sent on the present connection only, and never retried.
+   */
+  call<K extends Operation>(
+    op: K,
+    params: ParamsSource<K>,
+    options: CallOptions & { once?: boolean } = {},
+  ): Promise<Result<K>> {
+    const { signal } = options;
+    const abort = () => call && this.#conversation.fail(call, signal?.reason);
+    let call: Call | undefined;
+    const answer = new Promise<Result<K>>((resolve, reject) => {
+      signal?.throwIfAborted();
+      const mode = options.once ? "once" : modeOf(op);
+      call = this.#submit({ ...this.#describe(op, params, options), mode, resolve: resolve as () => void, reject });
+    });
+    if (!signal) return answer;
+    signal.addEventListener("abort", abort);
+    return answer.finally(() => signal.removeEventListener("abort", abort));
+  }
+
+  /** Open a stream as soon as there is a connection. It ends with that connection at the latest. */
+  stream<K extends Operation>(
+    op: K,
+    params: ParamsSource<K>,
+    handlers: StreamHandlers<K>,
+    options: Pick<CallOptions, "timeoutMs"> = {},
+  ): StreamHandle {
+    const conversation = this.#conversation;
+    const call = this.#submit({
+      ...this.#describe(op, params, options),
+      mode: modeOf(op),
+      resolve: (result, revision) => handlers.opened?.(result as Result<K>, revision),
+      item: (item) => handlers.item(item as Item<K>),
+      reject: (error) => handlers.ended(error as CoordinatorError),
+    });
+    return {
+      credit: (amount) => {
+        if (conversation.isStreaming(call)) this.#notify("stream.credit", { stream: call.id, amount });
+      },
+      cancel: () => {
+        if (conversation.isStreaming(call)) this.#notify("stream.cancel", { stream: call.id });
+        conversation.remove(call);
+      },
+      get mayBeApplied() {
+        return call.mayBeApplied;
+      },
+    };
+  }
+
+  /** Fail all calls and streams, and release the socket and all timers. */
+  close(): void {
+    if (this.#state === "closed") return;
+    const error = new CoordinatorError("client_closed", "the client has been closed");
+    clearInterval(this.#ticker);
+    this.#dropSocket();
+    this.#setState("closed", error);
+    this.#conversation.failAll(error);
+  }
+
+  // Sending
+
+  #describe<K extends Operation>(op: K, params: ParamsSource<K>, { timeoutMs }: CallOptions) {
+    checkDuration("timeoutMs", timeoutMs);
+    const text = typeof params === "function" ? "" : JSON.stringify(params ?? {});
+    return {
+      op,
+      params: typeof params === "function" ? () => JSON.stringify(params()) : () => text,
+      timeoutMs: timeoutMs ?? this.#options.timeoutMs ?? CALL_TIMEOUT_MS,
+    };
+  }
+
+  #notify<K extends Operation>(op: K, params: Params<K>): void {
+    this.#submit({ ...this.#describe(op, params, {}), mode: "notice", resolve: ignore, reject: ignore });
+  }
+
+  #submit(request: Request): Call {
+    const call = this.#conversation.add(request);
+    if (this.#state === "closed") queueMicrotask(() => this.#conversation.fail(call, this.#error));
+    else if (this.#state === "refused") this.#connectAfter(backoff(this.#failures));
+    this.#flushSoon();
+    return call;
+  }
+
+  /** Send a request ahead of all that wait; for the greeting and authentication. */
+  #sendNow<K extends Operation>(socket: Socket, op: K, params: Params<K>): Promise<Result<K>> {
+    return new Promise((resolve, reject) => {
+      if (socket !== this.#socket) throw lost("the connection broke");
+      const request = this.#describe(op, params, { timeoutMs: LOGIN_MS });
+      const call = this.#conversation.add({ ...request, mode: "once", resolve: resolve as () => void, reject });
+      socket.send(this.#conversation.send(call, 0));
+    });
+  }
+
+  #flushSoon(): void {
+    if (this.#isFlushDue) return;
+    this.#isFlushDue = true;
+    queueMicrotask(() => this.#flush());
+  }
+
+  /** Send what is due, in as few messages as their size allows. */
+  #flush(): void {
+    this.#isFlushDue = false;
+    const [socket, hello, header, conversation] = [this.#socket, this.#hello, this.#header, this.#conversation];
+    if (!socket || !hello || !header || this.#needsToken) return;
+    const sentMs = header.clock_ms && header.clock_ms + Math.floor(performance.now() - this.#heardAt);
+    const batchBytesMax = Math.min(BATCH_BYTES_MAX, hello.max_request_bytes);
+    let batch: string[] = [];
+    let batchBytes = 0;
+    const sendBatch = () => {
+      if (batch.length) socket.send(batch.length > 1 ? `[${batch.join()}]` : batch.join());
+      batch = [];
+      batchBytes = 0;
+    };
+    const add = (call: Call) => {
+      try {
+        const text = conversation.send(call, sentMs);
+        const bytes = checkSize(call, text, hello.max_request_bytes) + 2;
+        if (batchBytes + bytes > batchBytesMax || batch.length === BATCH_REQUESTS_MAX) sendBatch();
+        batch.push(text);
+        batchBytes += bytes;
+      } catch (error) {
+        call.sentAt = undefined;
+        conversation.fail(call, error);
+      }
+    };
+    for (const call of conversation.dueOthers()) add(call);
+    if (!hello.leaderless_ms && !header.leaderless_ms && !conversation.isForgotten) {
+      for (const call of conversation.dueChanges(Math.min(WINDOW_MAX, hello.max_in_flight))) {
+        if (socket.backlog > BACKLOG_BYTES_MAX) break;
+        add(call);
+      }
+    }
+    sendBatch();
+  }
+
+  // Receiving
+
+  #onMessage(message: ServerMessage): void {
+    const [previous, socket, { header }] = [this.#header, this.#socket, message];
+    this.#heardAt = performance.now();
+    this.#header = header;
+    if (header.cluster === this.#cluster) this.#revision = Math.max(this.#revision, header.revision);
+    this.#options.onHeader?.(header);
+
+    if (message.type === "result") this.#conversation.onResult(message.id, message.result, message.revision);
+    else if (message.type === "item") this.#conversation.onItem(message.id, message.item);
+    else if (message.type === "closing") this.#learn([this.endpoint, ...message.endpoints]);
+    else if (message.type === "error") {
+      const { code, message: text, details } = message.error;
+      if (message.id === null) this.#onLost(lost(`${this.endpoint} refused a message: ${text}`));
+      else this.#onError(message.id, new CoordinatorError(code, text, details));
+    }
+    if (socket === this.#socket && previous) this.#onHeaderChange(previous, header);
+    this.#flushSoon();
+  }
+
+  #onError(id: number, error: CoordinatorError): void {
+    const isFixable = this.#hello !== undefined && this.#authentication.mayFix(error);
+    const isLogin = this.#conversation.isLogin(id);
+    this.#conversation.onError(id, error, isFixable);
+    if (isLogin) return;
+    if (isFixable) {
+      this.#needsToken = true;
+      this.#authentication.renewSoon();
+    } else if (error.code === "unauthenticated" && this.#hello) {
+      // Only a new connection can present a newer cookie.
+      if (performance.now() - this.#greetedAt > COOKIE_RETRY_MS) this.reconnect();
+    }
+  }
+
+  #onHeaderChange(previous: Header, header: Header): void {
+    if (!this.#hello) return;
+    if (header.members !== previous.members && this.#options.discoverMembers !== false) {
+      this.call("cluster.members", {}).then(({ members }) => {
+        this.#learn(members.flatMap((member) => member.client_urls));
+      }, ignore);
+    }
+    if (header.leaderless_ms) return;
+    if (this.#hello.leaderless_ms || (this.#conversation.isForgotten && !this.#conversation.awaitsChanges)) {
+      this.reconnect(); // Only a new greeting registers the client.
+    } else if (previous.leaderless_ms) {
+      this.#search.stop();
+      this.#conversation.retryNow();
+      this.#setState("connected", undefined);
+    }
+  }
+
+  #learn(endpoints: readonly string[]): void {
+    if (this.#options.discoverMembers !== false) this.#endpoints.learn(endpoints);
+  }
+
+  // Timers
+
+  #tick(): void {
+    this.#conversation.expire(() => this.#obstacle());
+    if (!this.#hello) return;
+    if (now() >= this.#authentication.renewAt) void this.#renewToken();
+    if ((this.#header?.leaderless_ms ?? 0) > 0) this.#searchForLeader();
+    else if (this.#conversation.checkStuck()) this.failOver();
+    this.#checkSilence();
+    this.#flushSoon();
+  }
+
+  #searchForLeader(): void {
+    if ((this.#header?.leaderless_ms ?? 0) + performance.now() - this.#heardAt < ELECTION_MS) return;
+    const others = this.endpoints.filter((endpoint) => endpoint !== this.endpoint);
+    this.#search.poll(others, this.#greeting(), this.#longestPause());
+  }
+
+  /** Ping a silent member, and leave it if it does not answer. */
+  #checkSilence(): void {
+    if (!this.#socket || !this.#hello) return;
+    const time = performance.now();
+    const limit = Math.min(SILENCE_MS, this.shortestTtlMs() / 2) / 2;
+    if (this.#pingedAt > this.#heardAt) {
+      if (time - this.#pingedAt > limit) this.#onLost(lost(`${this.endpoint} does not answer any more`));
+    } else if (time - this.#heardAt > limit) {
+      this.#pingedAt = time;
+      this.#sendNow(this.#socket, "ping", {}).catch(ignore);
+    }
+  }
+
+  /** The longest pause between attempts that still finds a member in time to save a session. */
+  #longestPause(): number {
+    return this.shortestTtlMs() / 16;
+  }
+
+  /** What keeps calls from being answered, if anything is known. */
+  #obstacle(): CoordinatorError | undefined {
+    if (this.#hello) {
+      if (!this.#header?.leaderless_ms) return undefined;
+      return new CoordinatorError("no_leader", `${this.endpoint} has no leader, and no other member reports one`);
+    }
+    const reason = this.#error ? ` (${this.#error.message})` : "";
+    const message = `no coordinator answers at ${this.endpoints.join(", ")}${reason}`;
+    return new CoordinatorError("connect_failed", message, { endpoints: this.endpoints }, { cause: this.#error });
+  }
+
+  async #renewToken(): Promise<void> {
+    const socket = this.#socket;
+    if (this.#isRenewing || !socket) return;
+    this.#isRenewing = true;
+    let failure: unknown;
+    try {
+      await this.#authentication.renew((op, params) => this.#sendNow(socket, op, params));
+    } catch (error) {
+      failure = error;
+    }
+    if (socket !== this.#socket) return;
+    this.#isRenewing = false;
+    const isRefused = hasCode(failure, "unauthenticated");
+    if (failure && !isRefused) return; // The calls wait for the next attempt.
+    if (isRefused && this.#needsToken) this.#conversation.failWaiting(failure);
+    this.#needsToken = false;
+    this.#flushSoon();
+  }
+
+  // Connecting
+
+  #greeting(): Params<"hello"> {
+    const agent = this.#options.agent ?? "coordinator-sdk TypeScript";
+    return { client: this.#client, cluster: this.#cluster, agent, features: ["alone", "grants"] };
+  }
+
+  #connectAfter(pauseMs: number): void {
+    if (this.#state === "closed") return;
+    clearTimeout(this.#timer);
+    this.#timer = after(pauseMs, () => this.#connect());
+    this.#setState("connecting", this.#error);
+  }
+
+  #connect(): void {
+    try {
+      const socket: Socket = new Socket(this.endpoint, {
+        opened: () => void this.#greet(socket),
+        received: (message) => this.#onMessage(message),
+        closed: (reason) => this.#onLost(lost(`${this.endpoint}: ${reason}`)),
+      });
+      this.#socket = socket;
+      this.#limitAttempt();
+    } catch (error) {
+      this.#onLost(lost(`${this.endpoint}: ${String(error)}`));
+    }
+  }
+
+  /** Limit the next step of connecting. The limit grows if all members are slow, as on a distant network. */
+  #limitAttempt(limitMs?: number): void {
+    const usual = Math.max(ATTEMPT_MIN_MS, Math.min(ATTEMPT_MS, this.shortestTtlMs() / 8));
+    const limit = limitMs ?? Math.min(usual * 2 ** Math.floor(this.#timeouts / this.endpoints.length), LOGIN_MS);
+    clearTimeout(this.#timer);
+    this.#timer = after(limit, () => {
+      this.#timeouts++;
+      this.#onLost(lost(`${this.endpoint} did not answer within ${limit} ms`));
+    });
+  }
+
+  async #greet(socket: Socket): Promise<void> {
+    const send = <K extends Operation>(op: K, params: Params<K>) => {
+      if (socket === this.#socket) this.#limitAttempt(op === "auth.login" ? LOGIN_MS : undefined);
+      return this.#sendNow(socket, op, params);
+    };
+    try {
+      this.#limitAttempt(LOGIN_MS); // A token function may be slow as well.
+      await this.#authentication.introduce(send);
+      const hello = await send("hello", this.#greeting());
+      if (socket === this.#socket) this.#onGreeted(hello);
+    } catch (caught) {
+      if (socket !== this.#socket) return;
+      const error = caught instanceof CoordinatorError ? caught : lost(String(caught));
+      if (error.code === "cluster_mismatch" && this.#options.followCluster) {
+        this.#client = this.#cluster = NO_ID;
+        this.#revision = 0;
+      } else if (!error.retryable && !hasCode(error, "exhausted", "outcome_unknown")) {
+        this.#refusals.push(error);
+      }
+      this.#onLost(error);
+    }
+  }
+
+  #onGreeted(hello: Result<"hello">): void {
+    clearTimeout(this.#timer);
+    this.#hello = hello;
+    this.#cluster = hello.cluster;
+    this.#greetedAt = performance.now();
+    this.#failures = this.#timeouts = 0;
+    this.#refusals = [];
+    this.#learn(hello.endpoints);
+    if (!hello.leaderless_ms) {
+      this.#conversation.onRegistered(hello.resumed && hello.client === this.#client);
+      this.#client = hello.client;
+    }
+    this.#conversation.retryNow();
+    this.#setState("connected", undefined);
+    this.#flushSoon();
+  }
+
+  /** Try the next endpoint: at once, or after a pause if a whole round has failed. */
+  #onLost(error: CoordinatorError): void {
+    const wasConnected = this.#hello !== undefined;
+    const count = this.endpoints.length;
+    this.#disconnect(error);
+    if (this.#state === "closed") return;
+    this.#endpoints.advance();
+    // The short random pause spreads the clients that have lost the same member.
+    if (wasConnected) return this.#connectAfter(backoff(1));
+    if (++this.#failures % count) return this.#connectAfter(0);
+    // A member of another cluster does not speak for those that are unreachable.
+    const refusals = this.#refusals.splice(0);
+    const refusal = refusals.length >= count ? refusals[0] : refusals.find(({ code }) => code === "unauthenticated");
+    if (!refusal) return this.#connectAfter(backoff(this.#failures / count, this.#longestPause()));
+    this.#setState("refused", refusal);
+    this.#conversation.failAll(refusal);
+  }
+
+  #moveTo(endpoint: string): void {
+    if (this.#state === "closed") return;
+    this.#disconnect(lost(`the client is reconnecting to ${endpoint}`));
+    this.#endpoints.current = endpoint;
+    this.#connectAfter(0);
+  }
+
+  #disconnect(error: CoordinatorError): void {
+    this.#dropSocket();
+    this.#setState("connecting", error);
+    this.#conversation.onDisconnect(lost(error.message));
+  }
+
+  #dropSocket(): void {
+    clearTimeout(this.#timer);
+    this.#search.stop();
+    this.#socket?.close();
+    this.#socket = this.#hello = this.#header = undefined;
+    this.#isRenewing = this.#needsToken = false;
+    this.#pingedAt = 0;
+  }
+
+  #setState(state: ConnectionState, error: CoordinatorError | undefined): void {
+    if (state === "connecting" && state === this.#state && error === this.#error) return;
+    this.#state = state;
+    this.#error = error;
+    // Later, so that a listener that calls back finds the connection in a consistent state.
+    for (const listener of this.#listeners) queueMicrotask(() => this.#listeners.has(listener) && listener());
+  }
+}
+
+function modeOf(op: Operation): Mode {
+  return CHANGES.has(op) ? "change" : SENT_ONCE.has(op) ? "once" : "read";
+}
+
+function lost(message: string): CoordinatorError {
+  return new CoordinatorError("connection_lost", message);
+}
+
+/** Return an upper bound of a request's size. Throws if it is too large, as the member would disconnect. */
+function checkSize(call: Call, text: string, limit: number): number {
+  if (text.length * 3 <= limit) return text.length * 3;
+  const bytes = new TextEncoder().encode(text).length;
+  if (bytes <= limit) return bytes;
+  const message = `${call.request.op}: the request has ${bytes} bytes, the limit is ${limit}`;
+  throw new CoordinatorError("request_too_large", message, { limit });
+}

@@ -1,0 +1,37 @@
+/** What the client uses of Node where it runs there. Nothing is imported, so browsers need no shims. */
+
+interface Builtins {
+  "node:os": { hostname(): string; uptime(): number };
+  "node:diagnostics_channel": Record<
+    "subscribe" | "unsubscribe",
+    (channel: string, listener: (message: never) => void) => void
+  >;
+}
+
+interface Process {
+  pid?: number;
+  argv?: string[];
+  getBuiltinModule?<K extends keyof Builtins>(name: K): Builtins[K];
+}
+
+const process = (globalThis as { process?: Process }).process;
+
+/** Return one of Node's modules; undefined in a browser. */
+export function builtin<K extends keyof Builtins>(name: K): Builtins[K] | undefined {
+  return process?.getBuiltinModule?.(name);
+}
+
+/** Describe this program for the operators who look at its sessions. */
+export function processFacts(): { application: string; host: string; pid: number } {
+  return {
+    application: process?.argv?.[1]?.split(/[\\/]/).pop() ?? (process ? "node" : "browser"),
+    host: builtin("node:os")?.hostname() ?? "",
+    pid: process?.pid ?? 0,
+  };
+}
+
+/** Return 16 random hexadecimal digits. */
+export function randomId(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(8));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
