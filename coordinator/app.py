@@ -60,6 +60,7 @@ from coordinator.server.etcd.lazy_server import LazyEtcdServer
 from coordinator.server.http.head import without_body
 from coordinator.server.http.pages import MANUAL, Pages, manual_folder, page_folder
 from coordinator.server.serving import Serving
+from coordinator.server.websocket.description import AsyncDescription
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, NotFound
 
 if TYPE_CHECKING:
@@ -154,6 +155,8 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
         app.router.routes.extend(router.routes)  # `include_router` would rebuild each route
     description = Description(app.routes, node.turns)
     app.add_route("/openapi.json", description.answer, include_in_schema=False)
+    socket_description = AsyncDescription(app.state.serving.params, node.turns)
+    app.add_route("/asyncapi.json", socket_description.answer, include_in_schema=False)
     app.add_exception_handler(CoordinatorError, _on_api_error)
     app.add_exception_handler(RequestValidationError, _on_validation_error)
     app.add_exception_handler(HTTPException, _on_http_error)

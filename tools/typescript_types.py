@@ -86,6 +86,8 @@ def _type(kind: inspect.Type, is_sent: bool) -> str:
         return _type(kind.type, is_sent)
     if isinstance(kind, inspect.StructType):
         name = _name(kind.cls, is_sent)
+        if kind.cls in ITEMS and plan_of(kind.cls).tag:
+            return f'Omit<{name}, "type">'
         return f'Omit<{name}, "namespace">' if is_part(kind) else name
     if isinstance(kind, inspect.ListType):
         inner = _type(kind.item_type, is_sent)

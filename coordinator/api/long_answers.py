@@ -33,6 +33,6 @@ async def encoded_in_turns(node: Node, codec: ServerCodec, value: Struct) -> Str
     items = getattr(value, field)
     parts: list[bytes] = []
     for start in range(0, len(items), ITEMS_PER_TURN):
-        parts += map(codec.encode_value, items[start : start + ITEMS_PER_TURN])
+        parts += codec.encode_items(value, field, items[start : start + ITEMS_PER_TURN])
         await node.turns.next()
     return codec.encode_list(value, field, parts)

@@ -52,7 +52,7 @@ def files_of(page: Path, folder: Path, url: str = f"http://{DEFAULT_ADDRESS}") -
 def test_the_first_calls_do_what_they_print(
     server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """The first calls do what they print, with and without `await`, over HTTP and WebSocket."""
+    """The first calls do what they print, with and without `await`, and over HTTP."""
     names = files_of(repository / "docs/howto/first-calls.md", tmp_path)
     assert names == ["first_calls.py", "first_calls_sync.py", "curl.sh"]
     printed = run(tmp_path, environment, "first_calls.py").splitlines()
@@ -63,10 +63,6 @@ def test_the_first_calls_do_what_they_print(
     printed = run(tmp_path, environment, "first_calls_sync.py").splitlines()
     assert printed[0] == "instances: ['10.0.0.5:8080']"
     assert printed[2] == "message: builds.finished 1 b'{\"id\": 1}'"
-
-    assert files_of(repository / "docs/protocol.md", tmp_path, server.url) == ["subscriber.py"]
-    received = run(tmp_path, environment, "subscriber.py")
-    assert received.startswith("builds.finished 1 b'{\"id\": 1}'\n")
 
     if shutil.which("curl") is None:
         pytest.skip("CURL IS NOT INSTALLED: the page's shell block can't be run")

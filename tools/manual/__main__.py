@@ -10,11 +10,12 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from tools.manual.http_pages import fetch_openapi, write_operations
+from tools.manual.http_pages import fetch_documents, write_operations
 from tools.manual.navigation import navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import SDK, write_sdk
 from tools.manual.settings_page import write_settings
+from tools.manual.websocket_page import write_websocket
 
 WORK: Final = ROOT / ".data-manual"
 """Where the pages are gathered; the generator keeps its cache there."""
@@ -30,7 +31,9 @@ def gather(work: Path) -> Path:
     folder.mkdir(parents=True)
     pages = write_pages(folder)
     generated = write_sdk(folder)
-    generated["HTTP operations"] = write_operations(folder, fetch_openapi())
+    openapi, asyncapi = fetch_documents("/openapi.json", "/asyncapi.json")
+    generated["HTTP operations"] = write_operations(folder, openapi)
+    generated["WebSocket operations"] = write_websocket(folder, asyncapi)
     generated["Settings"] = write_settings(folder)
     shutil.copy(SETTINGS.with_name("manual.css"), folder)
     shutil.copy(ROOT / "dashboards/web/public/icon.svg", folder)

@@ -21,11 +21,14 @@ Made of `/openapi.json`. The page `/docs` of a member tries these operations out
 Schema = Mapping[str, Any]
 
 
-def fetch_openapi() -> dict[str, Any]:
-    """Ask a member for its OpenAPI document."""
-    with embedded() as member, urllib.request.urlopen(f"{member.url}/openapi.json") as answer:
-        document: dict[str, Any] = json.load(answer)
-    return document
+def fetch_documents(*paths: str) -> list[Schema]:
+    """Ask a member for descriptions of its APIs."""
+    documents = []
+    with embedded() as member:
+        for path in paths:
+            with urllib.request.urlopen(member.url + path) as answer:
+                documents.append(json.load(answer))
+    return documents
 
 
 def write_operations(folder: Path, document: Schema) -> list[Path]:
@@ -51,7 +54,7 @@ def _operation(place: str, operation: Schema, document: Schema, types: dict[str,
     """Render one operation; add the named types that it uses to ``types``."""
     lines = [f"## {operation['summary']}\n", f"`{place}`\n"]
     if text := operation.get("description"):
-        lines.append(f"{_prose(text)}\n")
+        lines.append(f"{prose(text)}\n")
     rows = [
         _row(each["name"], each["schema"], each["in"], each.get("description"), types)
         for each in operation.get("parameters", ())
@@ -74,7 +77,9 @@ def _answers(responses: Schema, types: dict[str, None]) -> Iterator[str]:
     for status, response in responses.items():
         if int(status) < 300:
             contents = response.get("content", {}).items()
-            kinds = {kind: _type(content.get("schema", {}), types) for kind, content in contents}
+            kinds = {
+                kind: type_in_words(content.get("schema", {}), types) for kind, content in contents
+            }
             answers = [f"{text} as `{kind}`" for kind, text in kinds.items() if text]
             yield f"Answer {status}{': ' if answers else ''}{'; '.join(answers)}.\n"
         else:
@@ -93,32 +98,32 @@ def _types(wanted: Mapping[str, None], document: Schema) -> Iterator[str]:
         schema = document["components"]["schemas"][name]
         named: dict[str, None] = {}
         rows = [
-            f"| `{field}` | {_type(kind, named)} | {_cell(kind.get('description'))} |"
+            f"| `{field}` | {type_in_words(kind, named)} | {cell(kind.get('description'))} |"
             for field, kind in schema.get("properties", {}).items()
         ]
         waiting += [other for other in named if other not in seen]
         seen |= named
         yield f"### {name}\n"
         if text := schema.get("description"):
-            yield f"{_prose(text)}\n"
+            yield f"{prose(text)}\n"
         if rows:
             yield "\n".join(("| field | type | |", "|---|---|---|", *rows, ""))
 
 
 def _row(name: str, schema: Schema, place: str, text: str | None, types: dict[str, None]) -> str:
-    return f"| `{name}` | {place} | {_type(schema, types)} | {_cell(text)} |"
+    return f"| `{name}` | {place} | {type_in_words(schema, types)} | {cell(text)} |"
 
 
-def _type(schema: Schema, types: dict[str, None]) -> str:
+def type_in_words(schema: Schema, types: dict[str, None]) -> str:
     """Render a type in words; add named types to ``types``."""
     if reference := schema.get("$ref"):
         name = reference.rpartition("/")[2]
         types[name] = None
         return f"[{name}](#{name.lower()})"
     if choices := schema.get("anyOf") or schema.get("oneOf"):
-        return " or ".join(dict.fromkeys(_type(choice, types) for choice in choices))
+        return " or ".join(dict.fromkeys(type_in_words(choice, types) for choice in choices))
     if schema.get("type") == "array":
-        return f"list of {_type(schema.get('items', {}), types)}"
+        return f"list of {type_in_words(schema.get('items', {}), types)}"
     if "enum" in schema:
         return " or ".join(f"`{value}`" for value in schema["enum"])
     if "const" in schema:
@@ -132,10 +137,11 @@ def _resolved(schema: Schema, document: Schema) -> Schema:
     return resolved
 
 
-def _prose(text: str) -> str:
+def prose(text: str) -> str:
     """Return a docstring without its Args or Attributes section."""
     return re.split(r"\n\s*(?:Attributes|Args):\n", text.strip())[0].strip()
 
 
-def _cell(text: str | None) -> str:
+def cell(text: str | None) -> str:
+    """Fit a text into a cell of a table."""
     return " ".join((text or "").split()).replace("|", "\\|")

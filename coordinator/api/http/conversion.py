@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import base64
 import binascii
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -233,6 +233,14 @@ def to_json(value: Struct, *, named: bool = False) -> dict[str, Any]:
     return _object(plan_of(type(value)), value, named=named)
 
 
+def list_to_json(value: Struct, name: str, items: Sequence[Struct]) -> list[Any]:
+    """Convert some items of a struct's list ``name``, as `to_json` would convert them."""
+    (part,) = [part for part in plan_of(type(value)).fields if part.name == name]
+    assert part.to_json is not None
+    converted: list[Any] = part.to_json(items)
+    return converted
+
+
 async def to_json_in_turns(node: Node, value: Struct, *, named: bool = False) -> dict[str, Any]:
     """Convert a struct like `to_json`; a long list is pre-encoded in turns with other requests."""
     name = long_list_of(value)
@@ -242,7 +250,7 @@ async def to_json_in_turns(node: Node, value: Struct, *, named: bool = False) ->
     parts: list[bytes] = []
     for start in range(0, len(items), ITEMS_PER_TURN):
         batch = items[start : start + ITEMS_PER_TURN]
-        parts.append(_encode([to_json(item) for item in batch])[1:-1])
+        parts.append(_encode(list_to_json(value, name, batch))[1:-1])
         await node.turns.next()
     plain = to_json(msgspec.structs.replace(value, **{name: []}), named=named)
     return plain | {name: Raw(b"[%b]" % b",".join(parts))}

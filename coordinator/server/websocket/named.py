@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from coordinator.api.field_rules import invalid
-from coordinator.api.http.conversion import to_json
+from coordinator.api.http.conversion import list_to_json, to_json
 from coordinator.api.http.errors import error_facts
 from coordinator.api.http.models import invalid_field
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, UnknownOperation
@@ -193,8 +193,12 @@ class NamedCodec:
         value = _json(to_json(result) if isinstance(result, Struct) else result)
         return b'"type":"result","id":%d,"revision":%d,"result":%b' % (id, revision, value)
 
+    def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
+        """Encode some items of the list ``field`` of a struct."""
+        return list(map(_json, list_to_json(value, field, items)))
+
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        """Encode a struct whose ``field`` is a list of items already encoded by `encode_value`."""
+        """Encode a struct whose ``field`` is a list of items already encoded by `encode_items`."""
         is_item = any(type(value) in items_of(kind) for kind in self._params.kinds.values())
         plain = to_json(msgspec.structs.replace(value, **{field: []}), named=is_item)
         return Raw(_json(plain | {field: Raw(b"[%b]" % b",".join(items))}))

@@ -79,8 +79,11 @@ class ServerCodec(Protocol):
     def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
         """Encode the answer to request ``id`` as an item."""
 
+    def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
+        """Encode some items of the list ``field`` of a struct."""
+
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
-        """Encode a struct whose ``field`` is a list of items already encoded by `encode_value`."""
+        """Encode a struct whose ``field`` is a list of items already encoded by `encode_items`."""
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
         """Encode the failure of request ``id``, or the end of stream ``id``, as an item."""
@@ -133,6 +136,9 @@ class _Msgpack:
 
     def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
         return self._encode((0, id, revision, result))  # 0 to 3 are the tags of `frames.Item`.
+
+    def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
+        return list(map(self._encode, items))
 
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
         whole = Raw(b"".join((_array_header(len(items)), *items)))
@@ -192,6 +198,9 @@ class _Json:
         else:
             value = b"null" if result is None else self.encode_value(result)
         return b"[0,%d,%d,%b]" % (id, revision, value)
+
+    def encode_items(self, value: Struct, field: str, items: Sequence[Struct]) -> list[bytes]:
+        return list(map(self.encode_value, items))
 
     def encode_list(self, value: Struct, field: str, items: Sequence[bytes]) -> Raw:
         # No such struct has ids outside of its list.

@@ -1561,13 +1561,13 @@ export interface MessagesSettled {
   changed: boolean;
   ack_within_ms: number;
   missing: number[];
-  gaps: TopicGap[];
+  gaps: Omit<TopicGap, "type">[];
 }
 
 export interface MessagesTaken {
   token: number;
   deliveries: Delivery[];
-  gaps: TopicGap[];
+  gaps: Omit<TopicGap, "type">[];
   has_more: boolean;
   ack_within_ms: number;
   is_alone: boolean;

@@ -1,0 +1,52 @@
+"""The programs on the page about the WebSocket protocol run as they are printed."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from coordinator_sdk.sync import Client
+from coordinator_sdk.testing import CoordinatorProcess
+from tests.docs.blocks import blocks
+from tests.docs.programs import Background
+from tests.support.nodejs import node
+
+pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
+
+
+@pytest.fixture
+def programs(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> Path:
+    for name, text in blocks(repository / "docs/protocol.md").items():
+        address = server.url.removeprefix("http://")
+        (tmp_path / name).write_text(text.replace("127.0.0.1:2379", address))
+    return tmp_path
+
+
+def publish(server: CoordinatorProcess, topic: str, payload: bytes) -> None:
+    with Client(server.url) as client:
+        client.topics.publish(topic, payload)
+
+
+def test_five_lines_subscribe(server: CoordinatorProcess, programs: Path) -> None:
+    """The lines for a browser's console print a message as text."""
+    script = programs / "console.js"
+    assert len(script.read_text().splitlines()) == 5
+    publish(server, "builds.console", b"hello")
+    with subprocess.Popen([node(), script], stdout=subprocess.PIPE, text=True) as process:
+        try:
+            assert "builds.console hello\n" in (process.stdout or ())
+        finally:
+            process.kill()
+
+
+def test_the_subscriber_resumes(server: CoordinatorProcess, programs: Path) -> None:
+    """After a restart of the member, it neither misses nor repeats a message."""
+    publish(server, "builds.old", b"one")
+    with Background(programs, dict(os.environ), "subscriber.py") as subscriber:
+        subscriber.until("builds.old 1 b'one'")
+        server.stop()
+        server.start()
+        publish(server, "builds.new", b"\xff")
+        publish(server, "builds.old", b"two")
+        assert subscriber.until("two") == "builds.new 1 b'\\xff'\nbuilds.old 2 b'two'\n"
