@@ -154,6 +154,22 @@ export class Connection {
     return this.#endpoints.all;
   }
 
+  /** How long a call is retried by default. */
+  get timeoutMs(): number {
+    return this.#options.timeoutMs ?? CALL_TIMEOUT_MS;
+  }
+
+  /** What keeps calls from being answered, if anything is known. */
+  get obstacle(): CoordinatorError | undefined {
+    if (this.#hello) {
+      if (!this.#header?.leaderless_ms) return undefined;
+      return new CoordinatorError("no_leader", `${this.endpoint} has no leader, and no other member reports one`);
+    }
+    const reason = this.#error ? ` (${this.#error.message})` : "";
+    const message = `no coordinator answers at ${this.endpoints.join(", ")}${reason}`;
+    return new CoordinatorError("connect_failed", message, { endpoints: this.endpoints }, { cause: this.#error });
+  }
+
   /** Call `listener` when `state` or `error` changes, or the member finds a leader. Returns how to stop that. */
   subscribe(listener: () => void): () => void {
     this.#listeners.add(listener);
@@ -170,7 +186,7 @@ export class Connection {
         else resolve();
       };
       const check = () => this.#state !== "connecting" && finish(this.#error);
-      const timer = after(timeoutMs, () => finish(this.#refusals[0] ?? this.#obstacle()));
+      const timer = after(timeoutMs, () => finish(this.#refusals[0] ?? this.obstacle));
       const unsubscribe = this.subscribe(check);
       check();
     });
@@ -266,7 +282,7 @@ export class Connection {
     return {
       op,
       params: typeof params === "function" ? () => JSON.stringify(params()) : () => text,
-      timeoutMs: timeoutMs ?? this.#options.timeoutMs ?? CALL_TIMEOUT_MS,
+      timeoutMs: timeoutMs ?? this.timeoutMs,
     };
   }
 
@@ -393,7 +409,7 @@ export class Connection {
   // Timers
 
   #tick(): void {
-    this.#conversation.expire(() => this.#obstacle());
+    this.#conversation.expire(() => this.obstacle);
     if (!this.#hello) return;
     if (now() >= this.#authentication.renewAt) void this.#renewToken();
     if ((this.#header?.leaderless_ms ?? 0) > 0) this.#searchForLeader();
@@ -424,17 +440,6 @@ export class Connection {
   /** The longest pause between attempts that still finds a member in time to save a session. */
   #longestPause(): number {
     return this.shortestTtlMs() / 16;
-  }
-
-  /** What keeps calls from being answered, if anything is known. */
-  #obstacle(): CoordinatorError | undefined {
-    if (this.#hello) {
-      if (!this.#header?.leaderless_ms) return undefined;
-      return new CoordinatorError("no_leader", `${this.endpoint} has no leader, and no other member reports one`);
-    }
-    const reason = this.#error ? ` (${this.#error.message})` : "";
-    const message = `no coordinator answers at ${this.endpoints.join(", ")}${reason}`;
-    return new CoordinatorError("connect_failed", message, { endpoints: this.endpoints }, { cause: this.#error });
   }
 
   async #renewToken(): Promise<void> {

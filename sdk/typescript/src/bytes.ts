@@ -1,0 +1,41 @@
+/** Conversion between text or bytes and their form in the protocol. */
+
+import { invalid } from "./errors.ts";
+import type { Encoding } from "./generated/protocol.ts";
+
+/** Text, which is stored as UTF-8, or bytes. */
+export type Data = string | Uint8Array;
+
+/** Keeps the arguments of `String.fromCharCode` within the limit of the stack. */
+const CHUNK_BYTES = 8192;
+
+/** Return data as the protocol carries it. `field` names the argument in errors. */
+export function encode(field: string, data: Data): [text: string, encoding: Encoding] {
+  if (typeof data === "string") return [data, "utf-8"];
+  if (!(data instanceof Uint8Array)) throw invalid(field, "must be a string or a Uint8Array");
+  let binary = "";
+  for (let start = 0; start < data.length; start += CHUNK_BYTES) {
+    binary += String.fromCharCode(...data.subarray(start, start + CHUNK_BYTES));
+  }
+  return [btoa(binary), "base64"];
+}
+
+export function toBytes(text: string, encoding?: Encoding): Uint8Array {
+  if (encoding !== "base64") return new TextEncoder().encode(text);
+  const binary = atob(text);
+  const bytes = new Uint8Array(binary.length);
+  for (let index = 0; index < bytes.length; index++) bytes[index] = binary.charCodeAt(index);
+  return bytes;
+}
+
+/** Bytes that are not UTF-8 become replacement characters. */
+export function toText(text: string, encoding?: Encoding): string {
+  return encoding === "base64" ? new TextDecoder().decode(toBytes(text, encoding)) : text;
+}
+
+/** Add the property `bytes`, which is decoded on first use and left out of copies and JSON. */
+export function withBytes<T extends object>(target: T, text: string, encoding?: Encoding): T & { bytes: Uint8Array } {
+  let bytes: Uint8Array | undefined;
+  const get = () => (bytes ??= toBytes(text, encoding));
+  return Object.defineProperty(target, "bytes", { get }) as T & { bytes: Uint8Array };
+}

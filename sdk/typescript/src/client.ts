@@ -1,0 +1,63 @@
+/** The client, and how to get one. */
+
+import { Connection, type ConnectionOptions } from "./connection/connection.ts";
+import { Elections } from "./elections.ts";
+import { KV } from "./kv.ts";
+import { Locks } from "./locks.ts";
+import { Services } from "./services.ts";
+import { SessionPool, type Sessions } from "./sessions.ts";
+import { checkDuration } from "./time.ts";
+import { Topics } from "./topics.ts";
+
+const CONNECT_TIMEOUT_MS = 10_000;
+/** How long closing waits for the cluster to end the sessions; otherwise they expire with their TTL. */
+const CLOSE_MS = 2000;
+
+export interface ClientOptions extends Omit<ConnectionOptions, "followCluster" | "onHeader"> {
+  /** The namespace of locks, elections, services and topics. Default: `default`. */
+  namespace?: string;
+  /** How long `connect` waits for a member. With 0 it returns at once, and calls wait instead. Default: 10,000. */
+  connectTimeoutMs?: number;
+}
+
+/** A connection to a cluster. One is enough for a whole program. */
+export interface Client extends AsyncDisposable {
+  readonly services: Services;
+  readonly locks: Locks;
+  readonly elections: Elections;
+  readonly topics: Topics;
+  readonly kv: KV;
+  readonly sessions: Sessions;
+  /** The state of the connection, and typed access to all other operations. */
+  readonly connection: Connection;
+  /** Release everything that the client holds, end its streams and disconnect. Node can then exit. */
+  close(): Promise<void>;
+}
+
+/** Connect to a cluster. Rejects with `connect_failed` if no member answers in time. */
+export async function connect(options: ClientOptions): Promise<Client> {
+  const { namespace = "default", connectTimeoutMs = CONNECT_TIMEOUT_MS } = options;
+  checkDuration("connectTimeoutMs", connectTimeoutMs);
+  const sessions = new SessionPool(() => new Connection({ ...options, followCluster: false }));
+  const { connection } = sessions;
+  try {
+    if (connectTimeoutMs) await connection.ready(connectTimeoutMs);
+  } catch (error) {
+    connection.close();
+    throw error;
+  }
+  const context = { connection, sessions, namespace };
+  let closed: Promise<void> | undefined;
+  const close = () => (closed ??= sessions.close(CLOSE_MS));
+  return {
+    services: new Services(context),
+    locks: new Locks(context),
+    elections: new Elections(context),
+    topics: new Topics(context),
+    kv: new KV(context),
+    sessions: { open: (sessionOptions) => sessions.open(sessionOptions) },
+    connection,
+    close,
+    [Symbol.asyncDispose]: close,
+  };
+}

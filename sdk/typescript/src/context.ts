@@ -1,0 +1,15 @@
+/** What the parts of a client share. */
+
+import type { CallOptions, Connection } from "./connection/connection.ts";
+import type { SessionPool } from "./sessions.ts";
+
+export interface Context {
+  connection: Connection;
+  sessions: SessionPool;
+  namespace: string;
+}
+
+export interface ReadOptions extends CallOptions {
+  /** Let the member answer from its own state, which may be stale but needs no leader. */
+  serializable?: boolean;
+}

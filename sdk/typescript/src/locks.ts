@@ -1,0 +1,93 @@
+/** Fair, fenced locks, in the shape of the Web Locks API. */
+
+import type { Context, ReadOptions } from "./context.ts";
+import { hasCode, invalid } from "./errors.ts";
+import type { LockHolder, LockWaiter } from "./generated/protocol.ts";
+import { acquire, type Grant, type GrantOptions, optionsAndCallback, type Ticket } from "./grants.ts";
+
+export type LockMode = "exclusive" | "shared";
+
+export interface LockOptions extends GrantOptions {
+  /** Shared holders exclude only exclusive ones. Default: `exclusive`. */
+  mode?: LockMode;
+  /** Do not wait: if the lock can't be granted at once, call the callback with null. */
+  ifAvailable?: boolean;
+  /** Why it is taken; shown to operators. */
+  reason?: string;
+}
+
+/** A lock, while its callback runs. */
+export interface Lock extends Grant {
+  readonly mode: LockMode;
+}
+
+/** A holder of a lock, or a waiter for it. */
+export interface LockParty {
+  mode: LockMode;
+  session: string;
+  application: string;
+  host: string;
+  pid: number;
+  reason: string;
+  since: Date;
+}
+
+export interface LockState {
+  holders: (LockParty & { token: number })[];
+  /** The first 1,000 waiters, in the order in which they will be granted. */
+  queue: LockParty[];
+}
+
+type Callback<L, T> = (lock: L) => T | Promise<T>;
+
+/** `client.locks`. */
+export class Locks {
+  readonly #context: Context;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /**
+   * Wait for a lock, run the callback, and release the lock when the callback has settled.
+   *
+   * A callback can't be cancelled from outside: pass `lock.signal` to its work, and `guard: lock` to its writes.
+   * Locks are not reentrant.
+   *
+   * @returns What the callback returns. Rejects with `lock_lost` if the lock was lost while the callback ran.
+   */
+  request<T>(name: string, callback: Callback<Lock, T>): Promise<T>;
+  request<T>(name: string, options: LockOptions & { ifAvailable?: false }, callback: Callback<Lock, T>): Promise<T>;
+  request<T>(name: string, options: LockOptions, callback: Callback<Lock | null, T>): Promise<T>;
+  async request<T>(name: string, second: LockOptions | Callback<Lock, T>, third?: Callback<Lock, T>): Promise<T> {
+    const [options, callback] = optionsAndCallback<LockOptions, Callback<Lock, T>>(second, third);
+    const { mode = "exclusive", ifAvailable, reason } = options;
+    if (mode !== "exclusive" && mode !== "shared") throw invalid("mode", 'must be "exclusive" or "shared"');
+    if (ifAvailable && options.timeoutMs) throw invalid("ifAvailable", "can't be combined with timeoutMs");
+    let ticket: Ticket;
+    try {
+      const waiting = ifAvailable ? { ...options, timeoutMs: 0 } : options;
+      ticket = await acquire(this.#context, "locks", name, { shared: mode === "shared", reason }, waiting);
+    } catch (error) {
+      if (ifAvailable && hasCode(error, "acquire_timeout")) return (callback as Callback<Lock | null, T>)(null);
+      throw error;
+    }
+    return ticket.hold(() => callback(Object.assign(ticket.grant, { mode })));
+  }
+
+  /** Read who holds a lock, and who waits for it. */
+  async query(name: string, options: ReadOptions = {}): Promise<LockState> {
+    const { connection, namespace } = this.#context;
+    const lock = await connection.call("locks.get", { namespace, name, serializable: options.serializable }, options);
+    return {
+      holders: lock.holders.map((holder) => ({ ...toParty(holder, lock.shared), token: holder.token })),
+      queue: lock.queue.map((waiter) => toParty(waiter, waiter.shared)),
+    };
+  }
+}
+
+function toParty(party: LockHolder | LockWaiter, isShared: boolean): LockParty {
+  const { session, application, host, pid, reason } = party;
+  const mode = isShared ? "shared" : "exclusive";
+  return { mode, session, application, host, pid, reason, since: new Date(party.since_ms) };
+}

@@ -1,0 +1,263 @@
+/** The registration of an instance, which comes back after a lost session. */
+
+import type { Context } from "./context.ts";
+import { CoordinatorError, hasCode, ignore, invalid } from "./errors.ts";
+import type { Instance } from "./generated/protocol.ts";
+import { randomId } from "./platform.ts";
+import { LEAVE_MS, type RenewedSession, type SessionPool } from "./sessions.ts";
+import { openStream, type Source } from "./streams.ts";
+import { backoff, sleep, within } from "./time.ts";
+
+/** By default, only `passing` and `warning` instances are discovered. */
+export type Status = "passing" | "warning" | "critical" | "draining" | "maintenance";
+
+export interface RegisterOptions {
+  /** The id of the instance. A process that registers an id takes it over. Default: a random one. */
+  instance?: string;
+  address?: string;
+  port?: number;
+  tags?: string[];
+  metadata?: Record<string, string>;
+  zone?: string;
+  version?: string;
+  /** Its share of the traffic. Default: 1. */
+  weight?: number;
+  /** Default: `passing`. */
+  status?: Status;
+  /** How long the instance outlives a process that has died. Default: 10,000. */
+  ttlMs?: number;
+  /** Called with the error of each failed attempt to register again. The attempts continue. */
+  onError?: (error: CoordinatorError) => void;
+}
+
+/** A registered instance. */
+export interface Registration extends AsyncDisposable {
+  readonly service: string;
+  readonly instance: string;
+  /** False while it is registering again, and after it has ended. */
+  readonly registered: boolean;
+  /** Aborts when it ends for good: it was deregistered, removed or taken over, or the client was closed. */
+  readonly signal: AbortSignal;
+  /** Set the status. While the instance is registering again, it gets the status with that. */
+  setStatus(status: Status, reason?: string): Promise<void>;
+  /** Remove the instance. Waits at most 5 s for the cluster, and goes on in the background. */
+  deregister(): Promise<void>;
+}
+
+const STATUSES: readonly string[] = ["passing", "warning", "critical", "draining", "maintenance"];
+
+export class KeptRegistration implements Registration {
+  readonly service: string;
+  readonly instance: string;
+  readonly #key: { namespace: string; service: string; instance: string };
+  readonly #options: RegisterOptions;
+  readonly #controller = new AbortController();
+  /** Identifies this run, so that an operator's drain also applies to its later registrations. */
+  readonly #incarnation = [randomId()];
+  #pool: SessionPool;
+  /** Undefined while it is not registered. */
+  #session: RenewedSession | undefined;
+  /** The session of its last registration, and those of later attempts, any of which may hold it. */
+  #sessionIds = new Set<string>();
+  #renews: string | undefined;
+  #report: { status: string; reason: string };
+  /** The revision of its last own change. */
+  #revision = 0;
+  /** The end of the line of requests, which are sent one at a time to keep their order. */
+  #turn: Promise<unknown> = Promise.resolve();
+  #detach: () => void = ignore;
+  readonly #forgetClient: () => void;
+
+  constructor({ sessions, namespace }: Context, service: string, options: RegisterOptions) {
+    const { onError, ...data } = options;
+    this.service = service;
+    this.instance = options.instance || randomId(); // Chosen here, so that an unanswered request can be undone.
+    this.#key = { namespace, service, instance: this.instance };
+    this.#options = { ...structuredClone(data), onError };
+    this.#report = { status: options.status ?? "passing", reason: "" };
+    this.#pool = sessions;
+    this.#forgetClient = sessions.onClose((error) => this.#end(error));
+  }
+
+  get registered(): boolean {
+    return this.#session?.alive ?? false;
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  /** Register for the first time. If that fails, nothing stays registered. */
+  async start(): Promise<void> {
+    try {
+      await this.#inTurn(() => this.#register());
+      this.signal.throwIfAborted();
+    } catch (error) {
+      if (error instanceof CoordinatorError && error.notApplied) this.#end(error);
+      else this.deregister().catch(ignore);
+      throw error;
+    }
+  }
+
+  async setStatus(status: Status, reason = ""): Promise<void> {
+    if (!STATUSES.includes(status)) throw invalid("status", `must be one of ${STATUSES.join(", ")}`);
+    await this.#inTurn(async () => {
+      this.signal.throwIfAborted();
+      const [before, session] = [this.#report, this.#session];
+      const report = (this.#report = { status, reason });
+      if (!session?.alive) return;
+      try {
+        const params = { ...this.#key, ...report, session: session.id, report };
+        this.#revision = (await session.connection.call("services.set_status", params)).revision;
+      } catch (error) {
+        if (hasCode(error, "not_held")) this.#end(error);
+        if (hasCode(error, "not_found", "session_not_found")) await this.#checkRemoval(session);
+        if (!session.alive && !this.signal.aborted) return;
+        if (error instanceof CoordinatorError && error.notApplied) this.#report = before;
+        throw error;
+      }
+    });
+  }
+
+  async deregister(): Promise<void> {
+    if (this.signal.aborted) return;
+    this.#end(new CoordinatorError("not_found", `${this.#title} has been deregistered`));
+    const remove = () => Promise.all([...this.#sessionIds].map((session) => this.#remove(session)));
+    await within(LEAVE_MS, this.#inTurn(remove));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.deregister();
+  }
+
+  get #title(): string {
+    return `instance ${this.service}/${this.instance}`;
+  }
+
+  #inTurn<T>(action: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(action);
+    this.#turn = result.catch(ignore);
+    return result;
+  }
+
+  async #register(): Promise<void> {
+    const { address, port, tags, metadata, zone, version, weight, ttlMs } = this.#options;
+    const fields = { ...this.#key, address, port, tags, metadata, zone, version, weight };
+    while (!this.signal.aborted) {
+      let session: RenewedSession | undefined;
+      try {
+        session = await this.#pool.shared(ttlMs);
+        if (this.signal.aborted) return;
+        this.#sessionIds.add(session.id);
+        const { revision } = await session.connection.call("services.register", {
+          ...fields,
+          session: session.id,
+          renews: this.#renews,
+          status: this.#report.status,
+          report: this.#report,
+          incarnation: this.#incarnation,
+        });
+        this.#revision = revision;
+        this.#renews = session.id;
+        this.#sessionIds = new Set([session.id]);
+        if (session.alive && !this.signal.aborted) return this.#attach(session);
+      } catch (error) {
+        if (!this.#recover(error, session)) throw error;
+      }
+    }
+  }
+
+  /** Prepare the next attempt to register; false if repeating it at once would not help. */
+  #recover(error: unknown, session: RenewedSession | undefined): boolean {
+    if (hasCode(error, "session_not_found")) {
+      session?.lose(error.message);
+    } else if (hasCode(error, "cluster_mismatch")) {
+      this.#pool = this.#pool.successor();
+      this.#renews = undefined;
+      this.#sessionIds.clear();
+    } else if (hasCode(error, "not_held")) {
+      // The holder may be an earlier attempt that got no answer.
+      const holder = String(error.details.session);
+      if (!this.#sessionIds.has(holder) || holder === this.#renews) return false;
+      this.#renews = holder;
+    } else return false;
+    return true;
+  }
+
+  async #registerAgain(): Promise<void> {
+    this.#detach();
+    for (let failures = 1; !this.signal.aborted; failures++) {
+      try {
+        return await this.#inTurn(() => this.#register());
+      } catch (error) {
+        if (hasCode(error, "not_held", "client_closed")) return this.#end(error);
+        if (!this.signal.aborted) queueMicrotask(() => this.#options.onError?.(error as CoordinatorError));
+        await sleep(backoff(failures), this.signal);
+      }
+    }
+  }
+
+  /** Follow the session, and the instance itself: somebody else may remove it or take it over. */
+  #attach(session: RenewedSession): void {
+    const watching = new AbortController();
+    const detach = session.attach(() => this.#registerAgain());
+    this.#session = session;
+    this.#detach = () => {
+      this.#session = undefined;
+      watching.abort();
+      detach();
+    };
+    const source: Source<"services.watch", never> = {
+      op: "services.watch",
+      params: () => this.#key,
+      receive: (item) => {
+        if (item.type === "snapshot") this.#onChange(session, item.revision, item.instances[0]);
+        else if (item.changed[0] || item.removed[0]) this.#onChange(session, item.revision, item.changed[0]);
+      },
+    };
+    // Without the permission to read the service, the registration still follows its session.
+    openStream(session.connection, source, { signal: watching.signal }).catch(ignore);
+  }
+
+  #onChange(session: RenewedSession, revision: number, instance: Instance | undefined): void {
+    if (revision < this.#revision) return;
+    if (!instance) void this.#checkRemoval(session);
+    else if (instance.session !== session.id) {
+      this.#end(new CoordinatorError("not_held", `another process has registered ${this.#title}`));
+    } else if (instance.sources) {
+      // An operator may have overruled the process, which the next registration must not undo.
+      const report = { status: instance.sources.process, reason: instance.sources.process_reason };
+      void this.#inTurn(async () => {
+        if (revision > this.#revision && session === this.#session) this.#report = report;
+      });
+    }
+  }
+
+  /** Find out whether the instance has ended with its session, or was removed. */
+  async #checkRemoval(session: RenewedSession): Promise<void> {
+    if ((await session.verify()) && session === this.#session) {
+      this.#end(new CoordinatorError("not_found", `somebody has removed ${this.#title}`));
+    }
+  }
+
+  /** Remove the instance if it is attached to a session; retried for as long as the client is open. */
+  async #remove(session: string): Promise<void> {
+    const { connection, closing } = this.#pool;
+    for (let failures = 1; !closing.aborted; failures++) {
+      try {
+        await connection.call("services.deregister", { ...this.#key, session }, { timeoutMs: Infinity });
+        return;
+      } catch (error) {
+        if (hasCode(error, "not_found", "session_not_found", "not_held", "client_closed", "cluster_mismatch")) return;
+        if (!hasCode(error, "outcome_unknown", "exhausted")) throw error;
+        await sleep(backoff(failures), closing);
+      }
+    }
+  }
+
+  #end(reason: CoordinatorError): void {
+    this.#detach();
+    this.#forgetClient();
+    this.#controller.abort(reason);
+  }
+}

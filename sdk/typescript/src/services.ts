@@ -1,0 +1,139 @@
+/** Service registration and discovery. */
+
+import type { Context, ReadOptions } from "./context.ts";
+import type { Instance as WireInstance } from "./generated/protocol.ts";
+import { KeptRegistration, type RegisterOptions, type Registration, type Status } from "./registration.ts";
+import { openStream, type Source, type Stream, type StreamOptions } from "./streams.ts";
+
+const PAGE_INSTANCES = 1000;
+const HEALTHY: readonly Status[] = ["passing", "warning"];
+/** What a reference to an instance costs in a buffered list. */
+const REFERENCE_BYTES = 8;
+
+/** One instance of a service. */
+export interface Instance {
+  service: string;
+  instance: string;
+  address: string;
+  port: number;
+  tags: string[];
+  metadata: Record<string, string>;
+  zone: string;
+  version: string;
+  weight: number;
+  status: Status;
+  statusReason: string;
+  /** The revision of its last change. */
+  revision: number;
+}
+
+/** Selects instances; all conditions must hold. */
+export interface InstanceFilter {
+  tags?: string[];
+  metadata?: Record<string, string>;
+  zone?: string;
+  version?: string;
+  /** Default: those that can take traffic, `passing` and `warning`. */
+  statuses?: readonly Status[] | "all";
+}
+
+/** The selected instances at a revision, and how they differ from the previous update. */
+export interface ServiceUpdate {
+  revision: number;
+  instances: Instance[];
+  /** Those that are new or have changed. */
+  changed: Instance[];
+  /** Those that are gone or no longer selected. */
+  removed: Instance[];
+}
+
+/** `client.services`. */
+export class Services {
+  readonly #context: Context;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Register an instance for as long as the client is open. After a lost session it registers again. */
+  async register(service: string, options: RegisterOptions = {}): Promise<Registration> {
+    this.#context.sessions.closing.throwIfAborted();
+    const registration = new KeptRegistration(this.#context, service, options);
+    await registration.start();
+    return registration;
+  }
+
+  /** List the instances of a service; by default those that can take traffic. */
+  async discover(service: string, options: InstanceFilter & ReadOptions = {}): Promise<Instance[]> {
+    const { connection, namespace } = this.#context;
+    const { tags, metadata, zone, version, serializable } = options;
+    const statuses = options.statuses === "all" ? ["*"] : options.statuses?.slice();
+    const params = { namespace, service, tags, metadata, zone, version, statuses, serializable, limit: PAGE_INSTANCES };
+    const instances: Instance[] = [];
+    let page = "";
+    do {
+      const result = await connection.call("services.discover", { ...params, page }, options);
+      instances.push(...result.instances.map(toInstance));
+      page = result.next;
+    } while (page);
+    return instances;
+  }
+
+  /**
+   * Stream the instances of a service: the present ones, then an update for every change. If history was
+   * compacted during an outage, one update covers all that was missed.
+   */
+  watch(service: string, options: InstanceFilter & StreamOptions = {}): Promise<Stream<ServiceUpdate>> {
+    const { connection, namespace } = this.#context;
+    const selected = new Map<string, Instance>();
+    const keyOf = (instance: { service: string; instance: string }) =>
+      JSON.stringify([instance.service, instance.instance]);
+    let seen = 0;
+    let isFirst = true;
+    const source: Source<"services.watch", ServiceUpdate> = {
+      op: "services.watch",
+      params: (credit) => ({ namespace, service, credit, start_revision: seen }),
+      receive(item, sink) {
+        seen = item.revision;
+        sink.spend(1);
+        const listed = (item.type === "snapshot" ? item.instances : item.changed).map(toInstance);
+        const touched = item.type === "snapshot" ? selected.values() : [...item.removed, ...listed];
+        const gone = new Set(Array.from(touched, keyOf));
+        const changed: Instance[] = [];
+        for (const instance of listed.filter((candidate) => matches(candidate, options))) {
+          const key = keyOf(instance);
+          if (selected.get(key)?.revision !== instance.revision) changed.push(instance);
+          selected.set(key, instance);
+          gone.delete(key);
+        }
+        const removed = [...gone].flatMap((key) => selected.get(key) ?? []);
+        for (const key of gone) selected.delete(key);
+        if (!isFirst && !changed.length && !removed.length) return;
+        isFirst = false;
+        const bytes = selected.size * REFERENCE_BYTES + JSON.stringify(changed).length;
+        sink.push({ revision: seen, instances: [...selected.values()], changed, removed }, bytes);
+      },
+      recover(error) {
+        if (error.code === "compacted") seen = 0;
+        return error.code === "compacted";
+      },
+    };
+    return openStream(connection, source, options);
+  }
+}
+
+function matches(instance: Instance, { tags = [], metadata = {}, zone, version, statuses }: InstanceFilter): boolean {
+  return (
+    (statuses === "all" || (statuses?.length ? statuses : HEALTHY).includes(instance.status)) &&
+    tags.every((tag) => instance.tags.includes(tag)) &&
+    Object.entries(metadata).every(([name, value]) => instance.metadata[name] === value) &&
+    (!zone || instance.zone === zone) &&
+    (!version || instance.version === version)
+  );
+}
+
+function toInstance(wire: WireInstance): Instance {
+  const { service, instance, address, port, tags, metadata, zone, version, weight, revision } = wire;
+  const health = { status: wire.status as Status, statusReason: wire.status_reason };
+  return { service, instance, address, port, tags, metadata, zone, version, weight, ...health, revision };
+}

@@ -1,0 +1,261 @@
+/**
+ * Sessions: the leases that locks, leaderships, registrations and keys are attached to.
+ *
+ * A session is trusted until the *sending* of its last acknowledged renewal, plus its TTL, less a margin. The
+ * cluster counts from the arrival of that renewal, so it can't have ended the session earlier.
+ */
+
+import type { Connection } from "./connection/connection.ts";
+import { CoordinatorError, hasCode, ignore, invalid } from "./errors.ts";
+import { refreshingController } from "./lifetime.ts";
+import { processFacts } from "./platform.ts";
+import { after, now, sleep, type Timer, within } from "./time.ts";
+
+export const DEFAULT_TTL_MS = 10_000;
+/** How long a release waits for an unreachable cluster. */
+export const LEAVE_MS = 5000;
+const MARGIN_MIN_MS = 250;
+const RETRY_MAX_MS = 500;
+/** Timers may stand still during a suspend, so the deadline is checked at least this often. */
+const CHECK_MS = 250;
+/** An answer that was delayed by an outage brings a session that is no longer trusted. */
+const OPEN_ATTEMPTS = 3;
+
+/** How much earlier than the cluster the client gives a session up. */
+export function marginMs(ttlMs: number): number {
+  return Math.min(Math.max(ttlMs / 10, MARGIN_MIN_MS), ttlMs / 2);
+}
+
+export interface SessionOptions {
+  /** How long the session outlives its last renewal. Default: 10,000. */
+  ttlMs?: number;
+  /** Shown to operators. */
+  metadata?: Record<string, string>;
+}
+
+/** A session of this client, which is renewed in the background. */
+export interface Session extends AsyncDisposable {
+  readonly id: string;
+  readonly ttlMs: number;
+  /** Whether it is certainly alive at this moment. */
+  readonly alive: boolean;
+  /** Aborts with `session_lost` when it is lost or closed. */
+  readonly signal: AbortSignal;
+  /** End it, and with it everything that is attached. Without an answer in 5 s, it expires with its TTL. */
+  close(): Promise<void>;
+}
+
+/** `client.sessions`. Locks, elections and registrations open the sessions that they need by themselves. */
+export interface Sessions {
+  /** Open a session of one's own, to end several things together or to attach keys to it. */
+  open(options?: SessionOptions): Promise<Session>;
+}
+
+/** Is told of the loss of a session. The session is closed in the cluster once the returned promise settles. */
+type Dependent = (error: CoordinatorError) => Promise<unknown> | void;
+
+export class RenewedSession implements Session {
+  readonly id: string;
+  readonly ttlMs: number;
+  readonly connection: Connection;
+  readonly #controller = refreshingController(() => this.alive);
+  readonly #dependents = new Set<Dependent>();
+  readonly #unsubscribe: () => void;
+  #loss: CoordinatorError | undefined;
+  #deadline = 0;
+  #renewAt: number;
+  #refusal = "";
+  #timer: Timer | undefined;
+
+  constructor(connection: Connection, id: string, ttlMs: number, sentAt: number) {
+    this.connection = connection;
+    this.id = id;
+    this.ttlMs = ttlMs;
+    this.#trustFrom(sentAt);
+    this.#renewAt = sentAt + ttlMs / 3;
+    this.#unsubscribe = connection.subscribe(() => {
+      if (connection.state === "connected") this.#renewAt = 0;
+      if (connection.state === "refused" && hasCode(connection.error, "cluster_mismatch")) {
+        this.lose("the cluster was replaced");
+      }
+      this.#tick();
+    });
+    this.#timer = after(0, () => this.#tick());
+  }
+
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  get alive(): boolean {
+    if (!this.#loss && now() >= this.#deadline) {
+      this.lose(this.#refusal || `no renewal was acknowledged within the TTL of ${this.ttlMs} ms`);
+    }
+    return !this.#loss;
+  }
+
+  /** Tell `dependent` when the session is lost. Returns how to undo that. */
+  attach(dependent: Dependent): () => void {
+    this.#dependents.add(dependent);
+    return () => void this.#dependents.delete(dependent);
+  }
+
+  /** Ask the cluster whether the session still exists; resolves with false if it is lost first. */
+  async verify(): Promise<boolean> {
+    while (this.alive) {
+      const options = { signal: this.signal, timeoutMs: Infinity };
+      const answer = await this.connection.call("leases.keepalive", { leases: [this.id] }, options).catch(ignore);
+      if (answer?.ttls_ms[0]) break;
+      if (answer) this.lose("it has expired or was ended");
+      else await sleep(RETRY_MAX_MS, this.signal);
+    }
+    return this.alive;
+  }
+
+  /** Stop trusting the session, for good. It may still exist, so it is closed to free what it holds. */
+  lose(reason: string): void {
+    if (this.#loss) return;
+    // Closing it before its instances have moved would make them disappear for a moment.
+    Promise.allSettled(this.#end(`the session was lost: ${reason}`))
+      .then(() => this.connection.call("sessions.close", { session: this.id }))
+      .catch(ignore);
+  }
+
+  async close(): Promise<void> {
+    if (this.#loss) return;
+    this.#end("the session was closed");
+    await within(LEAVE_MS, this.connection.call("sessions.close", { session: this.id }).catch(ignore));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #end(message: string): Promise<unknown>[] {
+    const loss = (this.#loss = new CoordinatorError("session_lost", message, { session: this.id }));
+    clearTimeout(this.#timer);
+    this.#unsubscribe();
+    const moves = [...this.#dependents].map(async (dependent) => dependent(loss));
+    this.#dependents.clear();
+    this.#controller.abort(loss);
+    return moves;
+  }
+
+  #trustFrom(sentAt: number): void {
+    this.#deadline = Math.max(this.#deadline, sentAt + this.ttlMs - marginMs(this.ttlMs));
+  }
+
+  #tick(): void {
+    clearTimeout(this.#timer);
+    if (!this.alive) return;
+    if (now() >= this.#renewAt) void this.#renew();
+    const pause = Math.min(this.#renewAt, this.#deadline) - now();
+    this.#timer = after(Math.max(1, Math.min(pause, CHECK_MS)), () => this.#tick());
+  }
+
+  async #renew(): Promise<void> {
+    const sentAt = now();
+    const { hello } = this.connection;
+    this.#renewAt = sentAt + this.ttlMs / 3;
+    try {
+      const options = { once: true, timeoutMs: this.ttlMs / 3 };
+      const { ttls_ms } = await this.connection.call("leases.keepalive", { leases: [this.id] }, options);
+      if (!this.alive) return;
+      this.#refusal = "";
+      if (ttls_ms[0]) this.#trustFrom(sentAt);
+      else this.lose("it has expired or was ended");
+    } catch (error) {
+      if (!this.alive) return;
+      this.#renewAt = Math.min(this.#renewAt, now() + Math.min(this.ttlMs / 10, RETRY_MAX_MS));
+      if (hasCode(error, "permission_denied", "unauthenticated")) {
+        this.#refusal = `its renewal was refused: ${error.message}`; // No other member would help.
+      } else if (hello === this.connection.hello) {
+        this.connection.failOver();
+      }
+    }
+  }
+}
+
+/** The sessions on one connection. */
+export class SessionPool {
+  readonly connection: Connection;
+  readonly #connect: () => Connection;
+  readonly #closing = new AbortController();
+  readonly #closeListeners = new Set<(error: CoordinatorError) => void>();
+  readonly #live = new Set<RenewedSession>();
+  readonly #shared = new Map<number, RenewedSession>();
+  readonly #opening = new Map<number, Promise<RenewedSession>>();
+  #successor: SessionPool | undefined;
+
+  constructor(connect: () => Connection) {
+    this.#connect = connect;
+    this.connection = connect();
+    this.connection.shortestTtlMs = () => {
+      let shortest = Math.min(...this.#opening.keys());
+      for (const session of this.#live) shortest = Math.min(shortest, session.ttlMs);
+      return shortest;
+    };
+  }
+
+  /** Aborts with `client_closed` when the client begins to close. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Call `listener` when the client begins to close. Returns how to undo that. */
+  onClose(listener: (error: CoordinatorError) => void): () => void {
+    this.#closeListeners.add(listener);
+    return () => void this.#closeListeners.delete(listener);
+  }
+
+  async open({ ttlMs = DEFAULT_TTL_MS, metadata }: SessionOptions = {}): Promise<RenewedSession> {
+    if (!(Number.isFinite(ttlMs) && ttlMs > 0)) throw invalid("ttlMs", "must be a positive number of milliseconds");
+    for (let attempt = 1; ; attempt++) {
+      this.closing.throwIfAborted();
+      let sentAt = 0;
+      const opened = await this.connection.call("sessions.open", () => {
+        sentAt = now();
+        return { ttl_ms: Math.ceil(ttlMs), metadata, ...processFacts() };
+      });
+      const session = new RenewedSession(this.connection, opened.session, opened.ttl_ms, sentAt);
+      this.#live.add(session);
+      session.attach(() => void this.#live.delete(session));
+      if (this.closing.aborted) await session.close();
+      if (session.alive) return session;
+      if (attempt === OPEN_ATTEMPTS) throw session.signal.reason;
+    }
+  }
+
+  /** Return the session that all users of a TTL share, and open it if necessary. */
+  async shared(ttlMs = DEFAULT_TTL_MS): Promise<RenewedSession> {
+    const current = this.#shared.get(ttlMs);
+    if (current?.alive) return current;
+    let opening = this.#opening.get(ttlMs);
+    if (!opening) {
+      opening = this.open({ ttlMs }).finally(() => this.#opening.delete(ttlMs));
+      this.#opening.set(ttlMs, opening);
+    }
+    const session = await opening;
+    this.#shared.set(ttlMs, session);
+    return session;
+  }
+
+  /**
+   * Return the sessions in the cluster that has replaced this one, for registrations. They have their own
+   * connection, so that locks and all other calls are still refused.
+   */
+  successor(): SessionPool {
+    this.closing.throwIfAborted();
+    return (this.#successor ??= new SessionPool(this.#connect));
+  }
+
+  /** End all sessions, waiting at most `waitMs` for the cluster, and close the connection. */
+  async close(waitMs: number): Promise<void> {
+    const error = new CoordinatorError("client_closed", "the client has been closed");
+    this.#closing.abort(error);
+    for (const listener of this.#closeListeners) listener(error);
+    const closed = Promise.all([...this.#live].map((session) => session.close()));
+    await Promise.all([within(waitMs, closed), this.#successor?.close(waitMs)]);
+    this.connection.close();
+  }
+}

@@ -1,0 +1,215 @@
+/** Durable, ordered topics. */
+
+import { type Data, encode, toText, withBytes } from "./bytes.ts";
+import type { Item, Params } from "./connection/messages.ts";
+import type { Context } from "./context.ts";
+import { CoordinatorError, invalid } from "./errors.ts";
+import type { TopicGap, TopicMessage, TopicReady } from "./generated/protocol.ts";
+import { guarded, type WriteOptions } from "./grants.ts";
+import { openStream, type Sink, type Source, type Stream, type StreamOptions } from "./streams.ts";
+
+/** The size of the positions above which a subscription resumes by revision. */
+const POSITIONS_BYTES_MAX = 16 * 1024;
+/** The size of a position without the name of its topic. */
+const POSITION_BYTES = 12;
+
+export interface Message {
+  topic: string;
+  /** Its number in the topic, from 1. */
+  sequence: number;
+  revision: number;
+  time: Date;
+  payload: string;
+  /** The payload as bytes. */
+  readonly bytes: Uint8Array;
+  headers: Record<string, string>;
+}
+
+export interface PublishOptions extends WriteOptions {
+  headers?: Record<string, string>;
+  /** The topic keeps one message with this id, whoever repeats it. The client's own retries need none. */
+  id?: string;
+}
+
+/** Messages that were removed before they could be delivered. */
+export interface Gap {
+  topic: string;
+  /** The last sequence before the gap; 0 if unknown. If it is not below `firstSequence`, the topic started over. */
+  afterSequence: number;
+  /** The sequence that comes next. */
+  firstSequence: number;
+}
+
+export interface SubscribeOptions extends StreamOptions {
+  /**
+   * Where to begin: with new messages (`latest`, the default), the oldest that are kept (`earliest`), the last
+   * of each topic (`last`), those published since a time, or at a sequence.
+   */
+  start?: "latest" | "earliest" | "last" | Date | { sequence: number };
+  /** The last sequence already handled, by topic. It overrides `start` for those topics. */
+  after?: Record<string, number>;
+  /** Only messages that have all of these headers. */
+  headers?: Record<string, string>;
+  /** Called for each gap, after which the subscription continues. Without it, a gap is a `topic_truncated` error. */
+  onGap?: (gap: Gap) => void;
+}
+
+/** `client.topics`. */
+export class Topics {
+  readonly #context: Context;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Append a message to a topic, which is created if necessary. */
+  async publish(
+    topic: string,
+    data: Data,
+    options: PublishOptions = {},
+  ): Promise<{ sequence: number; revision: number }> {
+    const { connection, namespace } = this.#context;
+    const [payload, encoding] = encode("payload", data);
+    const params = { namespace, topic, payload, encoding, headers: options.headers, id: options.id };
+    const { sequence, revision } = await guarded(options.guard, (guard) =>
+      connection.call("topics.publish", { ...params, guard }, options),
+    );
+    return { sequence, revision };
+  }
+
+  /**
+   * Stream the messages of all topics that match a pattern, each once and in order. In a pattern, `*` stands for
+   * one token of a name, and `>` at the end for one or more.
+   */
+  async subscribe(pattern: string, options: SubscribeOptions = {}): Promise<Stream<Message>> {
+    const { connection, namespace } = this.#context;
+    return openStream(connection, new Subscription(namespace, pattern, options), options);
+  }
+}
+
+/** The resume point of a subscription. */
+class Subscription implements Source<"topics.subscribe", Message> {
+  readonly op = "topics.subscribe";
+  readonly #fixed: Params<"topics.subscribe">;
+  readonly #onGap: SubscribeOptions["onGap"];
+  /** The topics whose position the caller gave. */
+  readonly #givenTopics: string[];
+  /** The last sequence received, by topic; the most recently active topic is last. */
+  readonly #positions: Map<string, number>;
+  #start: string;
+  #position = 0;
+  #readyRevision = 0;
+  /** The revision up to which all messages were received; 0 while it can't replace the start. */
+  #seenRevision = 0;
+
+  constructor(namespace: string, pattern: string, { start = "latest", after = {}, headers, onGap }: SubscribeOptions) {
+    this.#fixed = { namespace, pattern, headers: { ...headers } };
+    this.#onGap = onGap;
+    this.#givenTopics = Object.keys(after);
+    this.#positions = new Map(Object.entries(after));
+    if (start instanceof Date) [this.#start, this.#position] = ["time", start.getTime()];
+    else if (typeof start === "object") [this.#start, this.#position] = ["sequence", start.sequence];
+    else if (["latest", "earliest", "last"].includes(start)) this.#start = start;
+    else throw invalid("start", 'must be "latest", "earliest", "last", a Date or { sequence }');
+  }
+
+  params(credit: number): Params<"topics.subscribe"> {
+    const after = this.#positionsToSend();
+    const isFiltered = Object.keys(this.#fixed.headers ?? {}).length > 0;
+    return {
+      ...this.#fixed,
+      credit,
+      start: this.#start,
+      position: this.#position,
+      after: Object.fromEntries(after),
+      seen_revision: isFiltered || after.size < this.#positions.size ? this.#seenRevision : 0,
+      ready_revision: this.#readyRevision,
+    };
+  }
+
+  receive(item: Item<"topics.subscribe">, sink: Sink<Message>): void {
+    if (item.type === "ready") return this.#pinStart(item);
+    if (item.type === "truncated") return this.#checkGap(item);
+    if (item.type !== "messages") return;
+    sink.spend(item.messages.length);
+    for (const message of item.messages) {
+      const position = this.#positions.get(message.topic) ?? 0;
+      if (message.sequence <= position) continue;
+      this.#positions.delete(message.topic);
+      this.#positions.set(message.topic, message.sequence);
+      sink.push(toMessage(message), message.payload.length + JSON.stringify(message.headers).length);
+    }
+    // More messages of the item's own revision may still follow.
+    this.#advance(item.messages.length ? item.revision - 1 : item.revision);
+  }
+
+  recover({ code, details: { topic, first_sequence: firstSequence } }: CoordinatorError): boolean {
+    if (code !== "topic_truncated" || !this.#onGap) return false;
+    if (typeof topic !== "string" || typeof firstSequence !== "number") return false;
+    const afterSequence = this.#positions.get(topic) ?? 0;
+    if (firstSequence - 1 <= afterSequence) return false;
+    this.#skip({ topic, firstSequence, afterSequence });
+    return true;
+  }
+
+  /**
+   * Return all positions, or a bounded number if the rest follow from a revision. The most recent ones let the
+   * member detect that a restore has rolled back messages.
+   */
+  #positionsToSend(): Map<string, number> {
+    if (!this.#seenRevision && this.#start !== "last") return this.#positions;
+    const after = new Map(this.#givenTopics.map((topic) => [topic, this.#positions.get(topic) ?? 0]));
+    let bytes = 0;
+    for (const [topic, sequence] of [...this.#positions].toReversed()) {
+      bytes += topic.length + POSITION_BYTES;
+      if (bytes > POSITIONS_BYTES_MAX) break;
+      after.set(topic, sequence);
+    }
+    return after;
+  }
+
+  /** Turn a start that depends on the moment into a revision, so that a reconnect misses nothing. */
+  #pinStart({ revision, clock_ms }: TopicReady): void {
+    this.#readyRevision ||= revision;
+    if (this.#start === "latest" || (this.#start === "time" && this.#position > clock_ms)) {
+      [this.#start, this.#position] = ["revision", revision];
+    } else if (this.#start === "last") this.#position ||= revision;
+  }
+
+  /** Resuming from a revision before the start would deliver messages that were not asked for. */
+  #advance(seen: number): void {
+    let first = 0;
+    if (this.#start === "revision" || this.#start === "last") first = this.#position;
+    else if (this.#start === "time" && this.#givenTopics.length) first = this.#readyRevision;
+    if (seen >= first) this.#seenRevision = Math.max(this.#seenRevision, seen);
+  }
+
+  /** Check a reported gap against the positions that the member was not sent. */
+  #checkGap({ topic, first_sequence: firstSequence, after_sequence, predates_start }: TopicGap): void {
+    let afterSequence = after_sequence;
+    if (afterSequence < firstSequence) {
+      const position = this.#positions.get(topic) ?? (this.#start === "sequence" ? this.#position - 1 : undefined);
+      if (position === undefined ? predates_start : firstSequence - 1 <= position) return;
+      afterSequence = Math.max(afterSequence, position ?? 0);
+    }
+    this.#skip({ topic, firstSequence, afterSequence });
+  }
+
+  #skip(gap: Gap): void {
+    const { topic, firstSequence, afterSequence } = gap;
+    const last = firstSequence - 1;
+    this.#positions.set(topic, last); // This moves backwards if the topic has started over.
+    if (this.#onGap) return this.#onGap(gap);
+    const message =
+      afterSequence > last
+        ? `topic "${topic}" ends with message ${last}, but ${afterSequence} was seen: it was restored or recreated`
+        : `messages ${afterSequence + 1} to ${last} of topic "${topic}" were removed by retention or a restore`;
+    const details = { topic, first_sequence: firstSequence, after_sequence: afterSequence };
+    throw new CoordinatorError("topic_truncated", message, details);
+  }
+}
+
+function toMessage({ topic, sequence, revision, timestamp_ms, payload, encoding, headers }: TopicMessage): Message {
+  const time = new Date(timestamp_ms);
+  return withBytes({ topic, sequence, revision, time, payload: toText(payload, encoding), headers }, payload, encoding);
+}
