@@ -115,7 +115,7 @@ compat-applications: ## Install programs made for etcd (1.9 GB) or Consul, for `
 compat-upstream: $(DEV_STAMP) ## Run a checked-out suite of aetcd or python-etcd3: DIR= ARGS=
 	@$(BIN)/python -m tests.compat.upstream $(DIR) $(ARGS)
 
-# The dashboard is type-checked in parallel with Python, which takes longer.
+# The dashboard and the TypeScript client are checked in parallel with Python, which takes longer.
 .PHONY: check
 check: $(DEV_STAMP) ## Lint, formatting, types, import rules, shape
 	@$(MAKE) --no-print-directory -j2 check-dashboard check-python check-editors
@@ -232,5 +232,5 @@ system-deps: ## Install the system packages that only a few tests need (Debian, 
 
 .PHONY: clean
 clean: ## Remove what building and testing left; keeps DATA
-	@rm -rf .venv dist build sdk/dist dashboards/manual dashboards/web/dist dashboards/web/node_modules .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache
+	@rm -rf .venv dist build sdk/dist sdk/typescript/dist dashboards/manual dashboards/web/dist dashboards/web/node_modules .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache
 	@find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +

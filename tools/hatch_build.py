@@ -101,8 +101,6 @@ class BundledFolders(BuildHookInterface[Any]):
         if stamp.exists() and stamp.read_bytes() == sources:
             return
         self._run(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], cwd=web)
-        types = self._run([sys.executable, "-m", "tools.dashboard_types"], cwd=self.root)
-        (web / "src/lib/protocol.ts").write_text(types, encoding="utf-8")
         self._run(["npm", "run", "--silent", "build"], cwd=web)
         stamp.write_bytes(sources)
 
@@ -110,12 +108,12 @@ class BundledFolders(BuildHookInterface[Any]):
         """Do what `make docs` does."""
         self._run([sys.executable, "-m", "tools.manual"], cwd=self.root)
 
-    def _run(self, command: list[str], cwd: str | Path) -> str:
-        """Run a program of the build environment; return its output."""
+    def _run(self, command: list[str], cwd: str | Path) -> None:
+        """Run a program of the build environment."""
         # With PYTHONSAFEPATH, which pipx sets, Python finds no modules in the folder it runs in.
         modules = os.pathsep.join((self.root, str(Path(self.root, "sdk"))))
         folders = {"PATH": sysconfig.get_path("scripts"), "PYTHONPATH": modules}
         rest = {name: os.pathsep + os.environ.get(name, "") for name in folders}
         environment = {**os.environ, **{name: folders[name] + rest[name] for name in folders}}
         run = partial(subprocess.run, env=environment, check=True, capture_output=True)
-        return run(command, cwd=cwd, text=True, encoding="utf-8").stdout
+        run(command, cwd=cwd, text=True, encoding="utf-8")

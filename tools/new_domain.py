@@ -141,7 +141,12 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
 }
 """For each file, pairs of a regular expression and the text to insert after its last match."""
 
-WRITERS = ("tools.permission_table", "tools.sync_types", "tools.without_await")
+WRITERS = (
+    "tools.permission_table",
+    "tools.sync_types",
+    "tools.typescript_types",
+    "tools.without_await",
+)
 """The tools that regenerate the pages and files that are derived from the code."""
 
 

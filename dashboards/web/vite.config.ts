@@ -4,6 +4,8 @@ import { defineConfig } from "vite";
 // The server's policy allows no inline script and no data: URL but for images, so nothing is inlined.
 export default defineConfig({
   plugins: [svelte()],
+  // The client is built from its source, which tsconfig.json names under `paths`.
+  resolve: { tsconfigPaths: true },
   build: {
     target: "es2023",
     assetsInlineLimit: 0,
@@ -12,5 +14,8 @@ export default defineConfig({
     manifest: true,
     rolldownOptions: { input: ["index.html", "docs.html"] },
   },
-  server: { proxy: { "/v1": { target: "http://127.0.0.1:2379", ws: true } } },
+  server: {
+    fs: { allow: [".", "../../sdk/typescript/src"] },
+    proxy: { "/v1": { target: "http://127.0.0.1:2379", ws: true } },
+  },
 });

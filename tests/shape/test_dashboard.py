@@ -1,20 +1,18 @@
-"""The dashboard's protocol types match the server, and its source follows the rules."""
+"""The dashboard is built with the current client, and its source follows the rules."""
 
 import json
 import re
 import subprocess
 from pathlib import Path
 
-from coordinator_sdk.protocol import REQUESTS
 from tests.shape.source import ROOT
-from tools import dashboard_types
 
 
-def test_the_protocol_types_are_current(tmp_path: Path) -> None:
-    """A change to a struct rebuilds the dashboard with the current types."""
-    struct = tmp_path / "sdk/coordinator_sdk/protocol/locks.py"
-    types = tmp_path / "dashboards/web/src/lib/protocol.ts"
-    for file in (struct, types, tmp_path / "tools/dashboard_types.py"):
+def test_a_change_of_the_client_rebuilds_the_dashboard(tmp_path: Path) -> None:
+    """The client's source is an input of the dashboard's build; the client's own build is not."""
+    source = tmp_path / "sdk/typescript/src/connection.ts"
+    built = tmp_path / "sdk/typescript/dist/connection.js"
+    for file in (source, built, tmp_path / "dashboards/web/index.html"):
         file.parent.mkdir(parents=True, exist_ok=True)
         file.touch()
     (tmp_path / "requirements-dashboard.lock").touch()
@@ -26,17 +24,16 @@ def test_the_protocol_types_are_current(tmp_path: Path) -> None:
         ).stdout
 
     before = sources()
-    types.write_text("what the build writes", encoding="utf-8")
+    built.write_text("what the build writes", encoding="utf-8")
     assert sources() == before
-    struct.write_text("another field", encoding="utf-8")
+    source.write_text("another field", encoding="utf-8")
     assert sources() != before
 
 
-def test_every_operation_has_request_and_response_types() -> None:
-    """Every operation has a request type and a response type."""
-    rendered = dashboard_types.render()
-    for request in REQUESTS:
-        assert f'"{request.__struct_config__.tag}": ["{request.__name__}"' in rendered
+def test_the_dashboard_has_no_client_of_its_own() -> None:
+    """Only the TypeScript client opens WebSockets."""
+    for file in (ROOT / "dashboards/web/src").rglob("*.*"):
+        assert "new WebSocket" not in file.read_text(encoding="utf-8"), file
 
 
 def test_the_lock_file_names_no_registry() -> None:

@@ -1,9 +1,41 @@
-/** Bytes of keys and values: base64 on the wire, text or hexadecimal digits on the page. */
+/** Bytes of keys and values: text with its encoding in messages, base64 in the page's state. */
 
-import type { Bytes } from "./protocol";
+/** Bytes as base64, which can be compared with `===`. The brand tells them from a message's text. */
+export type Bytes = string & { readonly isBase64: true };
+
+/** The field that holds the encoding of a field of bytes. */
+type EncodingOf<F extends string> = F extends "value" | "payload" ? "encoding" : `${F}_encoding`;
+type Encoded<T> = T & { [K in keyof T & string as EncodingOf<K>]: "base64" };
+type WithBytes<F extends string> = { [K in F]?: string } & { [K in EncodingOf<F>]?: string };
 
 const strict = new TextDecoder("utf-8", { fatal: true });
 const CHUNK = 8192;
+
+function encodingOf(field: string): string {
+  return field === "value" || field === "payload" ? "encoding" : `${field}_encoding`;
+}
+
+/** Decode the text of a message; without an encoding it is UTF-8. */
+export function decoded(text: string, encoding: string | undefined): Uint8Array {
+  return encoding === "base64" ? fromBase64(text as Bytes) : utf8(text);
+}
+
+/** The bytes of a field of a result; none if there is no result. */
+export function bytesOf<F extends string>(result: NoInfer<WithBytes<F>> | null | undefined, field: F): Uint8Array {
+  const fields = (result ?? {}) as Record<string, string | undefined>;
+  return decoded(fields[field] ?? "", fields[encodingOf(field)]);
+}
+
+/** Like `bytesOf`, as base64. */
+export function base64Of<F extends string>(result: NoInfer<WithBytes<F>> | null | undefined, field: F): Bytes {
+  return toBase64(bytesOf(result, field));
+}
+
+/** Fields of bytes as the parameters of a request, each with its encoding. */
+export function encoded<T extends { [K in keyof T]: Bytes }>(fields: T): Encoded<T> {
+  const encodings = Object.keys(fields).map((field) => [encodingOf(field), "base64"]);
+  return { ...fields, ...Object.fromEntries(encodings) };
+}
 
 export function fromBase64(text: Bytes): Uint8Array {
   const raw = atob(text);
@@ -17,22 +49,16 @@ export function toBase64(bytes: Uint8Array): Bytes {
   for (let at = 0; at < bytes.length; at += CHUNK) {
     raw += String.fromCharCode(...bytes.subarray(at, at + CHUNK));
   }
-  return btoa(raw);
+  return btoa(raw) as Bytes;
 }
 
 export function utf8(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** Text as the bytes of a request. */
+/** The UTF-8 bytes of a text. */
 export function encodeText(text: string): Bytes {
   return toBase64(utf8(text));
-}
-
-/** How many bytes a base64 text stands for. */
-export function sizeOf(text: Bytes): number {
-  const padding = text.endsWith("==") ? 2 : text.endsWith("=") ? 1 : 0;
-  return (text.length / 4) * 3 - padding;
 }
 
 export function hex(bytes: Uint8Array): string {
@@ -62,21 +88,18 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   return a.length - b.length;
 }
 
-/** The keys from `key` up to, but excluding, `range_end`. */
-export interface KeyRange {
-  key: Bytes;
-  range_end: Bytes;
-}
+/** The keys from `key` up to, but excluding, `range_end`; without an end, `key` alone. */
+export type KeyRange = Encoded<{ key: Bytes }> & Partial<Encoded<{ range_end: Bytes }>>;
 
 /** As the start or the end of a range: no bound on that side. */
-export const UNBOUNDED: Bytes = "AA==";
+export const UNBOUNDED = "AA==" as Bytes;
 
 /** The range of all keys that begin with a prefix; all keys if it is empty. */
 export function rangeBelow(prefix: Uint8Array): KeyRange {
-  return {
+  return encoded({
     key: prefix.length ? toBase64(prefix) : UNBOUNDED,
     range_end: toBase64(prefixEnd(prefix)),
-  };
+  });
 }
 
 /** The smallest key after all keys with a prefix: the end of its range. */

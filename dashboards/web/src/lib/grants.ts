@@ -1,8 +1,8 @@
 /** What locks, semaphores and elections have in common: a holder, and a queue of waiters. */
 
-import type { Action, ElectionCandidate, ElectionLeader, GrantDomain, LockWaiter } from "./protocol";
+import type { Action, ElectionCandidate, ElectionLeader, GrantDomain, LockWaiter } from "coordinator-sdk/protocol";
 
-export type Holder = Omit<ElectionLeader, "value" | "waits_for" | "asked_to_leave"> &
+export type Holder = Omit<ElectionLeader, "value" | "encoding" | "waits_for" | "asked_to_leave"> &
   Partial<Pick<ElectionLeader, "waits_for" | "asked_to_leave">>;
 
 export type Waiter = ElectionCandidate & Partial<LockWaiter>;

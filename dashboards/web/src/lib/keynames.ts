@@ -1,7 +1,6 @@
 /** Keys are bytes; in URLs they appear as text if they are valid UTF-8, otherwise in hexadecimal. */
 
-import { fromBase64, hex, textOf, toBase64, utf8 } from "./bytes";
-import type { Bytes } from "./protocol";
+import { fromBase64, hex, textOf, toBase64, utf8, type Bytes } from "./bytes";
 
 const TEXT = "key";
 const HEX = "hex";

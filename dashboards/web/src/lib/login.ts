@@ -1,6 +1,6 @@
 /** Logins by cookie: scripts never see the token, and writes also need a CSRF header. */
 
-import { Refusal } from "./client";
+import { CoordinatorError } from "coordinator-sdk/connection";
 
 /** The header that a write needs in addition to the cookie. */
 export const CSRF_HEADER = { "x-coordinator-csrf": "1" };
@@ -18,12 +18,12 @@ export async function logOut(): Promise<void> {
   await fetch("/v1/auth/logout", { method: "POST", headers: CSRF_HEADER });
 }
 
-/** Convert an HTTP error response to a `Refusal`. */
-export async function refusalOf(answer: Response): Promise<Refusal> {
+/** Convert an HTTP error response to a `CoordinatorError`. */
+export async function refusalOf(answer: Response): Promise<CoordinatorError> {
   try {
     const { error } = (await answer.json()) as { error: { code: string; message: string } };
-    return new Refusal(error.code, error.message);
+    return new CoordinatorError(error.code, error.message);
   } catch {
-    return new Refusal("error", `the member answered with status ${answer.status}`);
+    return new CoordinatorError("error", `the member answered with status ${answer.status}`);
   }
 }

@@ -1,6 +1,6 @@
 /** A member's status, as seen by the member that serves this page. */
 
-import type { ClusterSample, MemberStanding } from "./protocol";
+import type { ClusterSample, MemberStanding } from "coordinator-sdk/protocol";
 
 /** A member that has been silent for this long counts as lost. */
 const SILENT_MS = 2_500;

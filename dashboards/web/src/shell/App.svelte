@@ -24,7 +24,6 @@
   let isMenuOpen = $state(false);
   let shownPanel = "";
 
-  cluster.client.connect();
 
   const PREFETCH_MS = 500;
 

@@ -1,6 +1,6 @@
 <!-- The namespace selector. Finds the namespaces with a skip scan over the domains' records, if the user may. -->
 <script lang="ts">
-  import { fromBase64, toBase64, UNBOUNDED } from "../lib/bytes";
+  import { bytesOf, encoded, toBase64, UNBOUNDED } from "../lib/bytes";
   import { unpack } from "../lib/systemkey";
   import { place } from "../state/place.svelte";
   import { resource } from "../state/resource.svelte";
@@ -21,16 +21,18 @@
     const namespaces: string[] = [];
     let start = Uint8Array.of(0);
     for (let leaps = 0; leaps < LEAPS_MAX; leaps++) {
-      const range = { key: toBase64(start), range_end: UNBOUNDED, limit: 1, keys_only: true };
+      const range = encoded({ key: toBase64(start), range_end: UNBOUNDED });
       const { kvs } = await cluster.client.call("kv.range", {
         ...range,
+        limit: 1,
+        keys_only: true,
         revision,
         serializable: true,
         space: 1,
       });
       const first = kvs[0];
       if (!first) break;
-      const key = fromBase64(first.key);
+      const key = bytesOf(first, "key");
       const [namespace] = unpack(key);
       if (namespace && typeof namespace === "string") namespaces.push(namespace);
       let end = 1; // skip to the end of the namespace

@@ -1,7 +1,8 @@
 <!-- The command palette: type to find pages, commands and named items. -->
 <script lang="ts">
+  import type { FoundName } from "coordinator-sdk/protocol";
+
   import { modal } from "../lib/modal";
-  import type { FoundName } from "../lib/protocol";
   import { cluster } from "../state/cluster.svelte";
   import { allowedPanels } from "../state/panels";
   import { place } from "../state/place.svelte";

@@ -1,14 +1,16 @@
 /** The connection, and the status of all members: one client for the whole page. */
 
-import { Client, Refusal, type Header } from "../lib/client";
-import type { ClusterSample, HelloResult, MemberStanding } from "../lib/protocol";
+import { type Credentials, hasCode, type Header, NO_ID } from "coordinator-sdk/connection";
+import type { ClusterSample, HelloResult, MemberStanding } from "coordinator-sdk/protocol";
+
+import { PageConnection } from "../lib/connection";
 import { inOrder } from "../lib/format";
 import { CHART_METRICS, Recent } from "./recent";
 
 export type Connection = "connecting" | "live" | "disconnected" | "login";
 
-const NO_LEADER = "0000000000000000";
 const WATCH_RETRY_MS = 1_000;
+const REFUSED_RETRY_MS = 5_000;
 
 /** One point of the charts. */
 export interface Point {
@@ -37,23 +39,16 @@ class Cluster {
   /** The points of the last hour; the newest ones are one per sample. */
   recent = $state.raw<readonly Point[]>([]);
 
-  readonly client = new Client([location.origin], "dashboard", {
-    connected: (hello) => this.#connected(hello),
-    disconnected: (reason) => this.#disconnected(reason),
-    unauthenticated: (reason) => {
-      this.connection = "login";
-      this.reason = reason;
-    },
-    seen: (header) => this.#seen(header),
-  });
+  readonly client = new PageConnection((header) => this.#seen(header));
 
   #points = new Recent();
   #latest: Header | null = null;
 
   constructor() {
-    addEventListener("online", () => this.client.skipBackoff());
+    this.client.subscribe(() => this.#stateChanged());
+    addEventListener("online", () => this.#skipBackoff());
     document.addEventListener("visibilitychange", () => {
-      if (!document.hidden) this.client.skipBackoff();
+      if (!document.hidden) this.#skipBackoff();
     });
   }
 
@@ -62,7 +57,7 @@ class Cluster {
   }
 
   get hasLeader(): boolean {
-    return this.sample !== null && this.sample.leader !== NO_LEADER;
+    return this.sample !== null && this.sample.leader !== NO_ID;
   }
 
   get leader(): MemberStanding | undefined {
@@ -81,6 +76,32 @@ class Cluster {
   memberName(id: string): string {
     const standing = this.sample?.members.find(({ member }) => member.member === id);
     return standing?.member.name || id;
+  }
+
+  /** Connect with a password, or with the present cookie. `connection` and `reason` show the outcome. */
+  logIn(credentials?: Credentials): void {
+    this.client.login(credentials).catch(() => undefined);
+  }
+
+  #skipBackoff(): void {
+    if (this.client.state === "connecting") this.client.reconnect();
+  }
+
+  #stateChanged(): void {
+    const { state, hello, error } = this.client;
+    if (hello) {
+      if (hello !== this.hello) this.#connected(hello);
+    } else if (state === "refused" && hasCode(error, "unauthenticated", "invalid_token")) {
+      this.connection = "login";
+      this.reason = error.message;
+    } else {
+      if (this.connection !== "login") this.#disconnected(error?.message ?? "");
+      if (state === "refused") setTimeout(() => this.#retryIfRefused(), REFUSED_RETRY_MS);
+    }
+  }
+
+  #retryIfRefused(): void {
+    if (this.client.state === "refused") this.client.reconnect();
   }
 
   #connected(hello: HelloResult): void {
@@ -106,19 +127,21 @@ class Cluster {
       const latest = this.#latest!;
       this.#latest = null;
       this.heardAt = Date.now();
-      this.leaderlessMs = latest.leaderlessMs;
+      this.leaderlessMs = latest.leaderless_ms;
       if (latest.revision !== this.revision) this.revision = latest.revision;
     }, 50);
   }
 
   #watch(): void {
     const epoch = this.epoch;
-    this.client.open("cluster.watch", {}, (sample) => this.#sampled(sample), (error: Refusal) => {
-      if (error.code === "closed") return;
-      setTimeout(() => {
-        if (epoch === this.epoch && this.isLive) this.#watch();
-      }, WATCH_RETRY_MS);
-    });
+    const retry = () => {
+      if (epoch === this.epoch && this.isLive) this.#watch();
+    };
+    this.client.stream(
+      "cluster.watch",
+      {},
+      { item: (sample) => this.#sampled(sample), ended: () => setTimeout(retry, WATCH_RETRY_MS) },
+    );
   }
 
   /** Load the hour before the page was opened into the charts. */
@@ -135,7 +158,6 @@ class Cluster {
     // Sort by name, so that members keep their places when the leader changes.
     sample.members.sort((a, b) => inOrder(a.member.name, b.member.name));
     this.sample = sample;
-    this.client.setEndpoints(sample.members.flatMap(({ member }) => member.client_urls));
     this.recent = this.#points.add(sample);
   }
 }

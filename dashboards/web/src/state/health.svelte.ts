@@ -1,6 +1,7 @@
 /** The current findings and the last hour's events, as the connected member reports them. */
 
-import type { ClusterEvent, ClusterFinding } from "../lib/protocol";
+import type { ClusterEvent, ClusterFinding } from "coordinator-sdk/protocol";
+
 import { cluster } from "./cluster.svelte";
 
 const POLL_MS = 5_000;

@@ -5,9 +5,9 @@
  * `Item.svelte` is the page of one item, at `#/panel/name`.
  */
 
+import type { Action } from "coordinator-sdk/protocol";
 import type { Component } from "svelte";
 
-import type { Action } from "../lib/protocol";
 import { session } from "./session.svelte";
 
 export interface PanelFacts {

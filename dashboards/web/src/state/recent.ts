@@ -1,6 +1,7 @@
 /** Rates and latencies of the last hour: the member's stored history, then live samples. */
 
-import type { ClusterMetricsResult, ClusterSample } from "../lib/protocol";
+import type { ClusterMetricsResult, ClusterSample } from "coordinator-sdk/protocol";
+
 import type { Point } from "./cluster.svelte";
 
 const POINTS_MAX = 600;

@@ -5,12 +5,12 @@
  * reload, so a flood of changes costs only an occasional reload. A past revision is loaded once.
  */
 
+import { CoordinatorError } from "coordinator-sdk/connection";
+import type { Operation, Params, Result, StreamHandle } from "coordinator-sdk/connection";
 import { untrack } from "svelte";
 
 import type { KeyRange } from "../lib/bytes";
-import { Refusal, type Stream } from "../lib/client";
-import { hasField } from "../lib/codec";
-import type { Calls } from "../lib/protocol";
+import { hasParam } from "../lib/connection";
 import { records } from "../lib/systemkey";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
@@ -50,25 +50,28 @@ export class Resource<T> {
   reload: () => void = () => undefined;
 }
 
-type Request<K extends keyof Calls> = Omit<Calls[K][0], "namespace" | "revision"> &
-  Partial<Calls[K][0]>;
+type Request<K extends Operation> = Omit<Params<K>, "namespace" | "revision"> &
+  Partial<Params<K>>;
 
 /**
  * Load the result of an operation for the selected namespace and revision.
  *
  * Data with a history is reloaded when a record of its domain changes; other data only with `everyMs`.
  */
-export function read<K extends keyof Calls>(
+export function read<K extends Operation>(
   operation: K,
   request: () => Request<K> = () => ({}) as Request<K>,
-  options: Omit<Partial<Options<Calls[K][1]>>, "ask"> = {},
-): Resource<Calls[K][1]> {
-  const hasPast = hasField(operation, "revision");
-  const domain = hasField(operation, "namespace") ? operation.split(".")[0]! : "";
+  options: Omit<Partial<Options<Result<K>>>, "ask"> = {},
+): Resource<Result<K>> {
+  const hasPast = hasParam(operation, "revision");
+  const domain = hasParam(operation, "namespace") ? operation.split(".")[0]! : "";
   return resource({
     key: request,
     isLiveOnly: !hasPast,
-    ask: (revision) => callAllPages(operation, { namespace: place.namespace, revision, ...request() }),
+    ask: (revision) => {
+      const common = { ...(domain && { namespace: place.namespace }), ...(hasPast && { revision }) };
+      return callAllPages(operation, { ...common, ...request() } as Params<K>);
+    },
     scopes: () => (hasPast && domain ? [records(place.namespace, domain)] : []),
     ...options,
   });
@@ -77,10 +80,10 @@ export function read<K extends keyof Calls>(
 type Page = Record<string, unknown> & { next: string };
 
 /** Call an operation and join all its pages. Past revisions are not paged. */
-async function callAllPages<K extends keyof Calls>(operation: K, request: Calls[K][0]): Promise<Calls[K][1]> {
+async function callAllPages<K extends Operation>(operation: K, request: Params<K>): Promise<Result<K>> {
   const { client } = cluster;
   const isPast = "revision" in request && Boolean(request.revision);
-  if (isPast || !hasField(operation, "page")) return client.call(operation, request);
+  if (isPast || !hasParam(operation, "page")) return client.call(operation, request);
   const first = await client.call(operation, { ...request, limit: PAGE_ITEMS });
   const pages = [first as unknown as Page];
   for (let { next } = pages[0]!; next; ({ next } = pages.at(-1)!)) {
@@ -126,7 +129,7 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
   let cooldownUntil = 0;
   /** Duration of the previous load; 0 if it failed. */
   let previousMs = 0;
-  let streams: Stream[] = [];
+  let streams: StreamHandle[] = [];
   let mayWatch = true;
 
   function reloadSoon(): void {
@@ -152,17 +155,19 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     if (code === "permission_denied") {
       mayWatch = false;
       if (!isLoading) reloadAfter(POLL_MS);
-    } else if (code !== "closed") reloadSoon();
+    } else if (code !== "connection_lost") reloadSoon();
   }
 
   function watch(): void {
     for (const stream of streams) stream.cancel();
     streams = (rev || !mayWatch ? [] : (options.scopes?.() ?? [])).map((scope) =>
-      cluster.client.open(
+      cluster.client.stream(
         "watch.create",
         { ...scope, credit: 1 },
-        (item) => item.tag !== "progress" && reloadSoon(),
-        (error) => watchFailed(error.code),
+        {
+          item: (item) => item.type !== "progress" && reloadSoon(),
+          ended: (error) => watchFailed(error.code),
+        },
       ),
     );
   }
@@ -192,8 +197,8 @@ function follow<T>(result: Resource<T>, options: Options<T>, rev: number): () =>
     } catch (error) {
       if (isStopped) return;
       const refusal = error as Error;
-      if (!(refusal instanceof Refusal && refusal.code === "closed")) result.error = refusal;
-      if (!(refusal instanceof Refusal) || isTransient(refusal)) pauseMs = RETRY_MS;
+      result.error = refusal;
+      if (!(refusal instanceof CoordinatorError) || isTransient(refusal)) pauseMs = RETRY_MS;
     }
     isLoading = false;
     // A failed or slow load may only have waited for a leader, which costs the member nothing:
@@ -227,8 +232,6 @@ function itemsOf(value: unknown): number {
   return Math.max(0, ...Object.values(value ?? {}).map((part) => (Array.isArray(part) ? part.length : 0)));
 }
 
-function isTransient(refusal: Refusal): boolean {
-  return ["unavailable", "no_leader", "stopping", "exhausted", "outcome_unknown"].includes(
-    refusal.code,
-  );
+function isTransient(refusal: CoordinatorError): boolean {
+  return refusal.retryable || ["exhausted", "outcome_unknown"].includes(refusal.code);
 }

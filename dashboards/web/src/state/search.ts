@@ -1,8 +1,9 @@
 /** Search by name; the member does the matching. */
 
+import type { FoundName } from "coordinator-sdk/protocol";
+
 import { encodeText } from "../lib/bytes";
 import { partsOf } from "../lib/keynames";
-import type { FoundName } from "../lib/protocol";
 import { cluster } from "./cluster.svelte";
 import { panelOf } from "./panels";
 import { place } from "./place.svelte";

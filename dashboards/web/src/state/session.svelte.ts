@@ -1,9 +1,10 @@
 /** The logged-in user and their permissions. */
 
-import { compareBytes, fromBase64, UNBOUNDED } from "../lib/bytes";
-import { Refusal } from "../lib/client";
+import { CoordinatorError } from "coordinator-sdk/connection";
+import type { Action, DomainPermission, KeyPermission } from "coordinator-sdk/protocol";
+
+import { base64Of, bytesOf, compareBytes, fromBase64, UNBOUNDED, type Bytes } from "../lib/bytes";
 import { CSRF_HEADER, logIn, logOut } from "../lib/login";
-import type { Action, Bytes, DomainPermission, KeyPermission } from "../lib/protocol";
 import { cluster } from "./cluster.svelte";
 import { DEFAULT_NAMESPACE, place } from "./place.svelte";
 
@@ -80,11 +81,11 @@ class Session {
     try {
       await logIn(user, password);
     } catch (error) {
-      if (error instanceof Refusal) throw error;
-      cluster.client.connect({ user, password });
+      if (error instanceof CoordinatorError) throw error;
+      cluster.logIn({ user, password });
       return;
     }
-    cluster.client.connect();
+    cluster.logIn();
   }
 
   #renewIn(ms: number): void {
@@ -127,14 +128,14 @@ class Session {
   mayWrite(key?: Bytes): boolean {
     if (!this.isKnown || !this.isOn || this.isRoot) return true;
     return this.keyRights.some(
-      (right) => allows(right, WRITE) && (key === undefined || containsKey(right, fromBase64(key))),
+      (right) => allows(right, "write") && (key === undefined || containsKey(right, fromBase64(key))),
     );
   }
 
   /** The readable key ranges; null if all keys are readable. */
   get readable(): KeyPermission[] | null {
     if (!this.isKnown || !this.isOn || this.isRoot) return null;
-    const readable = this.keyRights.filter((right) => allows(right, READ));
+    const readable = this.keyRights.filter((right) => allows(right, "read"));
     return readable.some(isForAll) ? null : readable;
   }
 
@@ -159,23 +160,21 @@ class Session {
   }
 }
 
-const READ = 0;
-const WRITE = 1;
-
-function allows(right: KeyPermission, access: number): boolean {
-  return right.access === access || (right.access !== READ && right.access !== WRITE);
+function allows(right: KeyPermission, access: "read" | "write"): boolean {
+  return right.access === access || right.access === "readwrite";
 }
 
 function containsKey(right: KeyPermission, key: Uint8Array): boolean {
-  const begin = compareBytes(fromBase64(right.key), key);
-  if (!right.range_end) return begin === 0;
-  const isBefore = right.range_end === UNBOUNDED || compareBytes(key, fromBase64(right.range_end)) < 0;
+  const begin = compareBytes(bytesOf(right, "key"), key);
+  const end = base64Of(right, "range_end");
+  if (!end) return begin === 0;
+  const isBefore = end === UNBOUNDED || compareBytes(key, fromBase64(end)) < 0;
   return begin <= 0 && isBefore;
 }
 
 /** Whether a permission covers all keys; a key has at least one byte. */
 function isForAll(right: KeyPermission): boolean {
-  return right.range_end === UNBOUNDED && (!right.key || right.key === UNBOUNDED);
+  return base64Of(right, "range_end") === UNBOUNDED && (!right.key || base64Of(right, "key") === UNBOUNDED);
 }
 
 function randomIn({ from, upTo }: { from: number; upTo: number }): number {

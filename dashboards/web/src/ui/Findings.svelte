@@ -1,6 +1,7 @@
 <!-- The findings, each with its age and remedy. -->
 <script lang="ts">
-  import type { ClusterFinding } from "../lib/protocol";
+  import type { ClusterFinding } from "coordinator-sdk/protocol";
+
   import { clock } from "../lib/format";
   import { href } from "../state/place.svelte";
 

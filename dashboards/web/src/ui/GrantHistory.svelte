@@ -1,6 +1,7 @@
 <!-- Past holders, for how long each held it and how that ended, newest first; loaded when opened. -->
 <script lang="ts">
-  import type { GrantDomain, PastGrant } from "../lib/protocol";
+  import type { GrantDomain, PastGrant } from "coordinator-sdk/protocol";
+
   import { count, day, moment, process, span } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";

@@ -1,10 +1,10 @@
 <!-- One lock, semaphore or election, held or not: its current and past holders. -->
 <script lang="ts" generics="Info, H extends Holder">
+  import { CoordinatorError } from "coordinator-sdk/connection";
+  import type { GrantDomain } from "coordinator-sdk/protocol";
   import type { ComponentProps } from "svelte";
 
   import type { Holder } from "../lib/grants";
-  import { Refusal } from "../lib/client";
-  import type { GrantDomain } from "../lib/protocol";
   import { records } from "../lib/systemkey";
   import { cluster } from "../state/cluster.svelte";
   import { panelOf } from "../state/panels";
@@ -29,7 +29,7 @@
         const request = { namespace: place.namespace, name, revision };
         return kind.grantOf((await cluster.client.call(`${kind.domain}.get`, request)) as Info);
       } catch (error) {
-        if (error instanceof Refusal && error.code === "not_found") return null;
+        if (error instanceof CoordinatorError && error.code === "not_found") return null;
         throw error;
       }
     },

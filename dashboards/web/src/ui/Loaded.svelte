@@ -1,14 +1,14 @@
 <!-- A resource's data, or its state: loading, failed or stale. -->
 <script lang="ts" generics="T">
+  import { CoordinatorError } from "coordinator-sdk/connection";
   import type { Snippet } from "svelte";
 
-  import { Refusal } from "../lib/client";
   import { cluster } from "../state/cluster.svelte";
   import type { Resource } from "../state/resource.svelte";
 
   let { of, children }: { of: Resource<T>; children: Snippet<[T]> } = $props();
 
-  const refusal = $derived(of.error instanceof Refusal ? of.error : null);
+  const refusal = $derived(of.error instanceof CoordinatorError ? of.error : null);
 </script>
 
 {#if of.error}

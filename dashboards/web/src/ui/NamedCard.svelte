@@ -1,8 +1,8 @@
 <!-- The card of a named item, with its past holders or changes in a collapsed section. -->
 <script lang="ts">
+  import { GRANT_DOMAINS } from "coordinator-sdk/protocol";
   import type { Snippet } from "svelte";
 
-  import { GRANT_DOMAINS } from "../lib/protocol";
   import { href } from "../state/place.svelte";
   import Card from "./Card.svelte";
   import Changes from "./Changes.svelte";

@@ -1,6 +1,7 @@
 <!-- The default page of a domain: the result of its `list` operation. -->
 <script lang="ts">
-  import type { Calls } from "../lib/protocol";
+  import type { Operation } from "coordinator-sdk/connection";
+
   import { plural } from "../lib/format";
   import { panelOf } from "../state/panels";
   import { read } from "../state/resource.svelte";
@@ -11,7 +12,7 @@
   let { name: domain }: { name: string } = $props();
 
   // svelte-ignore state_referenced_locally -- another domain is another component
-  const answer = read(`${domain}.list` as keyof Calls);
+  const answer = read(`${domain}.list` as Operation);
   const title = $derived(panelOf(domain)!.title);
   const noun = $derived(title.toLowerCase().replace(/s$/, ""));
   const items = $derived<{ name: string }[]>(Object.values(answer.value ?? {}).find(Array.isArray) ?? []);

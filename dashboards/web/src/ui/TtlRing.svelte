@@ -1,6 +1,7 @@
 <!-- A session's remaining TTL, polled. -->
 <script lang="ts">
-  import type { Id } from "../lib/protocol";
+  import type { Id } from "coordinator-sdk/protocol";
+
   import { span } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";

@@ -1,6 +1,6 @@
 /** The statuses of an instance, the worst first, and their symbols: colour is never the only cue. */
 
-import type { ServiceSummary } from "../lib/protocol";
+import type { ServiceSummary } from "coordinator-sdk/protocol";
 
 export const STATUSES = ["critical", "warning", "draining", "maintenance", "passing"] as const;
 

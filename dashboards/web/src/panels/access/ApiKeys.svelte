@@ -1,5 +1,6 @@
 <script lang="ts">
-  import type { ApiKeyInfo } from "../../lib/protocol";
+  import type { ApiKeyInfo } from "coordinator-sdk/protocol";
+
   import { moment } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";

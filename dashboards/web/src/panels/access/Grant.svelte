@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { encodeText, rangeBelow, utf8 } from "../../lib/bytes";
+  import { rangeBelow, utf8 } from "../../lib/bytes";
   import { cluster } from "../../state/cluster.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -10,7 +10,7 @@
 
   const KEYS = "keys";
   let action = $state<string>(KEYS);
-  let access = $state(0);
+  let access = $state<keyof typeof ACCESS>("read");
   let key = $state("");
   let isPrefix = $state(true);
   let namespace = $state("*");
@@ -21,7 +21,7 @@
     if (action !== KEYS) {
       return cluster.client.call("roles.grant", { role, domain: { action, namespace, name } });
     }
-    const range = isPrefix ? rangeBelow(utf8(key)) : { key: encodeText(key) };
+    const range = isPrefix ? rangeBelow(utf8(key)) : { key };
     return cluster.client.call("roles.grant", { role, key: { access, ...range } });
   }
 </script>
@@ -35,7 +35,7 @@
   {#if action === KEYS}
     <label for="{uid}-access">Access</label>
     <select id="{uid}-access" bind:value={access}>
-      {#each ACCESS as words, at (words)}<option value={at}>{words}</option>{/each}
+      {#each Object.entries(ACCESS) as [value, words] (value)}<option {value}>{words}</option>{/each}
     </select>
     <Field class="mono" bind:value={key}>Key</Field>
     <label><input type="checkbox" bind:checked={isPrefix} /> all keys that begin so</label>

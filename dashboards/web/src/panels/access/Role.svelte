@@ -1,6 +1,6 @@
 <script lang="ts">
-  import { fromBase64, shown } from "../../lib/bytes";
-  import type { DomainPermission, KeyPermission } from "../../lib/protocol";
+  import type { DomainPermission, KeyPermission } from "coordinator-sdk/protocol";
+
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
@@ -50,7 +50,7 @@
             <tr>
               <td data-label="May">{ACCESS[right.access]} keys</td>
               <td data-label="Namespace" class="dim">–</td>
-              <td data-label="What" class="name">{rangeOf(right, (key) => shown(fromBase64(key)))}</td>
+              <td data-label="What" class="name">{rangeOf(right)}</td>
               <td data-label="">
                 {#if may}<button type="button" class="small" onclick={() => revoke({ key: right })}>Take away</button>{/if}
               </td>

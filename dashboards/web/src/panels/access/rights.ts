@@ -1,9 +1,10 @@
 /** Formatting of permissions. */
 
-import { prefixEnd, toBase64, UNBOUNDED, utf8 } from "../../lib/bytes";
-import { ACTIONS, type Bytes, type KeyPermission } from "../../lib/protocol";
+import { ACTIONS, type KeyPermission } from "coordinator-sdk/protocol";
 
-export const ACCESS = ["read", "write", "read and write"];
+import { base64Of, bytesOf, fromBase64, prefixEnd, shown, toBase64, UNBOUNDED } from "../../lib/bytes";
+
+export const ACCESS = { read: "read", write: "write", readwrite: "read and write" };
 
 /** All actions; each domain's are preceded by its wildcard, such as `lock:*`. */
 export const RIGHTS = ACTIONS.flatMap((action, at) => {
@@ -12,12 +13,13 @@ export const RIGHTS = ACTIONS.flatMap((action, at) => {
   return isFirst ? [`${domain}*`, action] : [action];
 });
 
-/** Describe the range of a key permission; `textOf` formats a key. */
-export function rangeOf({ key, range_end }: KeyPermission, textOf: (key: Bytes) => string): string {
-  if (!range_end) return textOf(key);
-  if (range_end === UNBOUNDED) return key ? `${textOf(key)} and all behind it` : "all";
-  const end = textOf(range_end);
-  const prefix = textOf(key);
-  const isPrefix = prefix && toBase64(prefixEnd(utf8(prefix))) === range_end;
-  return isPrefix ? `${prefix}*` : `${prefix} up to ${end}`;
+/** Describe the range of a key permission. */
+export function rangeOf(right: KeyPermission): string {
+  const key = bytesOf(right, "key");
+  const end = base64Of(right, "range_end");
+  const name = shown(key);
+  if (!end) return name;
+  if (end === UNBOUNDED) return name ? `${name} and all behind it` : "all";
+  const isPrefix = name && toBase64(prefixEnd(key)) === end;
+  return isPrefix ? `${name}*` : `${name} up to ${shown(fromBase64(end))}`;
 }

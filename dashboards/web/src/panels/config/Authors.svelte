@@ -1,6 +1,6 @@
 <!-- Who changed a document, or its trial version, the newest first. -->
 <script lang="ts">
-  import type { Bytes } from "../../lib/protocol";
+  import { encoded, type Bytes } from "../../lib/bytes";
   import { count, moment } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
@@ -15,13 +15,13 @@
     key: () => keys,
     isLiveOnly: true,
     ask: async () => {
-      const asked = keys.map((key) => cluster.client.call("cluster.blame", { key, limit: LIMIT }));
+      const asked = keys.map((key) => cluster.client.call("cluster.blame", { ...encoded({ key }), limit: LIMIT }));
       const lines = (await Promise.all(asked)).flatMap((changes) => changes.lines);
       // A revision that changed both keys is shown once.
       const byRevision = new Map(lines.map((line) => [line.revision, line]));
       return [...byRevision.values()].sort((a, b) => b.revision - a.revision).slice(0, LIMIT);
     },
-    scopes: () => keys.map((key) => ({ key, range_end: "", space: 0 as const })),
+    scopes: () => keys.map((key) => encoded({ key })),
   });
 </script>
 

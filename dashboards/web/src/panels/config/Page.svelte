@@ -2,7 +2,6 @@
 <script lang="ts">
   import { partsOf } from "../../lib/keynames";
   import { count, plural } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
@@ -10,9 +9,10 @@
   import Disclosure from "../../ui/Disclosure.svelte";
   import Authors from "./Authors.svelte";
   import { documentsOf, keysOf } from "./documents";
+  import { readAll } from "./read";
 
   const answer = resource({
-    ask: (revision) => cluster.client.call("kv.range", { ...keysOf(place.namespace), revision }),
+    ask: (revision) => readAll(keysOf(place.namespace), revision),
     scopes: () => [{ ...keysOf(place.namespace), space: 0 as const }],
   });
   const documents = $derived(documentsOf(place.namespace, answer.value?.kvs ?? []));

@@ -1,7 +1,8 @@
 /** Configuration documents, assembled from their keys. */
 
-import { encodeText, fromBase64, rangeBelow, shown, textOf, utf8, type KeyRange } from "../../lib/bytes";
-import type { Bytes, KeyValue } from "../../lib/protocol";
+import type { KeyValue } from "coordinator-sdk/protocol";
+
+import { base64Of, bytesOf, encodeText, rangeBelow, shown, textOf, utf8, type Bytes, type KeyRange } from "../../lib/bytes";
 
 const BESIDE = "#change";
 
@@ -36,7 +37,7 @@ function folderOf(namespace: string): string {
 
 export function documentsOf(namespace: string, kvs: KeyValue[]): ConfigDocument[] {
   const folder = folderOf(namespace);
-  const byKey = new Map(kvs.map((kv) => [shown(fromBase64(kv.key)), kv]));
+  const byKey = new Map(kvs.map((kv) => [shown(bytesOf(kv, "key")), kv]));
   return [...byKey].flatMap(([key, kv]) => {
     const name = key.slice(folder.length);
     if (!name || /[\s!"#]/.test(name)) return [];
@@ -52,23 +53,23 @@ function documentOf(
   beside: KeyValue | undefined,
   key: string,
 ): ConfigDocument {
-  const change = (parsed(beside?.value ?? "") ?? {}) as Change;
+  const change = (parsed(beside) ?? {}) as Change;
   const isLast = beside !== undefined && beside.mod_revision >= kv.mod_revision;
   const triedBy = [...(change.share ? [`${change.share} %`] : []), ...(change.instances ?? [])];
   return {
     name,
-    keys: [kv.key, encodeText(key + BESIDE)],
+    keys: [base64Of(kv, "key"), encodeText(key + BESIDE)],
     revision: isLast ? beside.mod_revision : kv.mod_revision,
-    value: pretty(parsed(kv.value)) ?? shown(fromBase64(kv.value)),
+    value: pretty(parsed(kv)) ?? shown(bytesOf(kv, "value")),
     reason: isLast ? (change.reason ?? "") : "",
     trial: pretty(change.trial) ?? "",
     triedBy: triedBy.join(", "),
   };
 }
 
-function parsed(value: Bytes): unknown {
+function parsed(kv: KeyValue | undefined): unknown {
   try {
-    return JSON.parse(textOf(fromBase64(value)) ?? "");
+    return JSON.parse(textOf(bytesOf(kv, "value")) ?? "");
   } catch {
     return undefined;
   }

@@ -1,6 +1,7 @@
 <!-- One consumer group: messages in flight, messages waiting, and its progress. -->
 <script lang="ts">
-  import type { ConsumerGroupInfo } from "../../lib/protocol";
+  import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
+
   import { count, plural, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";

@@ -1,7 +1,8 @@
 <!-- The oldest dead letters of a group, with what to do about them. -->
 <script lang="ts">
-  import { fromBase64, shown } from "../../lib/bytes";
-  import type { ConsumerGroupInfo } from "../../lib/protocol";
+  import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
+
+  import { bytesOf, shown } from "../../lib/bytes";
   import { count, plural } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
@@ -85,7 +86,7 @@
             {/if}
           </div>
           {#if letter.reason}<div class="small bad name">{letter.reason}</div>{/if}
-          <div class="small name">{shown(fromBase64(letter.payload.slice(0, 1_200)))}</div>
+          <div class="small name">{shown(bytesOf(letter, "payload").subarray(0, 900))}</div>
         </li>
       {:else}
         <li class="small dim">There is none.</li>

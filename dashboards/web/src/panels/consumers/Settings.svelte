@@ -1,6 +1,7 @@
 <!-- Changes how a consumer group works; its members follow at once. -->
 <script lang="ts">
-  import type { ConsumerGroupInfo } from "../../lib/protocol";
+  import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
+
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Confirm from "../../ui/Confirm.svelte";

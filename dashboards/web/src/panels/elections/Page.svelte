@@ -1,7 +1,8 @@
 <script lang="ts">
-  import { fromBase64, shown } from "../../lib/bytes";
+  import type { ElectionInfo, ElectionLeader } from "coordinator-sdk/protocol";
+
+  import { bytesOf, shown } from "../../lib/bytes";
   import type { Kind } from "../../lib/grants";
-  import type { ElectionInfo, ElectionLeader } from "../../lib/protocol";
   import { count, plural, process } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
@@ -41,7 +42,7 @@
     {#if leader.value}
       <span class="small">
         Proclaims
-        <span class="name">{shown(fromBase64(leader.value)).slice(0, VALUE_MAX)}</span>
+        <span class="name">{shown(bytesOf(leader, "value")).slice(0, VALUE_MAX)}</span>
       </span>
     {/if}
   {/snippet}

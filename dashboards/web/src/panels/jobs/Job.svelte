@@ -1,6 +1,7 @@
 <!-- One job: who runs it, and how its last run ended. -->
 <script lang="ts">
-  import type { JobInfo, JobRun } from "../../lib/protocol";
+  import type { JobInfo, JobRun } from "coordinator-sdk/protocol";
+
   import { count, millis, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";

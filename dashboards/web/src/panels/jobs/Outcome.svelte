@@ -1,6 +1,6 @@
 <!-- What a job has returned; loaded when opened, as lists omit it. -->
 <script lang="ts">
-  import { fromBase64, shown } from "../../lib/bytes";
+  import { bytesOf, shown } from "../../lib/bytes";
   import { read } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";
 
@@ -11,6 +11,6 @@
 
 <Loaded of={job}>
   {#snippet children({ last })}
-    {#if last}<pre class="pre">{shown(fromBase64(last.outcome))}</pre>{/if}
+    {#if last}<pre class="pre">{shown(bytesOf(last, "outcome"))}</pre>{/if}
   {/snippet}
 </Loaded>

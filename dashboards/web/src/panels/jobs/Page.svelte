@@ -1,5 +1,6 @@
 <script lang="ts">
-  import type { JobInfo } from "../../lib/protocol";
+  import type { JobInfo } from "coordinator-sdk/protocol";
+
   import { count, plural } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Cards from "../../ui/Cards.svelte";

@@ -1,7 +1,8 @@
 <!-- What differs between two values of a key; both sides say which revision they are. -->
 <script lang="ts">
-  import { fromBase64 } from "../../lib/bytes";
-  import type { Bytes, KeyValue } from "../../lib/protocol";
+  import type { KeyValue } from "coordinator-sdk/protocol";
+
+  import { bytesOf, encoded, type Bytes } from "../../lib/bytes";
   import { count } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";
@@ -18,18 +19,18 @@
 
   let { key, from, to, view, close }: Props = $props();
 
-  const answer = read("kv.range", () => ({ key, revision: from }), { isLiveOnly: true });
+  const answer = read("kv.range", () => ({ ...encoded({ key }), revision: from }), { isLiveOnly: true });
 
   const isOlder = $derived(from < to.mod_revision);
-  function texts(value: Bytes): string {
-    return render(fromBase64(value), view);
+  function texts(kv: KeyValue | undefined): string {
+    return render(bytesOf(kv, "value"), view);
   }
 </script>
 
 <Loaded of={answer}>
   {#snippet children({ kvs })}
-    {@const that = texts(kvs[0]?.value ?? "")}
-    {@const here = texts(to.value)}
+    {@const that = texts(kvs[0])}
+    {@const here = texts(to)}
     {@const lines = isOlder ? diff(that, here) : diff(here, that)}
     <p class="row between small">
       <span>

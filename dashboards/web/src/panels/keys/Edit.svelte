@@ -1,7 +1,8 @@
 <!-- Writes a value, if nobody else has written one since it was read. -->
 <script lang="ts">
-  import { fromBase64, hex, textOf, toBase64, utf8 } from "../../lib/bytes";
-  import type { Bytes, KeyValue } from "../../lib/protocol";
+  import type { KeyValue } from "coordinator-sdk/protocol";
+
+  import { bytesOf, fromBase64, hex, textOf, toBase64, utf8, type Bytes } from "../../lib/bytes";
   import { count } from "../../lib/format";
   import Confirm from "../../ui/Confirm.svelte";
   import { write } from "./write";
@@ -23,7 +24,7 @@
   // svelte-ignore state_referenced_locally
   const base = now;
   // svelte-ignore state_referenced_locally
-  const begin = fromBase64(restored ?? base?.value ?? "");
+  const begin = restored === null ? bytesOf(base, "value") : fromBase64(restored);
   const isText = textOf(begin) !== null;
   let typed = $state(textOf(begin) ?? hex(begin));
   const isWell = $derived(isText || /^([0-9a-f]{2})*$/i.test(typed));

@@ -1,6 +1,6 @@
 <!-- Every retained change of a key, deletions too, with who made it and when. -->
 <script lang="ts">
-  import type { Bytes } from "../../lib/protocol";
+  import { base64Of, encoded, type Bytes } from "../../lib/bytes";
   import { count, moment } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
@@ -23,8 +23,8 @@
 
   const STEP = 30;
   let limit = $state(STEP);
-  const changes = read("cluster.blame", () => ({ key, limit }), {
-    scopes: () => [{ key, range_end: "" }],
+  const changes = read("cluster.blame", () => ({ ...encoded({ key }), limit }), {
+    scopes: () => [encoded({ key })],
   });
   const attempt = new Attempt();
 
@@ -35,8 +35,8 @@
   });
 
   async function fetchAt(revision: number): Promise<void> {
-    const { kvs } = await cluster.client.call("kv.range", { key, revision });
-    if (kvs[0]) restore(kvs[0].value);
+    const { kvs } = await cluster.client.call("kv.range", { ...encoded({ key }), revision });
+    if (kvs[0]) restore(base64Of(kvs[0], "value"));
   }
 </script>
 

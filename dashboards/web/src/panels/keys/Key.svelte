@@ -1,7 +1,8 @@
 <!-- One key: its value, its changes and their authors, and editing with conflict detection. -->
 <script lang="ts">
-  import { fromBase64, shown, sizeOf } from "../../lib/bytes";
-  import type { Bytes, KeyValue } from "../../lib/protocol";
+  import type { KeyValue } from "coordinator-sdk/protocol";
+
+  import { bytesOf, encoded, fromBase64, shown, type Bytes } from "../../lib/bytes";
   import { count, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
@@ -23,10 +24,10 @@
   const answer = resource<KeyValue | null>({
     key: () => key,
     ask: (revision) =>
-      cluster.client.call("kv.range", { key, revision }).then((answer) => answer.kvs[0] ?? null),
-    scopes: () => [{ key, range_end: "", space: 0 as const }],
+      cluster.client.call("kv.range", { ...encoded({ key }), revision }).then((answer) => answer.kvs[0] ?? null),
+    scopes: () => [encoded({ key })],
   });
-  const bytes = $derived(fromBase64(answer.value?.value ?? ""));
+  const bytes = $derived(bytesOf(answer.value, "value"));
   let wished = $state<View | "">("");
   const view = $derived(wished || bestView(bytes));
   /** The revision whose value is compared with the one that is shown; 0 for none. */
@@ -63,7 +64,7 @@
             <pre class="pre" data-fact="value" tabindex="0" aria-label="Value">{render(bytes, view)}</pre>
           {/if}
           <p class="facts small dim">
-            {plural(sizeOf(kv.value), "byte")} · version {count(kv.version)} · created at revision
+            {plural(bytes.length, "byte")} · version {count(kv.version)} · created at revision
             <span class="mono">{count(kv.create_revision)}</span>, changed at
             <span class="mono" data-fact="mod-revision">{count(kv.mod_revision)}</span> ·
             {#if kv.lease === NO_LEASE}no lease{:else}

@@ -1,8 +1,7 @@
 <!-- One level of the tree; a folder that is opened is a level of its own. -->
 <script lang="ts">
-  import { fromBase64, rangeBelow } from "../../lib/bytes";
+  import { fromBase64, rangeBelow, type Bytes } from "../../lib/bytes";
   import { partsOf } from "../../lib/keynames";
-  import type { Bytes } from "../../lib/protocol";
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import Loaded from "../../ui/Loaded.svelte";

@@ -3,8 +3,9 @@
  * first key, the scan skips to the end of the folder.
  */
 
-import { fromBase64, prefixEnd, rangeBelow, shown, toBase64 } from "../../lib/bytes";
-import type { Bytes } from "../../lib/protocol";
+import type { RangeResult } from "coordinator-sdk/protocol";
+
+import { bytesOf, fromBase64, prefixEnd, rangeBelow, shown, toBase64, type Bytes } from "../../lib/bytes";
 import { cluster } from "../../state/cluster.svelte";
 
 const SLASH = 0x2f;
@@ -32,25 +33,25 @@ export async function level(
   revision: number,
 ): Promise<Level> {
   const base = fromBase64(prefix);
-  const { key: begin, range_end } = rangeBelow(base);
+  const range = rangeBelow(base);
   const entries: Entry[] = [];
-  let next: Bytes | null = begin;
+  let next: Bytes | null = range.key;
   for (let readings = 0; next && entries.length < wanted && readings < READINGS_MAX; readings++) {
-    const answer: { kvs: { key: Bytes }[]; more: boolean } = await cluster.client.call("kv.range", {
+    const answer: RangeResult = await cluster.client.call("kv.range", {
+      ...range,
       key: next,
-      range_end,
       limit: BATCH,
       keys_only: true,
       revision,
       serializable: true,
     });
     next = null;
-    for (const [at, { key }] of answer.kvs.entries()) {
-      const bytes = fromBase64(key);
+    for (const [at, kv] of answer.kvs.entries()) {
+      const bytes = bytesOf(kv, "key");
       const cut = bytes.indexOf(SLASH, base.length);
       // A slash at the very end is a part of the key's own name.
       if (cut < 0 || cut === bytes.length - 1) {
-        entries.push({ name: shown(bytes.subarray(base.length)), key, isFolder: false });
+        entries.push({ name: shown(bytes.subarray(base.length)), key: toBase64(bytes), isFolder: false });
         const isLast = at === answer.kvs.length - 1;
         if (isLast && answer.more) next = toBase64(Uint8Array.of(...bytes, 0));
       } else {

@@ -1,6 +1,7 @@
 <!-- One latch: the number of arrivals, with their names in a collapsed section. -->
 <script lang="ts">
-  import type { LatchInfo } from "../../lib/protocol";
+  import type { LatchInfo } from "coordinator-sdk/protocol";
+
   import { count } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";

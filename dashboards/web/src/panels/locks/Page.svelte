@@ -1,6 +1,7 @@
 <script lang="ts">
+  import type { LockHolder, LockInfo } from "coordinator-sdk/protocol";
+
   import type { Grant, Kind } from "../../lib/grants";
-  import type { LockHolder, LockInfo } from "../../lib/protocol";
   import { count, plural, process } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";

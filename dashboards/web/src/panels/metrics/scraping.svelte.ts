@@ -1,7 +1,8 @@
 /** The member's metrics over the last hour: its stored history, then live scrapes. */
 
+import type { ClusterMetricsResult } from "coordinator-sdk/protocol";
+
 import { refusalOf } from "../../lib/login";
-import type { ClusterMetricsResult } from "../../lib/protocol";
 import { DRAWINGS, type Drawing } from "./charts";
 import { parse, total, type Exposition } from "./exposition";
 

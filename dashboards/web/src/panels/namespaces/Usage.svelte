@@ -1,7 +1,8 @@
 <!-- What a namespace or key prefix stores, against its limits and by kind. -->
 <script lang="ts">
+  import type { Usage } from "coordinator-sdk/protocol";
+
   import { count, plural, size } from "../../lib/format";
-  import type { Usage } from "../../lib/protocol";
 
   let { usage, name }: { usage: Usage; name: string } = $props();
 

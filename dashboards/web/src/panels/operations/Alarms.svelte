@@ -1,5 +1,6 @@
 <script lang="ts">
-  import type { Alarm } from "../../lib/protocol";
+  import type { Alarm } from "coordinator-sdk/protocol";
+
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";

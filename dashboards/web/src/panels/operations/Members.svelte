@@ -1,5 +1,6 @@
 <script lang="ts">
-  import type { MemberInfo } from "../../lib/protocol";
+  import type { MemberInfo } from "coordinator-sdk/protocol";
+
   import { isReached, logSystem } from "../../lib/standing";
   import { count, inOrder, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";

@@ -1,6 +1,6 @@
 <!-- The number of items of each kind, linked to its page. -->
 <script lang="ts">
-  import { UNBOUNDED, type KeyRange } from "../../lib/bytes";
+  import { rangeBelow, type KeyRange } from "../../lib/bytes";
   import { records } from "../../lib/systemkey";
   import { count, size } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
@@ -21,7 +21,7 @@
           .call("kv.range", { ...range, revision, count_only: true, serializable: true })
           .then((answer) => answer.count);
       const [keys, ...numbers] = await Promise.all([
-        revision ? ask({ key: UNBOUNDED, range_end: UNBOUNDED }) : 0, // the current count comes with every sample
+        revision ? ask(rangeBelow(new Uint8Array())) : 0, // the current count comes with every sample
         ...counted.map(({ name, domain, kind }) => ask(records(place.namespace, domain ?? name, kind))),
       ]);
       return { keys, numbers };

@@ -1,6 +1,7 @@
 <!-- The log of each member as a lane: applied, committed, appended; the right edge is the last entry. -->
 <script lang="ts">
-  import type { ClusterSample } from "../../lib/protocol";
+  import type { ClusterSample } from "coordinator-sdk/protocol";
+
   import { isReached, logSystem } from "../../lib/standing";
   import { count, millis, size, span } from "../../lib/format";
   import { LAG_ENTRIES, lagOf, lastIndex } from "./verdict";

@@ -1,6 +1,7 @@
 <!-- What happened in the last hour, in words, as the member has seen it. -->
 <script lang="ts">
-  import type { ClusterEvent } from "../../lib/protocol";
+  import type { ClusterEvent } from "coordinator-sdk/protocol";
+
   import { clock, count } from "../../lib/format";
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";

@@ -1,6 +1,7 @@
 /** The cluster's health in one sentence. */
 
-import type { ClusterSample, MemberStanding } from "../../lib/protocol";
+import type { ClusterSample, MemberStanding } from "coordinator-sdk/protocol";
+
 import { isReached, logSystem } from "../../lib/standing";
 import { plural } from "../../lib/format";
 

@@ -1,4 +1,5 @@
-import type { ScheduledRunInfo, ScheduleInfo } from "../../lib/protocol";
+import type { ScheduledRunInfo, ScheduleInfo } from "coordinator-sdk/protocol";
+
 import { span } from "../../lib/format";
 
 /** When a schedule runs next, in words. */

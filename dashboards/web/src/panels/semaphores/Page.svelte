@@ -1,6 +1,7 @@
 <script lang="ts">
+  import type { SemaphoreHolder, SemaphoreInfo } from "coordinator-sdk/protocol";
+
   import type { Grant, Kind } from "../../lib/grants";
-  import type { SemaphoreHolder, SemaphoreInfo } from "../../lib/protocol";
   import { count, plural, process } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";

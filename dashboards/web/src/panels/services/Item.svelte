@@ -1,6 +1,7 @@
 <!-- One service: its instances, the ones in trouble first. -->
 <script lang="ts">
-  import type { Instance } from "../../lib/protocol";
+  import type { Instance } from "coordinator-sdk/protocol";
+
   import { count, moment, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";

@@ -1,6 +1,7 @@
 <!-- The cells of one instance, in the columns that its service's page gives them. -->
 <script lang="ts">
-  import type { Instance } from "../../lib/protocol";
+  import type { Instance } from "coordinator-sdk/protocol";
+
   import { href } from "../../state/place.svelte";
   import Since from "../../ui/Since.svelte";
   import { SIGNS } from "../../ui/statuses";

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import type { Instance } from "../../lib/protocol";
+  import type { Instance } from "coordinator-sdk/protocol";
+
   import { cluster } from "../../state/cluster.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";

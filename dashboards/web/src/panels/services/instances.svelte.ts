@@ -1,9 +1,9 @@
 /** The instances of one service: a stream of changes in the present, a single read in the past. */
 
+import type { StreamHandle } from "coordinator-sdk/connection";
+import type { Instance } from "coordinator-sdk/protocol";
 import { untrack } from "svelte";
 
-import { Refusal, type Stream } from "../../lib/client";
-import type { Instance } from "../../lib/protocol";
 import { cluster } from "../../state/cluster.svelte";
 import { place } from "../../state/place.svelte";
 import { Resource } from "../../state/resource.svelte";
@@ -52,7 +52,7 @@ function follow(instances: Resource<Instance[]>, namespace: string, service: str
   let isOver = false;
   let timer = 0;
   let byId = new Map<string, Instance>();
-  let stream: Stream;
+  let stream: StreamHandle;
 
   function show(): void {
     timer = 0;
@@ -62,23 +62,25 @@ function follow(instances: Resource<Instance[]>, namespace: string, service: str
 
   function begin(): void {
     instances.error = null;
-    stream = cluster.client.open(
+    stream = cluster.client.stream(
       "services.watch",
       { namespace, service },
-      (item) => {
-        if (item.tag === "snapshot") {
-          byId = new Map(item.instances.map((instance) => [instance.instance, instance]));
-          show();
-          return;
-        }
-        for (const instance of item.changed) byId.set(instance.instance, instance);
-        for (const instance of item.removed) byId.delete(instance.instance);
-        timer ||= window.setTimeout(show, FRAME_MS);
-      },
-      (error: Refusal) => {
-        if (isOver || error.code === "closed") return;
-        instances.error = error;
-        if (error.code !== "permission_denied") timer = window.setTimeout(begin, AGAIN_MS);
+      {
+        item: (item) => {
+          if (item.type === "snapshot") {
+            byId = new Map(item.instances.map((instance) => [instance.instance, instance]));
+            show();
+            return;
+          }
+          for (const instance of item.changed) byId.set(instance.instance, instance);
+          for (const instance of item.removed) byId.delete(instance.instance);
+          timer ||= window.setTimeout(show, FRAME_MS);
+        },
+        ended: (error) => {
+          if (isOver || error.code === "connection_lost") return;
+          instances.error = error;
+          if (error.code !== "permission_denied") timer = window.setTimeout(begin, AGAIN_MS);
+        },
       },
     );
   }

@@ -1,9 +1,10 @@
 <!-- One session, or a lease that has no client: its owner, and everything attached to it. -->
 <script lang="ts">
-  import { fromBase64, shown } from "../../lib/bytes";
-  import { Refusal } from "../../lib/client";
+  import { CoordinatorError } from "coordinator-sdk/connection";
+  import type { LeaseInfo, SessionInfo } from "coordinator-sdk/protocol";
+
+  import { decoded, shown, toBase64 } from "../../lib/bytes";
   import { partsOf } from "../../lib/keynames";
-  import type { LeaseInfo, SessionInfo } from "../../lib/protocol";
   import { count, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { panelOf } from "../../state/panels";
@@ -34,7 +35,7 @@
       try {
         return { session: await cluster.client.call("sessions.get", { session: id }), lease: null };
       } catch (error) {
-        if (!(error instanceof Refusal && error.code === "session_not_found")) throw error;
+        if (!(error instanceof CoordinatorError && error.code === "session_not_found")) throw error;
         const lease = await cluster.client.call("leases.ttl", { lease: id, keys: true });
         return { session: null, lease: lease.remaining_ms < 0 ? null : lease };
       }
@@ -47,7 +48,9 @@
   /** What is attached to it, with links. */
   const links = $derived(
     info?.holds.map((name) => ({ name, path: pathOf(name) })) ??
-      (lease?.keys ?? []).map((key) => ({ name: shown(fromBase64(key)), path: href("keys", partsOf(key)) })),
+      (lease?.keys ?? [])
+        .map((key) => decoded(key, lease?.keys_encoding))
+        .map((key) => ({ name: shown(key), path: href("keys", partsOf(toBase64(key))) })),
   );
   const mayEnd = $derived(!place.isPast && session.may(info ? "session:operate" : "lease:use"));
 

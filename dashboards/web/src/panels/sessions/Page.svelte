@@ -1,5 +1,6 @@
 <script lang="ts">
-  import type { SessionInfo } from "../../lib/protocol";
+  import type { SessionInfo } from "coordinator-sdk/protocol";
+
   import { plural, process, span } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";

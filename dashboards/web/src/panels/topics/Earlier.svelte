@@ -1,6 +1,7 @@
 <!-- The messages from a sequence or a time on, or those with a header; kept in the address. -->
 <script lang="ts">
-  import type { TopicInfo } from "../../lib/protocol";
+  import type { TopicInfo } from "coordinator-sdk/protocol";
+
   import { count } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";

@@ -1,6 +1,7 @@
 <!-- Creates a topic, or changes its retention. -->
 <script lang="ts">
-  import type { TopicInfo } from "../../lib/protocol";
+  import type { TopicInfo } from "coordinator-sdk/protocol";
+
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Confirm from "../../ui/Confirm.svelte";

@@ -1,14 +1,15 @@
 <script lang="ts">
-  import { fromBase64, shown, sizeOf } from "../../lib/bytes";
-  import type { TopicMessage } from "../../lib/protocol";
+  import type { TopicMessage } from "coordinator-sdk/protocol";
+
+  import { bytesOf, shown } from "../../lib/bytes";
   import { clock, count, size } from "../../lib/format";
 
   let { message }: { message: TopicMessage } = $props();
 
-  /** Characters of base64 that are decoded; a multiple of four. */
-  const SHOWN_MAX = 1_200;
-  const length = $derived(sizeOf(message.payload));
-  const text = $derived(shown(whole(fromBase64(message.payload.slice(0, SHOWN_MAX)))));
+  const SHOWN_BYTES = 900;
+  const payload = $derived(bytesOf(message, "payload"));
+  const length = $derived(payload.length);
+  const text = $derived(shown(whole(payload.subarray(0, SHOWN_BYTES))));
 
   /** Drop an incomplete UTF-8 character at the end. */
   function whole(bytes: Uint8Array): Uint8Array {
@@ -24,7 +25,7 @@
   <span class="mono dim">#{count(message.sequence)}</span>
   <time class="mono dim">{clock(message.timestamp_ms)}</time>
   <span>
-    <span class="name">{text}{message.payload.length > SHOWN_MAX ? "…" : ""}</span>
+    <span class="name">{text}{length > SHOWN_BYTES ? "…" : ""}</span>
     {#each Object.entries(message.headers) as [name, value] (name)}
       <span class="tag">{name}: {value}</span>{" "}
     {/each}

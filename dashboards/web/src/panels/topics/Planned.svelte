@@ -1,9 +1,9 @@
 <!-- The messages that are still to be published, which can be cancelled here; hidden if there are none. -->
 <script lang="ts">
+  import type { PlannedMessage } from "coordinator-sdk/protocol";
   import { MediaQuery } from "svelte/reactivity";
 
-  import { fromBase64, shown, sizeOf } from "../../lib/bytes";
-  import type { PlannedMessage } from "../../lib/protocol";
+  import { bytesOf, shown } from "../../lib/bytes";
   import { records } from "../../lib/systemkey";
   import { moment, plural, size, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
@@ -55,8 +55,9 @@
     return ms > ticking.now ? `in ${span(ms - ticking.now)}` : "due";
   }
 
-  function beginning({ payload, size }: PlannedMessage): string {
-    return shown(fromBase64(payload)) + (size > sizeOf(payload) ? "…" : "");
+  function beginning(message: PlannedMessage): string {
+    const payload = bytesOf(message, "payload");
+    return shown(payload) + (message.size > payload.length ? "…" : "");
   }
 </script>
 

@@ -1,5 +1,4 @@
 <script lang="ts">
-  import { encodeText } from "../../lib/bytes";
   import { count, moment } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
@@ -20,7 +19,7 @@
     void attempt.run(async () => {
       const answer = await cluster.client.call("topics.publish", {
         ...{ namespace: place.namespace, topic: name },
-        ...{ payload: encodeText(payload), headers: parsed(headers) },
+        ...{ payload, headers: parsed(headers) },
         at_ms: at ? new Date(at).getTime() : 0,
       });
       published = answer.sequence ? `Published as #${count(answer.sequence)}.` : `Comes at ${moment(answer.at_ms)}.`;

@@ -1,7 +1,8 @@
 /** The newest messages of a topic, as many as are worth showing; the rest is counted. */
 
-import { Refusal, type Stream } from "../../lib/client";
-import type { TopicMessage } from "../../lib/protocol";
+import type { StreamHandle } from "coordinator-sdk/connection";
+import type { TopicMessage } from "coordinator-sdk/protocol";
+
 import { cluster } from "../../state/cluster.svelte";
 
 /** The stream's credit; together with the pace it bounds the intake. */
@@ -32,28 +33,30 @@ export class TopicTail {
 
   /** Follow until the returned function is called; `last` returns the topic's newest sequence. */
   follow(last: () => number): () => void {
-    let stream: Stream | undefined;
+    let stream: StreamHandle | undefined;
     let again = 0;
     let isOver = false;
     const begin = (start: string): void => {
       this.#owed = 0;
-      stream = cluster.client.open(
+      stream = cluster.client.stream(
         "topics.subscribe",
         {
           ...{ namespace: this.namespace, pattern: this.topic, credit: AHEAD, name: "dashboard" },
           ...{ start, position: this.#sequence + 1 },
         },
-        (item) => {
-          this.error = "";
-          if (item.tag === "messages") this.#take(item.messages);
-          else if (item.tag === "truncated") this.#sequence = item.first_sequence - 1;
-        },
-        (error: Refusal) => {
-          if (isOver || error.code === "closed") return;
-          this.error = error.message;
-          if (error.code !== "permission_denied") {
-            again = window.setTimeout(() => begin("latest"), AGAIN_MS);
-          }
+        {
+          item: (item) => {
+            this.error = "";
+            if (item.type === "messages") this.#take(item.messages);
+            else if (item.type === "truncated") this.#sequence = item.first_sequence - 1;
+          },
+          ended: (error) => {
+            if (isOver || error.code === "connection_lost") return;
+            this.error = error.message;
+            if (error.code !== "permission_denied") {
+              again = window.setTimeout(() => begin("latest"), AGAIN_MS);
+            }
+          },
         },
       );
     };

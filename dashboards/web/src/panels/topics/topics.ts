@@ -1,6 +1,7 @@
 /** Formatting of topics' retention. */
 
-import type { Retention, TopicInfo } from "../../lib/protocol";
+import type { Retention, TopicInfo } from "coordinator-sdk/protocol";
+
 import { count, plural, size, span } from "../../lib/format";
 
 export function keeps({ max_age_ms, max_messages, max_bytes }: Retention): string {

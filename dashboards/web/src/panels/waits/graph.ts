@@ -1,6 +1,7 @@
 /** The wait-for graph, laid out in columns with holders before their waiters. */
 
-import type { Awaiting, WaitParty } from "../../lib/protocol";
+import type { Awaiting, WaitParty } from "coordinator-sdk/protocol";
+
 import { process } from "../../lib/format";
 
 /** A holder or a waiter. */

@@ -1,7 +1,8 @@
 /** Describes the subject of a stream. */
 
-import { fromBase64, prefixEnd, shown, toBase64, UNBOUNDED } from "../../lib/bytes";
-import type { Bytes, StreamInfo } from "../../lib/protocol";
+import type { StreamInfo } from "coordinator-sdk/protocol";
+
+import { base64Of, fromBase64, prefixEnd, shown, toBase64, UNBOUNDED, type Bytes } from "../../lib/bytes";
 import { unpack } from "../../lib/systemkey";
 
 const SYSTEM = 1;
@@ -11,12 +12,14 @@ export function rangeOf(stream: StreamInfo): string {
     return [stream.namespace, stream.name].filter(Boolean).join("/") || "the cluster";
   }
   const kind = stream.space === SYSTEM ? "records " : "";
-  const name = (key: Bytes) =>
-    stream.space === SYSTEM ? unpack(fromBase64(key)).join("/") : shown(fromBase64(key));
-  if (!stream.range_end) return kind + name(stream.key);
-  if (stream.range_end === UNBOUNDED) {
-    return stream.key === UNBOUNDED || !stream.key ? `all ${kind || "keys"}` : `${kind}${name(stream.key)} …`;
+  const name = (bound: Bytes) =>
+    stream.space === SYSTEM ? unpack(fromBase64(bound)).join("/") : shown(fromBase64(bound));
+  const key = base64Of(stream, "key");
+  const end = base64Of(stream, "range_end");
+  if (!end) return kind + name(key);
+  if (end === UNBOUNDED) {
+    return key === UNBOUNDED || !key ? `all ${kind || "keys"}` : `${kind}${name(key)} …`;
   }
-  const isPrefix = toBase64(prefixEnd(fromBase64(stream.key))) === stream.range_end;
-  return isPrefix ? `${kind}${name(stream.key)}*` : `${kind}${name(stream.key)} – ${name(stream.range_end)}`;
+  const isPrefix = toBase64(prefixEnd(fromBase64(key))) === end;
+  return isPrefix ? `${kind}${name(key)}*` : `${kind}${name(key)} – ${name(end)}`;
 }
