@@ -159,10 +159,10 @@ class NamedCodec:
         return self._floor(floors, requests), requests, failures, min(times, default=0)
 
     def _body(self, request: dict[str, Any]) -> Struct:
-        for name in request:
-            if name not in ENVELOPE:
+        for field in request:
+            if field not in ENVELOPE:
                 rule = f"a request has only {', '.join(ENVELOPE)}; other fields belong in params"
-                raise invalid_field((name,), rule, "message")
+                raise invalid_field((field,), rule, "message")
         name, params = request.get("op"), request.get("params")
         if not isinstance(name, str):
             raise invalid("op", "must be the name of an operation")

@@ -81,13 +81,13 @@ async def test_answers_do_not_wait_for_the_whole_frame(
 ) -> None:
     """The answers to the first puts of a long frame leave before the last ones are applied."""
     applied: list[int] = []
-    write = WebSocketConnection._write_frame
+    write = WebSocketConnection._write_items
 
-    def noted(self: WebSocketConnection, body: bytes) -> None:
+    def noted(self: WebSocketConnection, items: list[bytes]) -> None:
         applied.append(member.node.revision)
-        write(self, body)
+        write(self, items)
 
-    monkeypatch.setattr(WebSocketConnection, "_write_frame", noted)
+    monkeypatch.setattr(WebSocketConnection, "_write_items", noted)
     async with member.web_socket() as socket:
         applied.clear()
         number = 4 * ANSWERED_TOGETHER

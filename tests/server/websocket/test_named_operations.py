@@ -101,7 +101,7 @@ def matches(value: Any, schema: Any, document: Any) -> bool:
         return value.keys() >= set(schema.get("required", ())) and all(
             each and matches(value[name], each, document) for name, each in described.items()
         )
-    return "pattern" not in schema or bool(re.search(schema["pattern"], value))
+    return "pattern" not in schema or bool(re.search(schema["pattern"], str(value)))
 
 
 def is_described(message: Any, name: str, document: Any) -> bool:
