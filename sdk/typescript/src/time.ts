@@ -33,7 +33,8 @@ export function suspendAwareClock(monotonic: () => number, wall: () => number, u
       wallLead += jump;
       const confirmed = uptime ? uptime() - time - uptimeLead : Infinity;
       if (uptime) uptimeLead += confirmed;
-      suspended += Math.max(0, Math.min(jump, confirmed + UPTIME_RESOLUTION_MS));
+      const isSet = jump > UPTIME_RESOLUTION_MS && confirmed < JUMP_MIN_MS;
+      if (!isSet) suspended += Math.max(0, Math.min(jump, confirmed + UPTIME_RESOLUTION_MS));
     }
     return monotonic() + suspended;
   };

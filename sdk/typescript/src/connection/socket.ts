@@ -25,9 +25,8 @@ export class Socket {
   #unsubscribe: (() => void) | undefined;
 
   constructor(endpoint: string, handlers: SocketHandlers) {
-    const url = new URL(`${endpoint.replace(/^http/, "ws")}/v1/ws`);
-    this.#findTransport(url);
-    const socket = (this.#socket = new WebSocket(url, SUBPROTOCOL));
+    const url = `${endpoint.replace(/^http/, "ws")}/v1/ws`;
+    const socket = (this.#socket = new WebSocket(url, [SUBPROTOCOL, ...this.#findTransport()]));
     const fail = (reason: string) => {
       this.close();
       handlers.closed(reason);
@@ -63,22 +62,23 @@ export class Socket {
   }
 
   /**
-   * In Node, find the TCP socket under the WebSocket, by a mark in its URL.
+   * In Node, find the TCP socket under the WebSocket, by a mark among the offered subprotocols, which this returns.
    *
    * Node waits without limit for the peer to confirm a close, and has no call to abort a WebSocket. A member
    * that hangs would keep the process from exiting.
    */
-  #findTransport(url: URL): void {
+  #findTransport(): string[] {
     const channels = builtin("node:diagnostics_channel");
-    if (!channels) return;
-    url.searchParams.set("socket", randomId());
-    const listener = ({ request, socket }: { request: { path: string }; socket: Transport }) => {
-      if (!request.path.endsWith(url.search)) return;
+    if (!channels) return [];
+    const mark = `socket.${randomId()}`;
+    const listener = ({ headers, socket }: { headers: string; socket: Transport }) => {
+      if (!headers.includes(mark)) return;
       this.#transport = socket;
       queueMicrotask(() => this.#unsubscribe?.());
     };
     channels.subscribe(REQUEST_CHANNEL, listener);
     this.#unsubscribe = () => channels.unsubscribe(REQUEST_CHANNEL, listener);
+    return [mark];
   }
 }
 
