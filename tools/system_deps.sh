@@ -5,6 +5,7 @@
 #   etcd-client  etcdctl, for the compatibility sample
 #   nghttp2-client h2load, a load of HTTP/2 for the gRPC port
 #   golang-cfssl cfssl and cfssljson, whose certificates must work too
+#   curl, jq     the shell scripts of the manual
 #   postgresql   servers for tests; none is started
 set -eu
 
@@ -14,10 +15,12 @@ command -v chromium >/dev/null 2>&1 || missing="$missing chromium"
 command -v etcdctl >/dev/null 2>&1 || missing="$missing etcd-client"
 command -v h2load >/dev/null 2>&1 || missing="$missing nghttp2-client"
 command -v cfssljson >/dev/null 2>&1 || missing="$missing golang-cfssl"
+command -v curl >/dev/null 2>&1 || missing="$missing curl"
+command -v jq >/dev/null 2>&1 || missing="$missing jq"
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || missing="$missing postgresql"
 
 if [ -z "$missing" ]; then
-    echo "system-deps: a browser, etcdctl, h2load, cfssl and PostgreSQL are there, nothing to do"
+    echo "system-deps: a browser, etcdctl, h2load, cfssl, curl, jq and PostgreSQL are there, nothing to do"
     exit 0
 fi
 if ! command -v apt-get >/dev/null 2>&1; then

@@ -12,7 +12,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 SECTIONS: Final = {
-    "Start": ("getting-started.md", "howto/first-calls.md", "glossary.md"),
+    "Start": (
+        "getting-started.md",
+        "howto/first-calls.md",
+        "howto/other-languages.md",
+        "glossary.md",
+    ),
     "How-to": ("howto",),
     "Frameworks": (
         *("howto/celery.md", "howto/django.md", "howto/flask.md", "howto/apscheduler.md"),

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 
+from coordinator.api.http.waiting import Wait
 from coordinator.domains import apis
 from coordinator_sdk.protocol.consumers import MessageTake
 from coordinator_sdk.protocol.locks import LockAcquire
@@ -92,7 +93,9 @@ async def hang_up_in_flight(member: Running, kind: type, target: str, body: Any)
     await until(lambda: held)
     table[kind] = serve
     task.cancel()
-    await until(lambda: all(each.has_hung_up for each in member.serving.http_streams))
+    (wait,) = member.serving.http_streams
+    assert isinstance(wait, Wait)
+    await until(lambda: wait.has_hung_up)
     serve(*held[0])
     await until(lambda: not member.serving.http_streams)
 
@@ -209,6 +212,22 @@ async def test_the_least_privileged_user(tmp_path: Path) -> None:
         task = await queued()
         await house.ask("DELETE", "/v1/users/ann/roles/ann")
         assert (await task).error["details"]["cause"] == "permission_denied"
+
+
+async def test_a_service_does_not_end_its_maintenance(tmp_path: Path) -> None:
+    """With its session its status is recorded beside the operator's; without, it is refused."""
+    async with guarded(tmp_path, domains=apis()) as house:
+        actions = ("session:open", "service:register")
+        await house.add_user("ann", *({"domain": {"action": action}} for action in actions))
+        token, path = await house.token("ann"), "/v1/services/s/instances"
+        own = {"session": await session(house, token=token)}
+        await house.ask("POST", path, own | {"instance": "i"}, token=token)
+        await house.ask("PUT", f"{path}/i/status", {"status": "maintenance"})
+        for fields, status in ((own, 200), ({}, 403)):
+            body = fields | {"status": "passing"}
+            assert (await house.ask("PUT", f"{path}/i/status", body, token=token)).status == status
+        (instance,) = (await house.ask("GET", f"{path}?statuses=*")).json["instances"]
+        assert instance["status"] == "maintenance"
 
 
 async def test_heartbeats_fail_once_their_subject_is_gone(member: Running) -> None:

@@ -1,0 +1,128 @@
+"""The examples of 'Other languages' run as printed, and survive what the page says."""
+
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from coordinator_sdk.sync import Client
+from coordinator_sdk.testing import CoordinatorProcess
+from tests.docs.blocks import blocks
+from tests.support.nodejs import install_client, node
+from tests.support.waiting import block_until
+
+pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
+Script = Callable[..., "subprocess.Popen[str]"]
+WORK = ("bash", "-c", "echo $FENCING_TOKEN; sleep 100; echo finished")
+"""Its child keeps the output open, so the end of the output proves that both were stopped."""
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[CoordinatorProcess]:
+    """A member that the test may kill."""
+    with CoordinatorProcess(tmp_path / "member") as member:
+        yield member
+
+
+@pytest.fixture
+def page(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> Path:
+    """A folder with the files of the page, which use the test's member."""
+    for name, text in blocks(repository / "docs/howto/other-languages.md").items():
+        (tmp_path / name).write_text(text.replace("http://127.0.0.1:2379", server.url))
+    return tmp_path
+
+
+@pytest.fixture
+def script(page: Path) -> Iterator[Script]:
+    """Start a script of the page."""
+    if not (shutil.which("curl") and shutil.which("jq")):
+        pytest.skip("CURL OR JQ IS NOT INSTALLED: the page's scripts can't be run")
+    started: list[subprocess.Popen[str]] = []
+
+    def start(*arguments: str) -> "subprocess.Popen[str]":
+        process = subprocess.Popen(
+            ["bash", *arguments],
+            cwd=page,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
+        )
+        started.append(process)
+        return process
+
+    yield start
+    for process in started:
+        with process, suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGTERM)
+
+
+def line(process: "subprocess.Popen[str]") -> str:
+    """Read the next line of a script's output."""
+    assert process.stdout is not None
+    return process.stdout.readline().strip()
+
+
+def test_the_instance_is_registered_again(server: CoordinatorProcess, script: Script) -> None:
+    """It returns after its session has ended, and leaves with the script."""
+    with Client(server.url) as client:
+        loop = script("register.sh")
+        (first,) = block_until("the instance", lambda: client.services.discover("orders"))
+        client.sessions.end(first.session)
+        block_until("its return", lambda: client.services.discover("orders"))
+        loop.terminate()
+        loop.wait()
+        assert client.services.discover("orders") == []
+
+
+def test_work_runs_only_under_the_lock(server: CoordinatorProcess, script: Script) -> None:
+    """The second script waits; a forced release kills the work of the first."""
+    with Client(server.url) as client:
+        first = script("lock.sh", "backup", *WORK)
+        assert int(line(first)) == client.locks.get("backup").holders[0].token
+        second = script("lock.sh", "backup", "bash", "-c", "exit 3")
+        block_until("the waiter", lambda: client.locks.get("backup").waiting)
+        client.locks.force_release("backup", reason="stuck")
+        assert (first.communicate()[0], first.returncode) == ("", 75)
+        assert second.wait() == 3
+        assert client.locks.get("backup").holder is None
+
+
+def test_work_stops_without_a_member(server: CoordinatorProcess, script: Script) -> None:
+    """A lock that can't be confirmed counts as lost."""
+    holder = script("lock.sh", "backup", *WORK)
+    assert line(holder)
+    server.kill()
+    assert (holder.communicate()[0], holder.returncode) == ("", 75)
+
+
+def test_the_subscriber_resumes(server: CoordinatorProcess, script: Script) -> None:
+    """It prints each message once across a restart of the member."""
+    subscriber = script("subscribe.sh")
+    with Client(server.url) as client:
+        client.topics.publish("builds.finished", "one")
+    assert line(subscriber) == "one"
+    server.kill()
+    server.start()
+    with Client(server.url) as client:
+        client.topics.publish("builds.finished", "two")
+    assert line(subscriber) == "two"
+
+
+def test_the_typescript_programs(page: Path) -> None:
+    """Each prints its result, and exits by itself."""
+    install_client(page)
+    printed = {
+        program.name: subprocess.check_output([node(), program], text=True, timeout=60)
+        for program in page.glob("*.mts")
+    }
+    assert printed.pop("lock.mts").startswith("done with token ")
+    assert printed == {
+        "register.mts": "10.0.0.5:8080\n",
+        "subscribe.mts": "builds.finished build 1\n",
+    }
