@@ -27,6 +27,7 @@ from tests.drill.etcd_engine import etcd_engine
 from tests.drill.etcd_log import etcd_log
 from tests.drill.failover import failover
 from tests.drill.fuzz.scenario import fuzz
+from tests.drill.languages import languages
 from tests.drill.partition import partition
 from tests.drill.pauses import pauses
 from tests.drill.postgres_engine import postgres_engine
@@ -46,6 +47,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "etcd-log": etcd_log,
     "failover": failover,
     "fuzz": fuzz,
+    "languages": languages,
     "partition": partition,
     "pauses": pauses,
     "postgres-engine": postgres_engine,
