@@ -147,7 +147,7 @@ def test_a_denied_watch_falls_back_to_slow_polling(tab: Tab) -> None:
     tab.page.goto(f"{tab.url}/#/locks")
     log_in(tab, "viewer", VIEWER_PASSWORD)
     tab.shows("nightly", "deployer")
-    tab.page.clock.pause_at(tab.page.evaluate("Date.now() + 3000"))
+    tab.page.clock.pause_at(tab.page.evaluate("Date.now() / 1000 + 3"))
 
     def readings(seconds: int) -> int:
         before = len(sent)
