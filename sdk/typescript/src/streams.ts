@@ -183,7 +183,7 @@ class ResumingStream<K extends Operation, T> implements Stream<T> {
       this.#source.receive(item, this.#sink);
     } catch (error) {
       this.#handle?.cancel();
-      if (hasCode(error, "unavailable", "no_leader", "stopping")) this.#onEnd(error, true);
+      if (hasCode(error, "unavailable", "no_leader", "stopping", "unauthenticated")) this.#onEnd(error, true);
       else this.#fail(error);
       return;
     }

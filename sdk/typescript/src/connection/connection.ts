@@ -6,8 +6,15 @@ import { after, backoff, checkDuration, now, type Timer } from "../time.ts";
 import { Authentication, type Credentials } from "./authentication.ts";
 import { type Call, Conversation, type Mode, type Request, WINDOW_MAX } from "./conversation.ts";
 import { Endpoints, LeaderSearch } from "./endpoints.ts";
-import { type Header, type Item, NO_ID, type Operation, type Params, type Result } from "./messages.ts";
-import type { ServerMessage } from "./messages.ts";
+import {
+  type Header,
+  type Item,
+  NO_ID,
+  type Operation,
+  type Params,
+  type Result,
+  type ServerMessage,
+} from "./messages.ts";
 import { Socket } from "./socket.ts";
 
 const TICK_MS = 100;

@@ -1,0 +1,56 @@
+/** Needs a member of its own whose tokens are short-lived, and turns its authentication on. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../src/index.ts";
+import { hold, open, take, unique, until, url } from "./support.ts";
+
+const ROOT = { user: "root", password: "correct horse battery" };
+
+test("a client with a password goes on when authentication is turned on", async (t) => {
+  const [client, key] = [await open(t, ROOT), unique()];
+  const watch = await client.kv.watch(key);
+  await client.connection.call("auth.init", { password: ROOT.password });
+  await client.kv.put(key, "x");
+  assert.equal((await take(watch, 1))[0]?.value, "x");
+});
+
+test("missing and wrong credentials are refused", async () => {
+  for (const credentials of [{}, { token: "wrong" }, { ...ROOT, password: "wrong" }]) {
+    await assert.rejects(connect({ endpoints: url, ...credentials }), { code: "unauthenticated" });
+  }
+});
+
+test("a token that is revoked is replaced, and calls and streams go on", async (t) => {
+  const [root, key] = [await open(t, ROOT), unique()];
+  const user = { user: "alice", password: "the first password" };
+  await root.connection.call("users.add", user);
+  await root.connection.call("users.grant_role", { user: user.user, role: "root" });
+  const token = async () => (await (await open(t, user)).connection.call("auth.login", user)).token;
+  const client = await open(t, { token });
+  const watch = await client.kv.watch(key);
+  user.password = "the second password";
+  await root.connection.call("users.change_password", user);
+  await client.kv.put(key, "x");
+  assert.equal((await take(watch, 1))[0]?.version, 1);
+});
+
+test("tokens are renewed on the same connection, which outlives them", async (t) => {
+  const [withPassword, issuer] = [await open(t, ROOT), await open(t, ROOT)];
+  const expiries: number[] = [];
+  const token = async () => {
+    const login = await issuer.connection.call("auth.login", ROOT);
+    expiries.push(login.expires_ms);
+    return login.token;
+  };
+  const clients = [withPassword, await open(t, { token })];
+  const hellos = clients.map(({ connection }) => connection.hello);
+  const holders = await Promise.all(clients.map((client) => hold(client, unique())));
+  await until(() => Date.now() > expiries[0]!);
+  assert.ok(expiries.length > 1);
+  for (const [index, client] of clients.entries()) {
+    assert.ok((await client.connection.call("auth.whoami", {})).expires_ms > expiries[0]!);
+    assert.equal(client.connection.hello, hellos[index]);
+    await holders[index]!.release();
+  }
+});

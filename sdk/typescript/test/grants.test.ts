@@ -1,0 +1,164 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Client } from "../src/index.ts";
+import { aborted, hold, open, openProxied, take, unique, until } from "./support.ts";
+
+const SHORT_TTL_MS = 1000;
+
+const queued = (client: Client, name: string, count: number) =>
+  until(async () => (await client.locks.query(name)).queue.length === count);
+
+test("a lock is granted in the order of asking, with rising tokens", async (t) => {
+  const [{ locks, kv }, name] = [await open(t), unique()];
+  const order: number[] = [];
+  const tokens = await Promise.all(
+    [0, 1, 2, 3, 4].map((index) =>
+      locks.request(name, async (lock) => {
+        await kv.put(name, String(Number((await kv.get(name))?.value ?? 0) + 1), { guard: lock });
+        order.push(index);
+        return lock.token;
+      }),
+    ),
+  );
+  assert.deepEqual(order, [0, 1, 2, 3, 4]);
+  assert.ok(tokens.every((token, index) => token > (tokens[index - 1] ?? 0)));
+  assert.equal((await kv.get(name))?.value, "5");
+  assert.deepEqual(await locks.query(name), { holders: [], queue: [] });
+});
+
+test("shared holders exclude an exclusive one", async (t) => {
+  const [client, name] = [await open(t), unique()];
+  const holders = [await hold(client, name, { mode: "shared" }), await hold(client, name, { mode: "shared" })];
+  assert.equal(await client.locks.request(name, { ifAvailable: true }, (lock) => lock), null);
+  await assert.rejects(client.locks.request(name, { timeoutMs: 20 }, assert.fail), { code: "acquire_timeout" });
+  for (const { release } of holders) await release();
+  assert.equal(await client.locks.request(name, { ifAvailable: true }, (lock) => lock?.mode), "exclusive");
+});
+
+test("a callback that throws releases the lock, which then guards nothing", async (t) => {
+  const [client, name] = [await open(t), unique()];
+  await assert.rejects(client.locks.request(name, () => assert.fail("own")), { message: "own" });
+  const lock = await client.locks.request(name, { timeoutMs: 0 }, (held) => held);
+  assert.equal(lock.held, false);
+  await assert.rejects(client.kv.put(name, "", { guard: lock }), { code: "guard_failed" });
+});
+
+test("an aborted wait leaves the queue", async (t) => {
+  const [client, name, controller] = [await open(t), unique(), new AbortController()];
+  await hold(client, name);
+  const waiting = client.locks.request(name, { signal: controller.signal }, assert.fail);
+  await queued(client, name, 1);
+  controller.abort();
+  await assert.rejects(waiting, { name: "AbortError" });
+  assert.deepEqual((await client.locks.query(name)).queue, []);
+});
+
+test("a wait that is aborted while its grant is in doubt frees the lock", async (t) => {
+  const [direct, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
+  const [session, controller] = [await client.sessions.open(), new AbortController()];
+  proxy.mode = "deaf";
+  const waiting = client.locks.request(name, { session, signal: controller.signal }, assert.fail);
+  await until(async () => (await direct.locks.query(name)).holders.length);
+  controller.abort();
+  proxy.cut();
+  await assert.rejects(waiting, { name: "AbortError" });
+  assert.deepEqual((await direct.locks.query(name)).holders, []);
+  assert.ok(session.alive);
+});
+
+test("a waiter keeps its place, and learns of a grant that it missed", async (t) => {
+  const [direct, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
+  const first = await hold(direct, name);
+  const order: string[] = [];
+  const second = client.locks.request(name, () => order.push("second"));
+  await queued(client, name, 1);
+  const third = direct.locks.request(name, () => order.push("third"));
+  await queued(direct, name, 2);
+  proxy.cut("down");
+  await first.release();
+  proxy.cut();
+  await Promise.all([second, third]);
+  assert.deepEqual(order, ["second", "third"]);
+});
+
+test("a waiter whose session is ended fails with session_lost", async (t) => {
+  const [client, name] = [await open(t), unique()];
+  await hold(client, name);
+  const session = await client.sessions.open();
+  const waiting = assert.rejects(client.locks.request(name, { session }, assert.fail), { code: "session_lost" });
+  await queued(client, name, 1);
+  await client.connection.call("sessions.close", { session: session.id });
+  await waiting;
+});
+
+test("a forced release aborts the signal, also after a reconnect", async (t) => {
+  const [direct, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
+  const request = client.locks.request(name, async ({ signal }) => {
+    proxy.cut("down");
+    await direct.connection.call("locks.force_release", { name, reason: "stuck" });
+    proxy.cut();
+    await sleep(2 ** 30, undefined, { signal });
+  });
+  await assert.rejects(request, { code: "lock_lost" });
+});
+
+test("the cluster refuses the guard of a holder that has not heard of its loss", async (t) => {
+  const [direct, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
+  const { lock, release } = await hold(client, name);
+  proxy.cut("down");
+  await direct.connection.call("locks.force_release", { name, reason: "stuck" });
+  const writes = [client.kv.put(name, "", { guard: lock }), client.topics.publish(name, "", { guard: lock })];
+  proxy.cut();
+  await Promise.all(writes.map((write) => assert.rejects(write, { code: "guard_failed" })));
+  await assert.rejects(release(), { code: "lock_lost" });
+});
+
+test("a holder that is cut off is told before the next one is granted", async (t) => {
+  const [direct, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
+  const { lock, release } = await hold(client, name, { ttlMs: SHORT_TTL_MS });
+  let wasTold = false;
+  lock.signal.addEventListener("abort", () => (wasTold = true));
+  proxy.mode = "hanging";
+  assert.equal(await direct.locks.request(name, () => wasTold), true);
+  await assert.rejects(release(), { code: "lock_lost" });
+});
+
+test("a paused holder learns of its loss at its next use, before any timer runs", async (t) => {
+  const uses = {
+    aborted: ({ signal }) => () => assert.ok(signal.aborted),
+    throwIfAborted: ({ signal }) => () => assert.throws(() => signal.throwIfAborted(), { code: "lock_lost" }),
+    held: (lock) => () => assert.ok(!lock.held),
+    throwIfLost: (lock) => () => assert.throws(() => lock.throwIfLost(), { code: "lock_lost" }),
+  };
+  const checks = [];
+  for (const use of Object.values(uses)) {
+    checks.push(use((await hold(await open(t), unique(), { ttlMs: SHORT_TTL_MS })).lock));
+  }
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SHORT_TTL_MS);
+  for (const check of checks) check();
+});
+
+test("closing the client aborts its holders and waiters, and frees the lock", async (t) => {
+  const [direct, client, name] = [await open(t), await open(t), unique()];
+  const { lock } = await hold(client, name);
+  const waiting = assert.rejects(client.locks.request(name, assert.fail), { code: "client_closed" });
+  await queued(direct, name, 1);
+  await Promise.all([client.close(), waiting, aborted(lock.signal)]);
+  assert.deepEqual(await direct.locks.query(name), { holders: [], queue: [] });
+});
+
+test("observers see every term and proclamation, across a broken connection", async (t) => {
+  const [{ elections, kv }, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
+  const changes = await client.elections.observe(name, { bufferSize: 1 });
+  proxy.cut("down");
+  await elections.campaign(name, { value: "a" }, async (leadership) => {
+    await leadership.proclaim("b");
+    await kv.put(name, "", { guard: leadership });
+    assert.equal((await elections.leader(name))?.token, leadership.token);
+  });
+  proxy.cut();
+  const seen = (await take(changes, 4)).map(({ kind, leader }) => [kind, leader?.value]);
+  assert.deepEqual(seen, [["vacant", undefined], ["elected", "a"], ["proclaimed", "b"], ["vacant", undefined]]);
+  assert.equal(await elections.leader(name), undefined);
+});

@@ -1,0 +1,216 @@
+/** What the client sends, and what it makes of answers that a real member gives only by chance. */
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
+import { NO_ID } from "../src/connection.ts";
+import { WINDOW_MAX } from "../src/connection/conversation.ts";
+import { marginMs } from "../src/sessions.ts";
+import { suspendAwareClock } from "../src/time.ts";
+import { open, take, until } from "./support.ts";
+
+const CLOCK_MS = 5_000_000;
+const [A, B] = ["http://a.invalid", "http://b.invalid"];
+
+/** Replace WebSocket with members that answer greetings, and leave other requests to the test. */
+function scripted(t: TestContext) {
+  const cluster = { id: "c", knowsClient: true, leaderless: new Set<string>(), requests: [] as any[] };
+  class ScriptedSocket {
+    static OPEN = 1;
+    static CLOSED = 3;
+    readyState = 1;
+    bufferedAmount = 0;
+    endpoint: string;
+    onopen?: () => void;
+    onclose?: (event: object) => void;
+    onmessage?: (event: object) => void;
+
+    constructor(url: string) {
+      this.endpoint = `http://${new URL(url).host}`;
+      queueMicrotask(() => this.onopen?.());
+    }
+
+    send(text: string) {
+      for (const request of [JSON.parse(text)].flat()) {
+        const reply = (message: object) => this.deliver({ id: request.id, ...message });
+        const answer = (result: unknown) => reply({ type: "result", revision: 1, result });
+        const refuse = (code: string, details = {}) =>
+          reply({ type: "error", error: { code, message: code, details } });
+        const item = (value: object) => reply({ type: "item", item: value });
+        if (request.op === "ping") answer(null);
+        else if (request.op !== "hello") cluster.requests.push({ ...request, socket: this, answer, refuse, item });
+        else if (![NO_ID, cluster.id].includes(request.params.cluster)) refuse("cluster_mismatch");
+        else {
+          const resumed = cluster.knowsClient && request.params.client !== NO_ID;
+          const limits = { max_in_flight: WINDOW_MAX, max_request_bytes: 1 << 20 };
+          answer({ client: "1", resumed, cluster: cluster.id, endpoints: [], ...limits, ...this.#leader });
+        }
+      }
+    }
+
+    get #leader() {
+      return { leaderless_ms: cluster.leaderless.has(this.endpoint) ? 1000 : 0 };
+    }
+
+    deliver(message: object) {
+      const header = { cluster: cluster.id, revision: 1, members: 1, clock_ms: CLOCK_MS, ...this.#leader };
+      queueMicrotask(() => this.onmessage?.({ data: JSON.stringify({ ...message, header }) }));
+    }
+
+    close() {
+      this.readyState = 3;
+      this.onclose?.({ reason: "" });
+    }
+  }
+  const original = globalThis.WebSocket;
+  globalThis.WebSocket = ScriptedSocket as never;
+  t.after(() => (globalThis.WebSocket = original));
+  /** Wait for the next request with an operation, and remove it from the list. */
+  const next = async (op: string) => {
+    await until(() => cluster.requests.some((request) => request.op === op));
+    return cluster.requests.splice(cluster.requests.findIndex((request) => request.op === op), 1)[0];
+  };
+  return { cluster, next };
+}
+
+test("the window counts from the oldest unanswered change, which is the floor", async (t) => {
+  const { cluster, next } = scripted(t);
+  const client = await open(t, { endpoints: A });
+  for (let count = 0; count <= WINDOW_MAX; count++) client.kv.put("k", "v").catch(() => {});
+  await turn();
+  const [oldest, ...rest] = cluster.requests.splice(0);
+  assert.equal(rest.length, WINDOW_MAX - 1);
+  assert.ok(rest.every(({ floor, sent_ms }) => floor === oldest.id && sent_ms >= CLOCK_MS));
+  for (const request of rest) request.answer({ revision: 1 });
+  client.kv.get("k").catch(() => {});
+  assert.equal((await next("kv.range")).floor, oldest.id);
+  assert.deepEqual(cluster.requests, []);
+  oldest.answer({ revision: 1 });
+  const last = await next("kv.put");
+  assert.equal(last.floor, last.id);
+});
+
+test("a change in doubt keeps its id through refusals, and its outcome stays unknown", async (t) => {
+  const { next } = scripted(t);
+  const client = await open(t, { endpoints: A });
+  const written = client.kv.put("k", "v");
+  const first = await next("kv.put");
+  first.refuse("outcome_unknown", { ask_again: true });
+  const second = await next("kv.put");
+  second.refuse("no_leader");
+  const third = await next("kv.put");
+  assert.deepEqual([second.id, third.id], [first.id, first.id]);
+  third.refuse("permission_denied");
+  await assert.rejects(written, { code: "outcome_unknown" });
+});
+
+test("a forgotten client resends only what was certainly not applied", async (t) => {
+  const { cluster, next } = scripted(t);
+  const client = await open(t, { endpoints: A });
+  const [inDoubt, refused] = [client.kv.put("in doubt", ""), client.kv.put("refused", "")];
+  const { socket } = await next("kv.put");
+  (await next("kv.put")).refuse("outcome_unknown", { client: "1" });
+  await turn();
+  cluster.knowsClient = false;
+  socket.close();
+  await assert.rejects(inDoubt, { code: "outcome_unknown" });
+  const again = await next("kv.put");
+  assert.equal(again.params.key, "refused");
+  again.answer({ revision: 2 });
+  assert.deepEqual(await refused, { revision: 2 });
+});
+
+test("a client moves from a member without a leader to one that has one", async (t) => {
+  const { cluster, next } = scripted(t);
+  cluster.leaderless.add(A);
+  const client = await open(t, { endpoints: [A, B] });
+  client.kv.put("k", "v").catch(() => {});
+  assert.equal((await next("kv.put")).socket.endpoint, B);
+});
+
+test("a registration moves to a cluster that has replaced its own, and other calls do not", async (t) => {
+  const { cluster, next } = scripted(t);
+  const client = await open(t, { endpoints: A });
+  const registering = client.services.register("orders");
+  (await next("sessions.open")).answer({ session: "old", ttl_ms: 10_000 });
+  const first = await next("services.register");
+  first.answer({ revision: 1 });
+  const registration = await registering;
+  cluster.id = "restored";
+  first.socket.close();
+  (await next("sessions.open")).answer({ session: "new", ttl_ms: 10_000 });
+  const second = await next("services.register");
+  assert.deepEqual([second.params.session, second.params.renews], ["new", undefined]);
+  second.answer({ revision: 1 });
+  await until(() => registration.registered);
+  await assert.rejects(client.kv.get("k"), { code: "cluster_mismatch" });
+  void client.close();
+  (await next("sessions.close")).answer({});
+});
+
+test("a session is trusted from the sending of its renewal, less the margin", async (t) => {
+  const { next } = scripted(t);
+  const ttlMs = 9000;
+  let time = performance.now();
+  const epoch = Date.now() - time;
+  t.mock.method(performance, "now", () => time);
+  t.mock.method(Date, "now", () => epoch + time);
+  const opening = (await open(t, { endpoints: A, timeoutMs: Infinity })).sessions.open({ ttlMs });
+  (await next("sessions.open")).answer({ session: "s", ttl_ms: ttlMs });
+  const session = await opening;
+  const sentAt = (time += ttlMs / 3 + 1);
+  const renewal = await next("leases.keepalive");
+  time += 1000;
+  renewal.answer({ ttls_ms: [ttlMs] });
+  await turn();
+  time = sentAt + ttlMs - marginMs(ttlMs) - 1;
+  assert.ok(session.alive);
+  time += 2;
+  assert.ok(!session.alive);
+});
+
+test("the clock counts a suspend, and where it can tell, ignores a wall clock that was set", () => {
+  const HOUR = 3_600_000;
+  const times = { monotonic: 0, wall: 0, uptime: 0 };
+  const inBrowser = suspendAwareClock(() => times.monotonic, () => times.wall);
+  const inNode = suspendAwareClock(() => times.monotonic, () => times.wall, () => times.uptime);
+  times.wall -= 5 * HOUR;
+  assert.deepEqual([inBrowser(), inNode()], [0, 0]);
+  times.wall += HOUR;
+  times.uptime += HOUR;
+  assert.deepEqual([inBrowser(), inNode()], [HOUR, HOUR]);
+  times.wall += HOUR;
+  assert.deepEqual([inBrowser(), inNode()], [2 * HOUR, HOUR]);
+});
+
+async function subscribed(t: TestContext, bufferSize: number) {
+  const { cluster, next } = scripted(t);
+  const opening = (await open(t, { endpoints: A })).topics.subscribe("t", { bufferSize });
+  const request = await next("topics.subscribe");
+  request.answer(null);
+  request.item({ type: "ready", revision: 1, clock_ms: 1 });
+  const deliver = (count: number, payload: string) => {
+    for (let sequence = 1; sequence <= count; sequence++) {
+      request.item({ type: "messages", revision: 1, messages: [{ topic: "t", sequence, payload, headers: {} }] });
+    }
+    return turn();
+  };
+  return { cluster, next, request, deliver, stream: await opening };
+}
+
+test("a stream gives credit only for what has been read", async (t) => {
+  const { cluster, next, request, deliver, stream } = await subscribed(t, 4);
+  assert.equal(request.params.credit, 4);
+  await deliver(4, "x");
+  assert.deepEqual(cluster.requests, []);
+  await take(stream, 2);
+  assert.deepEqual((await next("stream.credit")).params, { stream: request.id, amount: 2 });
+});
+
+test("a stream of large messages pauses until they have been read", async (t) => {
+  const { cluster, next, deliver, stream } = await subscribed(t, 256);
+  await deliver(20, "x".repeat(1 << 20));
+  assert.deepEqual(cluster.requests.map(({ op }) => op), ["stream.cancel"]);
+  await take(stream, 16);
+  assert.deepEqual((await next("topics.subscribe")).params.after, { t: 16 });
+});

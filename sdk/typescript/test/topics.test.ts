@@ -1,0 +1,57 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Gap, Message } from "../src/index.ts";
+import { open, openProxied, take, unique } from "./support.ts";
+
+const payloads = (messages: Message[]) => messages.map(({ payload }) => payload);
+
+test("a subscription starts where it is told", async (t) => {
+  const { topics } = await open(t);
+  const topic = unique();
+  for (const payload of "abc") await topics.publish(topic, payload, { headers: { is: payload }, id: payload });
+  assert.equal((await topics.publish(topic, "a", { headers: { is: "a" }, id: "a" })).sequence, 1);
+  const cases = [
+    [{}, "d"],
+    [{ start: "earliest" }, "a"],
+    [{ start: "last" }, "c"],
+    [{ start: { sequence: 2 } }, "b"],
+    [{ start: new Date(1) }, "a"],
+    [{ after: { [topic]: 2 } }, "c"],
+    [{ start: "earliest", headers: { is: "b" } }, "b"],
+  ] as const;
+  const streams = await Promise.all(cases.map(([options]) => topics.subscribe(topic, options)));
+  await topics.publish(topic, "d");
+  const firsts = await Promise.all(streams.map((stream) => take(stream, 1)));
+  assert.deepEqual(payloads(firsts.flat()), cases.map(([, first]) => first));
+  await assert.rejects(topics.subscribe("a..b"), { code: "invalid_request" });
+});
+
+test("a subscription misses nothing across broken connections, new topics included", async (t) => {
+  const [direct, { client, proxy }, root] = [await open(t), await openProxied(t), unique()];
+  const subscription = await client.topics.subscribe(`${root}.>`, { bufferSize: 2 });
+  for (const round of "xy") {
+    proxy.cut("down");
+    const sent = [..."12345"].map((digit) => round + digit);
+    for (const [index, payload] of sent.entries()) {
+      await direct.topics.publish(`${root}.${index % 2 ? round : "all"}`, payload);
+    }
+    proxy.cut();
+    assert.deepEqual(payloads(await take(subscription, sent.length)), sent);
+  }
+});
+
+test("a gap is an error, unless it is handled", async (t) => {
+  const [direct, { client, proxy }, topic] = [await open(t), await openProxied(t), unique()];
+  const gaps: Gap[] = [];
+  await direct.connection.call("topics.create", { topic, retention: { max_messages: 2 } });
+  const strict = await client.topics.subscribe(topic);
+  const lenient = await client.topics.subscribe(topic, { onGap: (gap) => gaps.push(gap) });
+  await direct.topics.publish(topic, "1");
+  await Promise.all([take(strict, 1), take(lenient, 1)]);
+  proxy.cut("down");
+  for (const payload of "2345") await direct.topics.publish(topic, payload);
+  proxy.cut();
+  await assert.rejects(strict.next(), { code: "topic_truncated" });
+  assert.deepEqual(payloads(await take(lenient, 2)), ["4", "5"]);
+  assert.deepEqual(gaps, [{ topic, afterSequence: 1, firstSequence: 4 }]);
+});
