@@ -318,3 +318,37 @@ def test_the_overview_of_a_team_has_no_empty_cards(tab: Tab, guarded: ClusterPro
     tab.shows("need the permission cluster:read", "No instance is registered")
     for title in ("Raft log", "Stored", "Throughput"):
         expect(tab.content).not_to_contain_text(title)
+
+
+def test_a_key_permission_is_granted_and_revoked(tab: Tab, guarded: ClusterProcess) -> None:
+    """The form grants the chosen access to a prefix; a permission for a binary key is revoked."""
+    with Client(*guarded.urls, auth=Password("root", ROOT_PASSWORD)) as root:
+        root.auth.add_role("editing")
+        root.auth.allow_keys("editing", "read", prefix=b"\xfe")
+        tab.page.goto(f"{tab.url}/#/access/role/editing")
+        log_in(tab, "root", ROOT_PASSWORD)
+        tab.shows("read keys", "0xfe*")
+        tab.content.get_by_role("button", name="Take away").click()
+        tab.lacks("0xfe*")
+        tab.content.get_by_role("button", name="Give a right…").click()
+        dialog = tab.page.get_by_role("dialog")
+        dialog.get_by_label("Access").select_option(label="read and write")
+        dialog.get_by_label("Key", exact=True).fill("grün/")
+        dialog.get_by_role("button", name="Give").click()
+        tab.shows("read and write keys", "grün/*")
+
+
+def test_a_login_works_without_the_member_that_served_the_page(browser: Browser) -> None:
+    """Without the member that issues the cookie, the page logs in over another's WebSocket."""
+    with running_cluster() as cluster:
+        member = cluster.followers()[0]
+        with tab_of(browser, member.url) as tab:
+            tab.open("topics")
+            member.kill()
+            with Client(cluster.leader().url) as client:
+                client.topics.publish("kept", b"1")
+                client.auth.init(ROOT_PASSWORD)
+            log_in(tab, "root", ROOT_PASSWORD)
+            tab.is_live()
+            tab.shows("kept")
+            expect(tab.page.locator("nav")).to_contain_text("root")
