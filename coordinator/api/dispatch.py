@@ -192,7 +192,7 @@ class Dispatcher:
         node = self.node
         propose, prepare, after = node.propose, operation.prepare, operation.after
         admit, prepare_secrets = operation.admit, operation.prepare_secrets
-        completion, show = operation.completion, operation.show
+        completion, show, fill_in = operation.completion, operation.show, operation.fill_in
 
         def serve(connection: Connection, id: int, body: Any) -> None:
             count[0] += 1
@@ -203,6 +203,10 @@ class Dispatcher:
                     check(body)
                 if admit is not None:
                     admit(connection, id, body)
+                if fill_in is not None and (filling := fill_in(connection, body)) is not None:
+                    work = filled_in(connection, id, body, connection.sent_ms, filling)
+                    connection.spawn(id, work)
+                    return
                 if prepare_secrets is not None:
                     connection.spawn(id, prepared(connection, id, body, connection.sent_ms))
                     return
@@ -213,6 +217,15 @@ class Dispatcher:
                     raise retry_error(connection, id, error) from error
                 # The first attempt was decided, so the state machine returns its outcome.
                 submit(connection, id, body, None, connection.sent_ms)
+
+        async def filled_in(
+            connection: Connection, id: int, body: Any, sent_ms: int, filling: Awaitable[None]
+        ) -> None:
+            try:
+                await filling
+            except NotApplied as error:
+                raise retry_error(connection, id, error) from error
+            submit(connection, id, body, None, sent_ms)
 
         async def prepared(connection: Connection, id: int, body: Any, sent_ms: int) -> None:
             assert prepare_secrets is not None

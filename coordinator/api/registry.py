@@ -68,6 +68,8 @@ class Change(_Operation):
             command, or it is refused as a different one: choose ids with `chosen_id`, never at
             random.
         admit: Called after ``check``; raises to refuse the request because of a limit or the state.
+        fill_in: Called after ``admit``; returns an awaitable that completes the request from the
+            state before it is proposed, or None. Later requests may overtake one that waits for it.
         prepare_secrets: Awaited before ``prepare``, once the caller is authorized; fills in fields
             that are slow to compute, such as a password hash. May return a function that adds
             secrets to the client's result; the log does not store them.
@@ -83,6 +85,7 @@ class Change(_Operation):
     check: Callable[[Any], None] | None = None
     prepare: Callable[[Any, Caller, int], None] | None = None
     admit: Callable[[Connection, int, Any], None] | None = None
+    fill_in: Callable[[Connection, Any], Awaitable[None] | None] | None = None
     prepare_secrets: (
         Callable[[Connection, int, Any], Awaitable[Callable[[Any], Any] | None]] | None
     ) = None

@@ -11,12 +11,13 @@ from coordinator_sdk import Client
 from coordinator_sdk.protocol.topics import Retention
 from coordinator_sdk.testing import ClusterProcess
 from tests.releases.released import unpack
+from tests.support.named import named_socket
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(180)]
 
 
 async def test_an_omitted_limit_is_unchanged_in_a_mixed_cluster(tmp_path: Path) -> None:
-    """It stays through a member that ignores `keep`, one that refuses it, and over HTTP."""
+    """It stays through a member that ignores `keep`, one that refuses it, and in JSON."""
     cluster = ClusterProcess(tmp_path / "cluster", 2)
     old, new = cluster.members
     unpack(5, tmp_path / "released").take(old)
@@ -30,3 +31,9 @@ async def test_an_omitted_limit_is_unchanged_in_a_mixed_cluster(tmp_path: Path) 
                 body = {"retention": {"max_messages": 8}}
                 (await http.put(f"{new.url}/v1/topics/ledger", json=body)).raise_for_status()
             assert (await at_old.topics.get("ledger")).retention == Retention(0, 8, 999)
+            async with named_socket(httpx.URL(new.url).port or 0) as socket:
+                for topic in ("ledger", "new"):
+                    params = {"topic": topic, "retention": {"max_messages": 9}}
+                    await socket.call("topics.create", params)
+            assert (await at_old.topics.get("ledger")).retention == Retention(0, 9, 999)
+            assert (await at_old.topics.get("new")).retention == Retention(max_messages=9)

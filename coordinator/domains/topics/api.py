@@ -12,12 +12,12 @@ from coordinator.api.reading import KeyRange, NowView, View
 from coordinator.api.registry import Change, ListQuery, Live, Query
 from coordinator.api.route import Route, StreamPosition
 from coordinator.domains.topics import model, selection
-from coordinator.domains.topics.commands import AGE_TICK_MIN_MS, DOMAIN
+from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers.commands import KINDS as CONSUMER_KINDS
 from coordinator.domains.topics.consumers.operations import OPERATIONS as CONSUMERS
 from coordinator.domains.topics.consumers.rules import history_start
 from coordinator.domains.topics.consumers.totals import ConsumerTally
-from coordinator.domains.topics.create_route import serve_create
+from coordinator.domains.topics.create_route import check_create, fill_in_kept_limits, serve_create
 from coordinator.domains.topics.events import EVENTS
 from coordinator.domains.topics.patterns import check_pattern, check_topic
 from coordinator.domains.topics.planned.due_messages import DueMessages
@@ -37,7 +37,6 @@ from coordinator_sdk.protocol.topics import (
     REVISION,
     SEQUENCE,
     TIME,
-    Retention,
     TopicCreate,
     TopicDelete,
     TopicGet,
@@ -57,17 +56,7 @@ from coordinator_sdk.protocol.topics import (
 READ_MAX = 1000
 READ_BYTES_MAX = 1 << 20
 """Payload bytes after which a read returns no further message."""
-LIMITS = Retention.__struct_fields__
 STARTS = (LATEST, EARLIEST, SEQUENCE, REVISION, TIME, LAST)
-
-
-def _check_create(request: TopicCreate) -> None:
-    check_topic(request)
-    for name in request.keep:
-        check_choice("keep", name, LIMITS)
-    retention = request.retention
-    if retention is not None and 0 < retention.max_age_ms < AGE_TICK_MIN_MS:
-        raise invalid("retention.max_age_ms", f"0 for no limit, or at least {AGE_TICK_MIN_MS}")
 
 
 def _admit_delete(connection: Connection, id: int, request: TopicDelete) -> None:
@@ -179,7 +168,8 @@ API = DomainApi(
     DOMAIN,
     {
         TopicCreate: Change(
-            _check_create,
+            check_create,
+            fill_in=fill_in_kept_limits,
             route=Route(
                 "PUT /topics/{topic}",
                 "Create a topic, or change its retention",
