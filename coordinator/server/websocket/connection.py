@@ -252,7 +252,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         limits = self.limits
         if self._is_closing:
             return
-        if not self._is_greeted:
+        if not (self._is_greeted or (self.named is not None and self.named.has_result)):
             self.close(CloseCode.POLICY_VIOLATION, "no hello")
             return
         self._timer = self._loop.call_later(limits.ping_s, self._tick)

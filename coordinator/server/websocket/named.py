@@ -112,6 +112,9 @@ class NamedCodec:
     Args:
         params: Builds requests from their parameters.
         put: Queues an encoded item; used for errors that belong to no request id.
+
+    Attributes:
+        has_result: Whether a request has succeeded; before the greeting, only a login can.
     """
 
     name = SUBPROTOCOL_NAMED
@@ -120,6 +123,7 @@ class NamedCodec:
     def __init__(self, params: ParamsReader, put: Callable[[bytes], None]) -> None:
         self._params = params
         self._put = put
+        self.has_result = False
         self._sends_floor = False
         self._unanswered: set[int] = set()
         """Unanswered changes, while the client has sent no floor; the lowest stands in for it."""
@@ -189,6 +193,7 @@ class NamedCodec:
 
     def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
         """Encode the answer to request ``id``."""
+        self.has_result = True
         self._unanswered.discard(id)
         value = _json(to_json(result) if isinstance(result, Struct) else result)
         return b'"type":"result","id":%d,"revision":%d,"result":%b' % (id, revision, value)

@@ -230,3 +230,14 @@ async def test_limits_and_closing_notices(tmp_path: Path) -> None:
         notice = await socket.next(None)
         assert (notice["type"], notice["error"]["code"]) == ("closing", "stopping")
         assert notice["endpoints"] == []
+
+
+async def test_a_login_keeps_the_connection_open(tmp_path: Path) -> None:
+    """No greeting is due after it, whereas a failed login does not extend the time."""
+    async with guarded(tmp_path, limits=few(greeting_s=1.0)) as house:
+        port = house.member.port
+        async with named_socket(port) as known, named_socket(port) as stranger:
+            await known.call("auth.reauthenticate", {"token": house.root})
+            await stranger.send("auth.reauthenticate", {"token": "wrong"})
+            await stranger.inner.wait_closed()
+            assert (await known.call("hello"))["client"]
