@@ -39,7 +39,7 @@ def parse_id(value: Any) -> Any:
             number = int(value, 16)
             if number <= INT64_MAX:
                 return number
-        raise ValueError("an id is 16 hexadecimal digits")
+        raise ValueError("an id is 16 hexadecimal digits, the first of them below 8")
     raise ValueError("an id is a string of 16 hexadecimal digits")
 
 

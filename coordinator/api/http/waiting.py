@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.api.http.credentials import caller_of, request_credential, tls_of
 from coordinator.api.http.streaming import HttpStream
 from coordinator.api.limits.quotas import QuotaUse
+from coordinator.api.session_end import SessionEndWatch
 from coordinator.api.trace import TRACE
 from coordinator_sdk.errors import CoordinatorError, NoLeader, Unavailable
 
@@ -51,6 +52,7 @@ class Wait(HttpStream):
         self._dispatcher: Dispatcher = serving.dispatcher
         self._first_caller = caller
         self._result: Any = None
+        self._session_end: SessionEndWatch | None = None
 
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
         """Keep the result for `follow`."""
@@ -61,6 +63,17 @@ class Wait(HttpStream):
         """End the wait if the member has lost the leader."""
         if self.node.cluster.leader_watch.leaderless_ms:
             self.stop(NoLeader("the member has lost the leader"))
+
+    def end_with_session(self, session: int) -> None:
+        """End the wait when a session ends; this member must have applied its opening."""
+        self._session_end = SessionEndWatch(self.node, session, self.stop)
+        self._session_end.check()
+
+    def end(self) -> None:
+        """Cancel the streams, and stop watching the session."""
+        if self._session_end is not None:
+            self._session_end.cancel()
+        super().end()
 
     def check(self) -> None:
         """Raise the error that has ended the wait, if there is one."""

@@ -13,13 +13,14 @@ from weakref import WeakKeyDictionary
 
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
+from coordinator.api.session_end import SessionEndWatch, no_session
 from coordinator.domains.topics import model
 from coordinator.domains.topics.fanout import Fanout, LiveSubscription
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.keyspace.refusals import lost_in_failover
 from coordinator.state.sessions import records
-from coordinator_sdk.errors import CoordinatorError, FutureRevision, SessionNotFound
+from coordinator_sdk.errors import CoordinatorError, FutureRevision
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.topics import (
     REVISION,
@@ -101,38 +102,22 @@ class SubscriptionStream:
         self._id = id
         self._feed = feed
         self._subscription: LiveSubscription | None = None
-        self._session: Watcher | None = None
+        self._session: SessionEndWatch | None = None
 
     def begin(self, request: TopicSubscribe) -> None:
         """Subscribe, and send the first item."""
         connection = self._connection
         self._feed.open()
         if request.session:
-            self._watch_session(request.session)
+            self._session = SessionEndWatch(connection.node, request.session, self._end)
         self._subscription = self._feed.fanout.subscribe(
             request, connection, self._id, connection.caller.origin
         )
         self._subscription.start()
 
-    def _watch_session(self, session: int) -> None:
-        node = self._connection.node
-        start = node.keyspace.revision + 1
-        watch = Watch(records.key(session), start_revision=start, space=SYSTEM)
-        self._session = node.hub.watch_local(watch, self._session_changed, self._session_lost)
-
-    def _session_lost(self, compact_revision: int) -> None:
-        """Watch the session again, as a snapshot has replaced the state and events were missed."""
-        assert self._subscription is not None
-        self._watch_session(self._subscription.request.session)
-        self._session_changed(compact_revision, None)
-
-    def _session_changed(self, revision: int, events: object) -> None:
-        node = self._connection.node
-        assert self._subscription is not None
-        session = self._subscription.request.session
-        if node.keyspace.get(SYSTEM, records.key(session)) is None:
-            self.cancel()
-            self._connection.fail(self._id, _no_session(session))
+    def _end(self, error: CoordinatorError) -> None:
+        self.cancel()
+        self._connection.fail(self._id, error)
 
     def credit(self, amount: int) -> None:
         """Allow ``amount`` more messages."""
@@ -142,17 +127,10 @@ class SubscriptionStream:
     def cancel(self) -> None:
         """End the subscription: the client has cancelled it, or is gone."""
         if self._session is not None:
-            self._connection.node.hub.cancel(self._session.sink, self._session.stream)
-            self._session = None
+            self._session.cancel()
         if self._subscription is not None:
             self._subscription.cancel()
         self._feed.close_if_idle()
-
-
-def _no_session(session: int) -> SessionNotFound:
-    return SessionNotFound(
-        f"session {session:016x} does not exist or has ended", session=f"{session:016x}"
-    )
 
 
 def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) -> None:
@@ -169,7 +147,7 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
     if seen and (gap_end := node.keyspace.log.lost_until(seen + 1)):
         raise lost_in_failover(gap_end)
     if request.session and node.keyspace.get(SYSTEM, records.key(request.session)) is None:
-        raise _no_session(request.session)
+        raise no_session(request.session)
     feed = feeds(node).get(request.namespace) or Feed(node, request.namespace)
     stream = SubscriptionStream(connection, id, feed)
     connection.open_stream(id, stream, request)

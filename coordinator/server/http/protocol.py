@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 
 CLOSE_GRACE_SECONDS = 1.0
 """How long the other end may take to close."""
+PIPELINED_READ_AHEAD = 8
+"""Up to this many requests may wait behind the one that is served before reading pauses."""
 HTTP2_PREFACE = PREFACE
 """The first bytes of an HTTP/2 connection; no HTTP/1.1 request starts with them."""
 _TLS_HANDSHAKE = b"\x16\x03"
@@ -92,6 +94,8 @@ class HttpProtocol(HttpToolsProtocol):
         """The bytes received while they could still be the HTTP/2 preface; None afterwards."""
         self._deadline: asyncio.TimerHandle | None = None
         self._stall_timer: asyncio.TimerHandle | None = None
+        self._served: RequestResponseCycle | None = None
+        """The request that was started last; with pipelining, ``cycle`` is a later one."""
 
     # ------------------------------------------------------------- opening and closing
 
@@ -129,7 +133,14 @@ class HttpProtocol(HttpToolsProtocol):
         if self._is_lingering:
             self._is_lingering = False
             self._serving.connection_slots.lingering_closed()
+        if self._served is not None and not self._served.response_complete:
+            self._served.disconnected = True
+            self._served.message_event.set()
         super().connection_lost(exc)
+
+    def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
+        self._served = cycle
+        super()._start_asgi_task(cycle, app)
 
     def _should_upgrade(self) -> bool:
         """Return whether to accept the upgrade: only to a WebSocket, by a GET."""
@@ -320,6 +331,8 @@ class HttpProtocol(HttpToolsProtocol):
         if self.is_for_probes and not is_probed(self.url.partition(b"?")[0]):
             self._stop_parser(NotFound("this address only serves health, version and metrics"))
         super().on_headers_complete()
+        if 0 < len(self.pipeline) <= PIPELINED_READ_AHEAD:
+            self._flow.resume_reading()  # Only reading notices that a waiting client has hung up.
 
     def on_body(self, body: bytes) -> None:
         """Count a part of the body, and refuse a body that is too large."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -270,3 +271,31 @@ async def test_taking_messages_waits(member: Running) -> None:
     await hang_up_in_flight(member, MessageTake, target, body)
     (second,) = (await member.ask("POST", target, body | {"timeout_ms": 0})).json["deliveries"]
     assert (second["message"]["payload"], second["tries"]) == ("2", first["tries"])
+
+
+@pytest.mark.timeout(20)
+async def test_a_waiting_take_ends_with_its_session(member: Running) -> None:
+    """It does not wait for the next message to say so."""
+    await member.ask("PUT", "/v1/consumers/quiet", {"pattern": "quiet"})
+    body = {"session": await session(member)}
+    task = asyncio.create_task(member.ask("POST", "/v1/consumers/quiet/take/wait", body))
+    await until(lambda: any(each.streams for each in member.serving.connections()))
+    await member.ask("DELETE", f"/v1/sessions/{body['session']}")
+    assert (await task).error["code"] == "session_not_found"
+
+
+@pytest.mark.parametrize("at_once", [True, False])
+async def test_a_hang_up_behind_a_pipelined_request(member: Running, at_once: bool) -> None:
+    """The ticket leaves the queue although another request has followed on the connection."""
+    contest = await Contest(member, f"locks/pipelined/{at_once}").begin()
+    body = json.dumps(contest.body())
+    head = "HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/json\r\n"
+    first = f"POST {contest.target} {head}content-length: {len(body)}\r\n\r\n{body}".encode()
+    second = f"GET /version {head}\r\n".encode()
+    _, writer = await asyncio.open_connection("127.0.0.1", member.port)
+    writer.write(first + second if at_once else first)
+    await contest.until_waiting(1)
+    if not at_once:
+        writer.write(second)
+    writer.close()
+    await contest.until_waiting(0)

@@ -34,11 +34,12 @@ async def _serve(request: Request, take: MessageTake, timeout_ms: int | None) ->
                 await wait.follow(
                     ConsumerGroupFollow(take.namespace, take.name, pattern=take.pattern)
                 )
+                wait.end_with_session(take.session)
             try:
                 async with asyncio.timeout_at(deadline):
                     take = replace(take, topics=(await wait.next_item()).topics)
             except TimeoutError:
-                deadline = 0.0  # The last take also reports a session that has ended meanwhile.
+                deadline = 0.0  # Take once more: the notice may have gone to another consumer.
             wait.check()
             revision, taken = await call(request, take)
         plain = await to_json_in_turns(wait.node, taken)
