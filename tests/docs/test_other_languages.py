@@ -4,10 +4,13 @@ import os
 import shutil
 import signal
 import subprocess
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import httpx
 import pytest
 
 from coordinator_sdk.sync import Client
@@ -91,6 +94,43 @@ def test_work_runs_only_under_the_lock(server: CoordinatorProcess, script: Scrip
         assert (first.communicate()[0], first.returncode) == ("", 75)
         assert second.wait() == 3
         assert client.locks.get("backup").holder is None
+
+
+def test_any_name_is_locked_as_it_is(server: CoordinatorProcess, script: Script) -> None:
+    """Characters with a meaning in URLs do not select another lock; a bad name fails."""
+    name = "a/../b c?d[1-2]#%41"
+    assert line(script("lock.sh", name, *WORK))
+    with Client(server.url) as client:
+        assert [lock.name for lock in client.locks.list()] == [name]
+    assert script("lock.sh", "x" * 300, "true").wait() == 1
+
+
+def test_a_wait_outlasts_a_proxy(server: CoordinatorProcess, page: Path, script: Script) -> None:
+    """The script keeps asking, however often a proxy ends its wait."""
+    timeouts = iter(range(6))
+
+    class Proxy(BaseHTTPRequestHandler):
+        def forward(self) -> None:
+            body = self.rfile.read(int(self.headers.get("content-length", 0)))
+            answer = httpx.Response(504)
+            if not self.path.endswith("/wait") or next(timeouts, None) is None:
+                url, headers = server.url + self.path, {"content-type": "application/json"}
+                answer = httpx.request(
+                    self.command, url, content=body, headers=headers, trust_env=False
+                )
+            self.send_response_only(answer.status_code)
+            self.end_headers()
+            self.wfile.write(answer.content)
+
+        do_GET = do_POST = do_DELETE = forward
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        path, url = page / "lock.sh", f"http://127.0.0.1:{proxy.server_port}"
+        path.write_text(path.read_text().replace(server.url, url))
+        status = script("lock.sh", "backup", "true").wait()
+        proxy.shutdown()
+    assert status == 0
 
 
 def test_work_stops_without_a_member(server: CoordinatorProcess, script: Script) -> None:
