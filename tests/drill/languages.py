@@ -79,13 +79,14 @@ async def languages(scratch: Path, seconds: float = SECONDS, seed: int = 0) -> d
         for _, started in workers:
             for name in LOCKS:
                 started.send("count", name, TTL_MS)
-        faults = await _trouble(cluster, random.Random(seed), seconds)
+        faults = await _trouble(cluster, [one for _, one in workers], random.Random(seed), seconds)
         for _, started in workers:
             started.send("stop")
         async with asyncio.timeout(FINISH_SECONDS):
             events = [(each, *event) for each, one in workers for event in await _journal(one)]
         async with Client(*cluster.urls, connect_timeout=60) as client:
-            violations = [text for name in LOCKS for text in await _check(client, name, events)]
+            names = sorted({name for _, _, name, _ in events})
+            violations = [text for name in names for text in await _check(client, name, events)]
     increments = Counter(language for language, event, *_ in events if event == "counted")
     violations += [f"{each} has never counted" for each in LANGUAGES if not increments[each]]
     errors = Counter(f"{each}: {code}" for each, event, _, code in events if event == "interrupted")
@@ -98,8 +99,14 @@ async def languages(scratch: Path, seconds: float = SECONDS, seed: int = 0) -> d
     }
 
 
-async def _trouble(cluster: ClusterProcess, rng: random.Random, seconds: float) -> Counter[str]:
-    """Kill and pause members in turn, at least once each."""
+async def _trouble(
+    cluster: ClusterProcess, workers: Sequence[Worker], rng: random.Random, seconds: float
+) -> Counter[str]:
+    """Kill and pause members in turn, at least once each.
+
+    The workers switch to new locks between faults, because the check reads each lock at past
+    revisions, which takes time in proportion to that lock's history.
+    """
     faults: Counter[str] = Counter()
     end = time.monotonic() + seconds
     while time.monotonic() < end or not faults["paused"]:
@@ -113,6 +120,8 @@ async def _trouble(cluster: ClusterProcess, rng: random.Random, seconds: float) 
             member.kill()
             await asyncio.sleep(span)
             await start(member)
+        for one in workers:
+            one.send("switch", f"-{faults.total()}")
         await asyncio.sleep(rng.random() * REST_SECONDS)
     return faults
 
@@ -132,11 +141,10 @@ async def _check(client: Client, name: str, events: Sequence[tuple[Any, ...]]) -
         return [value for _, event, lock, value in events if (event, lock) == (wanted, name)]
 
     stored = await client.kv.get(name)
-    if stored is None:
-        return [f"{name}: never written"]
+    value, writes = (int(stored.value), stored.version) if stored else (0, 0)
     interrupted = len(values("interrupted"))
     grants = [await _grant(client, name, token) for token in values("granted")]
-    violations = check_counter(int(stored.value), stored.version, values("counted"), interrupted)
+    violations = check_counter(value, writes, values("counted"), interrupted)
     return [f"{name}: {text}" for text in (*violations, *check_order(grants, interrupted))]
 
 

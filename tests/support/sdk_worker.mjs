@@ -12,6 +12,7 @@ const say = (...values) => console.log(JSON.stringify(values));
 const client = await connect({ endpoints: process.argv.slice(2), connectTimeoutMs: 60_000 });
 let held;
 let isStopping = false;
+let suffix = "";
 
 const commands = {
   async put(key, value) {
@@ -36,8 +37,9 @@ const commands = {
     }
   },
 
-  async count(name, ttlMs) {
+  async count(stem, ttlMs) {
     while (!isStopping) {
+      const name = stem + suffix;
       try {
         await client.locks.request(name, { ttlMs }, async (lock) => {
           say("count", "granted", name, lock.token);
@@ -51,6 +53,10 @@ const commands = {
         say("count", "interrupted", name, error.code);
       }
     }
+  },
+
+  async switch(next) {
+    suffix = next;
   },
 
   async stop() {

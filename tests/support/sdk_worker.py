@@ -32,6 +32,7 @@ class Commands:
         self._client = client
         self._held: Any = None
         self._is_stopping = False
+        self._suffix = ""
 
     async def put(self, key: str, value: str) -> int:
         """Write a key."""
@@ -53,9 +54,10 @@ class Commands:
             async for event in events:
                 say("watch", "event", event.value.decode())
 
-    async def count(self, name: str, ttl_ms: int) -> None:
+    async def count(self, stem: str, ttl_ms: int) -> None:
         """Increment the key of a lock's name under that lock, until `stop`."""
         while not self._is_stopping:
+            name = stem + self._suffix
             try:
                 async with self._client.locks.lock(name, ttl=ttl_ms / 1000) as lock:
                     say("count", "granted", name, lock.token)
@@ -66,6 +68,10 @@ class Commands:
                     say("count", "counted", name, value)
             except CoordinatorError as error:
                 say("count", "interrupted", name, error.code)
+
+    async def switch(self, suffix: str) -> None:
+        """Make `count` go on with the lock and key that have this suffix."""
+        self._suffix = suffix
 
     async def stop(self) -> None:
         """Let `count` end after its current round."""
