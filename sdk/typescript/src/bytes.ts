@@ -11,13 +11,21 @@ const CHUNK_BYTES = 8192;
 
 /** Return data as the protocol carries it. `field` names the argument in errors. */
 export function encode(field: string, data: Data): [text: string, encoding: Encoding] {
-  if (typeof data === "string") return [data, "utf-8"];
+  if (typeof data === "string") return isShorterInBase64(data) ? encode(field, toBytes(data)) : [data, "utf-8"];
   if (!(data instanceof Uint8Array)) throw invalid(field, "must be a string or a Uint8Array");
   let binary = "";
   for (let start = 0; start < data.length; start += CHUNK_BYTES) {
     binary += String.fromCharCode(...data.subarray(start, start + CHUNK_BYTES));
   }
   return [btoa(binary), "base64"];
+}
+
+/** JSON's escapes can make a text six times as long, and the limit of a message allows only for base64. */
+function isShorterInBase64(text: string): boolean {
+  if (text.length < CHUNK_BYTES) return false;
+  const escapes = JSON.stringify(text).length - text.length;
+  // Half of a surrogate pair stays text, for the member to refuse: encoding would replace it.
+  return escapes > text.length / 3 && !/\p{Surrogate}/u.test(text);
 }
 
 export function toBytes(text: string, encoding?: Encoding): Uint8Array {

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import net from "node:net";
 import { test } from "node:test";
 import { connect } from "../src/index.ts";
-import { Proxy, unique } from "./support.ts";
+import { open, Proxy, unique, until } from "./support.ts";
 
 const PROGRAM = `
   import { once } from "node:events";
@@ -39,4 +40,24 @@ test("connecting fails with an error that names the endpoints", async (t) => {
   const failure = { code: "connect_failed", message: new RegExp(proxy.url) };
   await assert.rejects(connect({ endpoints: proxy.url, connectTimeoutMs: 50 }), failure);
   await assert.rejects(connect({ endpoints: [] }), { code: "invalid_request" });
+});
+
+test("the error says why a connection could not be made", async (t) => {
+  const proxy = await Proxy.start(t);
+  const { connection } = await open(t, { endpoints: proxy.url.replace("http", "https"), connectTimeoutMs: 0 });
+  await until(() => connection.error);
+  await assert.rejects(connection.ready(0), { code: "connect_failed", message: /TLS|SSL/ });
+});
+
+// Node itself would end the handshake after 10 s.
+test("closing ends a TLS handshake that hangs", { timeout: 8000 }, async (t) => {
+  const server = net.createServer().listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const endpoints = `https://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+  const client = await connect({ endpoints, connectTimeoutMs: 0 });
+  const [socket] = await once(server, "connection");
+  await once(socket, "data");
+  await client.close();
+  await once(socket, "close");
 });

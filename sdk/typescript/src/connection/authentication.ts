@@ -7,14 +7,17 @@ import type { Params, Result } from "./messages.ts";
 const AUTH_NOT_ENABLED = "etcdserver: authentication is not enabled";
 const RECHECK_MIN_MS = 250;
 const RECHECK_MAX_MS = 60_000;
+/** Bounds of the time after which a token function that has not answered is called again. */
+const PATIENCE_MIN_MS = 1000;
+const PATIENCE_MAX_MS = 10_000;
 
 /** Without any of these, a browser's cookie or certificate identifies the user. */
 export interface Credentials {
   /** A token or an API key, or a function that returns a fresh one; it is called before the last expires. */
-  token?: string | (() => string | Promise<string>);
+  token?: string | (() => string | Promise<string>) | undefined;
   /** The user to log in as, with `password`. The client logs in again before its token expires. */
-  user?: string;
-  password?: string;
+  user?: string | undefined;
+  password?: string | undefined;
 }
 
 type Send = <K extends "auth.login" | "auth.reauthenticate">(op: K, params: Params<K>) => Promise<Result<K>>;
@@ -27,7 +30,9 @@ export class Authentication {
   #isAnonymous = false;
   #token = "";
   #expiresAt = Infinity;
-  #failures = 0;
+  /** The renewals since the last one that succeeded. */
+  #attempts = 0;
+  /** No renewal starts earlier, because the last one has failed or is still under way. */
   #retryAt = 0;
 
   constructor({ token, user, password }: Credentials) {
@@ -46,7 +51,7 @@ export class Authentication {
     return error.code === "unauthenticated" && this.hasCredentials;
   }
 
-  /** Make the renewal due, as soon as the pause after the last failure has passed. */
+  /** Make the renewal due, as soon as the last attempt allows. */
   renewSoon(): void {
     this.renewAt = this.#retryAt;
   }
@@ -69,6 +74,8 @@ export class Authentication {
   async renew(send: Send): Promise<void> {
     const { user, password = "" } = this.#credentials;
     const sentAt = now();
+    this.#attempts++;
+    this.renewAt = this.#retryAt = sentAt + this.#patienceMs();
     try {
       if (user === undefined) {
         const token = await this.#fetchToken();
@@ -81,10 +88,17 @@ export class Authentication {
       this.#isAnonymous = hasCode(error, "conflict") && error.message === AUTH_NOT_ENABLED;
       // Repeating a wrong password would lock the user out; a function may yet return a valid token.
       const isWrong = hasCode(error, "unauthenticated") && typeof this.#credentials.token !== "function";
-      this.#retryAt = now() + backoff(++this.#failures);
+      this.#retryAt = now() + backoff(this.#attempts);
       this.renewAt = this.#isAnonymous || isWrong ? Infinity : this.#retryAt;
       if (!this.#isAnonymous) throw error;
     }
+  }
+
+  /** How long a renewal may take before another starts beside it. Only a token function can hang for ever. */
+  #patienceMs(): number {
+    if (typeof this.#credentials.token !== "function") return Infinity;
+    const halfOfRest = Math.min((this.#expiresAt - now()) / 2, PATIENCE_MAX_MS);
+    return Math.max(halfOfRest, PATIENCE_MIN_MS, backoff(this.#attempts));
   }
 
   async #fetchToken(): Promise<string> {
@@ -107,6 +121,6 @@ export class Authentication {
     this.#expiresAt = sentAt + lifetime;
     this.#token = token;
     this.#isAnonymous = false;
-    this.#failures = 0;
+    this.#attempts = this.#retryAt = 0;
   }
 }

@@ -30,6 +30,8 @@ const SILENCE_MS = 6000;
 const ELECTION_MS = 500;
 /** If a cookie is refused this soon after the greeting, reconnecting will not help. */
 const COOKIE_RETRY_MS = 1000;
+/** What a member allows a message beyond the largest request in base64. */
+const ENVELOPE_BYTES = 64 * 1024;
 const BATCH_REQUESTS_MAX = 1024;
 const BATCH_BYTES_MAX = 64 * 1024;
 /** Changes wait while the socket holds this much, so that renewals do not queue up behind them. */
@@ -39,15 +41,15 @@ export interface ConnectionOptions extends Credentials {
   /** The URLs of one or more members; a string may list several, separated by commas. */
   endpoints: string | readonly string[];
   /** Whether to use the other members' URLs that the cluster announces. Default: true. */
-  discoverMembers?: boolean;
+  discoverMembers?: boolean | undefined;
   /** How long a call is retried. Default: 30,000. */
-  timeoutMs?: number;
+  timeoutMs?: number | undefined;
   /** The name that this program reports to the cluster. */
-  agent?: string;
+  agent?: string | undefined;
   /** Whether to accept another cluster at the same endpoints, instead of failing with `cluster_mismatch`. */
-  followCluster?: boolean;
+  followCluster?: boolean | undefined;
   /** Called with the header of every message. */
-  onHeader?: (header: Header) => void;
+  onHeader?: ((header: Header) => void) | undefined;
 }
 
 /**
@@ -58,9 +60,9 @@ export type ConnectionState = "connecting" | "connected" | "refused" | "closed";
 
 export interface CallOptions {
   /** Stops waiting. A change that was already sent then fails with `outcome_unknown`. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** How long the call is retried; by default the client's `timeoutMs`. */
-  timeoutMs?: number;
+  timeoutMs?: number | undefined;
 }
 
 export interface StreamHandlers<K extends Operation> {
@@ -114,7 +116,6 @@ export class Connection {
   #pingedAt = 0;
   #greetedAt = 0;
   #isFlushDue = false;
-  #isRenewing = false;
   /** Whether calls wait for a new token. */
   #needsToken = false;
 
@@ -451,8 +452,7 @@ export class Connection {
 
   async #renewToken(): Promise<void> {
     const socket = this.#socket;
-    if (this.#isRenewing || !socket) return;
-    this.#isRenewing = true;
+    if (!socket) return;
     let failure: unknown;
     try {
       await this.#authentication.renew((op, params) => this.#sendNow(socket, op, params));
@@ -460,7 +460,6 @@ export class Connection {
       failure = error;
     }
     if (socket !== this.#socket) return;
-    this.#isRenewing = false;
     const isRefused = hasCode(failure, "unauthenticated");
     if (failure && !isRefused) return; // The calls wait for the next attempt.
     if (isRefused && this.#needsToken) this.#conversation.failWaiting(failure);
@@ -583,7 +582,7 @@ export class Connection {
     this.#search.stop();
     this.#socket?.close();
     this.#socket = this.#hello = this.#header = undefined;
-    this.#isRenewing = this.#needsToken = false;
+    this.#needsToken = false;
     this.#pingedAt = 0;
   }
 
@@ -604,11 +603,12 @@ function lost(message: string): CoordinatorError {
   return new CoordinatorError("connection_lost", message);
 }
 
-/** Return an upper bound of a request's size. Throws if it is too large, as the member would disconnect. */
-function checkSize(call: Call, text: string, limit: number): number {
+/** Return an upper bound of a message's size. Throws if it is so large that the member would disconnect. */
+function checkSize(call: Call, text: string, requestBytesMax: number): number {
+  const limit = Math.floor((requestBytesMax * 4) / 3) + ENVELOPE_BYTES;
   if (text.length * 3 <= limit) return text.length * 3;
   const bytes = new TextEncoder().encode(text).length;
   if (bytes <= limit) return bytes;
-  const message = `${call.request.op}: the request has ${bytes} bytes, the limit is ${limit}`;
-  throw new CoordinatorError("request_too_large", message, { limit });
+  const message = `${call.request.op}: the request has ${bytes} bytes as JSON, the limit is ${requestBytesMax}`;
+  throw new CoordinatorError("request_too_large", message, { limit: requestBytesMax });
 }

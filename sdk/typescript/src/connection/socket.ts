@@ -1,16 +1,11 @@
 /** One WebSocket to one member. */
 
-import { builtin, randomId } from "../platform.ts";
 import type { ServerMessage } from "./messages.ts";
+import { Transport } from "./transport.ts";
 
 const SUBPROTOCOL = "coordinator.v2.json";
-const REQUEST_CHANNEL = "undici:client:sendHeaders";
 /** How long a member gets to confirm that the socket is closed. */
 const CLOSE_MS = 250;
-
-interface Transport {
-  destroy(): void;
-}
 
 export interface SocketHandlers {
   opened(): void;
@@ -21,19 +16,21 @@ export interface SocketHandlers {
 
 export class Socket {
   readonly #socket: WebSocket;
-  #transport: Transport | undefined;
-  #unsubscribe: (() => void) | undefined;
+  readonly #transport = new Transport();
 
   constructor(endpoint: string, handlers: SocketHandlers) {
     const url = `${endpoint.replace(/^http/, "ws")}/v1/ws`;
-    const socket = (this.#socket = new WebSocket(url, [SUBPROTOCOL, ...this.#findTransport()]));
+    const socket = (this.#socket = this.#transport.open(url, SUBPROTOCOL));
     const fail = (reason: string) => {
       this.close();
       handlers.closed(reason);
     };
-    socket.onopen = () => handlers.opened();
+    socket.onopen = () => {
+      this.#transport.stopObserving();
+      handlers.opened();
+    };
     socket.onclose = (event) => fail(event.reason || "the connection was closed");
-    socket.onerror = () => fail("the connection failed");
+    socket.onerror = () => fail(this.#transport.failure ?? "the connection failed");
     socket.onmessage = (event) => {
       const message = parse(event.data);
       if (message) handlers.received(message);
@@ -54,31 +51,15 @@ export class Socket {
   close(): void {
     const socket = this.#socket;
     socket.onopen = socket.onclose = socket.onerror = socket.onmessage = null;
-    this.#unsubscribe?.();
+    this.#transport.stopObserving();
     if (socket.readyState === WebSocket.CLOSED) return;
-    const timer = setTimeout(() => this.#transport?.destroy(), CLOSE_MS);
+    if (socket.readyState === WebSocket.CONNECTING) {
+      socket.close();
+      return this.#transport.destroy();
+    }
+    const timer = setTimeout(() => this.#transport.destroy(), CLOSE_MS);
     socket.onclose = () => clearTimeout(timer);
     socket.close();
-  }
-
-  /**
-   * In Node, find the TCP socket under the WebSocket, by a mark among the offered subprotocols, which this returns.
-   *
-   * Node waits without limit for the peer to confirm a close, and has no call to abort a WebSocket. A member
-   * that hangs would keep the process from exiting.
-   */
-  #findTransport(): string[] {
-    const channels = builtin("node:diagnostics_channel");
-    if (!channels) return [];
-    const mark = `socket.${randomId()}`;
-    const listener = ({ headers, socket }: { headers: string; socket: Transport }) => {
-      if (!headers.includes(mark)) return;
-      this.#transport = socket;
-      queueMicrotask(() => this.#unsubscribe?.());
-    };
-    channels.subscribe(REQUEST_CHANNEL, listener);
-    this.#unsubscribe = () => channels.unsubscribe(REQUEST_CHANNEL, listener);
-    return [mark];
   }
 }
 
