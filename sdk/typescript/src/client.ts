@@ -15,9 +15,9 @@ const CLOSE_MS = 2000;
 
 export interface ClientOptions extends Omit<ConnectionOptions, "followCluster" | "onHeader"> {
   /** The namespace of locks, elections, services and topics. Default: `default`. */
-  namespace?: string;
+  namespace?: string | undefined;
   /** How long `connect` waits for a member. With 0 it returns at once, and calls wait instead. Default: 10,000. */
-  connectTimeoutMs?: number;
+  connectTimeoutMs?: number | undefined;
 }
 
 /** A connection to a cluster. One is enough for a whole program. */

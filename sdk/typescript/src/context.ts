@@ -11,5 +11,5 @@ export interface Context {
 
 export interface ReadOptions extends CallOptions {
   /** Let the member answer from its own state, which may be stale but needs no leader. */
-  serializable?: boolean;
+  serializable?: boolean | undefined;
 }

@@ -10,7 +10,7 @@ import { openStream, type Source, type Stream, type StreamOptions } from "./stre
 
 export interface CampaignOptions extends GrantOptions {
   /** What the candidate proclaims once it is elected, such as its address. */
-  value?: Data;
+  value?: Data | undefined;
 }
 
 /** A leadership, while its callback runs. */

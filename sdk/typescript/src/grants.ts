@@ -1,13 +1,13 @@
 /** The life cycle that locks and leaderships share: queued, held, then released or lost. */
 
-import type { CallOptions, StreamHandle, StreamHandlers } from "./connection/connection.ts";
+import type { CallOptions, Connection, StreamHandle, StreamHandlers } from "./connection/connection.ts";
 import type { Params } from "./connection/messages.ts";
 import type { Context } from "./context.ts";
 import { CoordinatorError, hasCode, ignore, invalid } from "./errors.ts";
 import type { Guard, TicketState } from "./generated/protocol.ts";
 import { refreshingController } from "./lifetime.ts";
 import { randomId } from "./platform.ts";
-import { LEAVE_MS, RenewedSession, type Session } from "./sessions.ts";
+import { checkSession, LEAVE_MS, type RenewedSession, type Session, type SessionPool } from "./sessions.ts";
 import { abortable, after, backoff, checkDuration, now, sleep, type Timer, within } from "./time.ts";
 
 /** The cluster enforces the timeout of a wait. This is how much longer the client waits for its answer. */
@@ -28,13 +28,13 @@ type AcquireOperation = (typeof KINDS)[Kind]["acquire"];
 
 export interface GrantOptions {
   /** Stops waiting and leaves the queue. It has no effect after the grant. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** How long to wait before failing with `acquire_timeout`; 0 does not wait. Default: no limit. */
-  timeoutMs?: number;
+  timeoutMs?: number | undefined;
   /** How long the grant outlives a process that has died. Default: 10,000. */
-  ttlMs?: number;
+  ttlMs?: number | undefined;
   /** A session from `client.sessions.open` to hold it, instead of the shared one for `ttlMs`. */
-  session?: Session;
+  session?: Session | undefined;
 }
 
 /** A lock or leadership, while its callback runs. */
@@ -52,7 +52,7 @@ export interface Grant {
 
 export interface WriteOptions extends CallOptions {
   /** Write only while this lock or leadership is held; otherwise fail with `guard_failed`. */
-  guard?: Grant;
+  guard?: Grant | undefined;
 }
 
 /** A place in a queue, and the grant that it becomes. */
@@ -61,7 +61,9 @@ export class Ticket {
   readonly grant: Grant;
   readonly #kind: Kind;
   readonly #session: RenewedSession;
-  readonly #closing: AbortSignal;
+  readonly #pool: SessionPool;
+  /** Called once, when the ticket has no more requests to send. */
+  readonly #leaveSession: () => void;
   /** Names both the ticket and its owner, so that every request is an owner of its own. */
   readonly #id = randomId();
   readonly #place: { namespace: string; name: string };
@@ -81,7 +83,8 @@ export class Ticket {
   constructor(context: Context, kind: Kind, name: string, session: RenewedSession) {
     this.#kind = kind;
     this.#session = session;
-    this.#closing = context.sessions.closing;
+    this.#pool = context.sessions;
+    this.#leaveSession = session.addTicket();
     this.#place = { namespace: context.namespace, name };
     const { signal } = this.#controller;
     const token = () => {
@@ -119,7 +122,7 @@ export class Ticket {
   async acquire(extra: object, deadline: number, signal: AbortSignal | undefined): Promise<void> {
     const outcome = new Promise<void>((resolve, reject) => (this.#outcome = { resolve, reject }));
     const giveUp = after(deadline + GRACE_MS - now(), () => {
-      if (now() >= deadline) this.#outcome.reject(this.#notGranted("no answer came"));
+      if (now() >= deadline) this.#outcome.reject(noAnswer(this.#session.connection));
     });
     this.#detach = this.#session.attach((error) => this.#onSessionLost(error));
     this.#join(extra, deadline);
@@ -128,7 +131,7 @@ export class Ticket {
       signal?.throwIfAborted();
       this.grant.throwIfLost();
     } catch (error) {
-      await within(LEAVE_MS, this.#leaveQueue());
+      await within(LEAVE_MS, this.#leaveQueue().finally(this.#leaveSession));
       throw error;
     } finally {
       clearTimeout(giveUp);
@@ -141,7 +144,7 @@ export class Ticket {
     try {
       result = await callback();
     } catch (error) {
-      await this.#release();
+      await this.#release().catch(ignore); // The callback's error matters more.
       const isCausedByLoss = error instanceof Error && error.name === "AbortError";
       throw (isCausedByLoss && this.#loss) || error;
     }
@@ -225,11 +228,11 @@ export class Ticket {
   }
 
   #onSessionLost(error: CoordinatorError): void {
-    this.#outcome.reject(this.#closing.reason ?? error);
+    this.#outcome.reject(this.#pool.closing.reason ?? error);
     if (this.#state !== "held") return;
     this.lose(error.message);
     // The session is not closed before its instances have moved; the next holder need not wait for that.
-    if (!this.#closing.aborted) this.#sendRelease().catch(ignore);
+    if (!this.#pool.closing.aborted) this.#sendRelease().catch(ignore);
   }
 
   #end(reason: CoordinatorError | undefined): void {
@@ -254,10 +257,10 @@ export class Ticket {
   }
 
   async #release(): Promise<void> {
-    if (!this.grant.held) return;
+    if (!this.grant.held) return this.#leaveSession();
     this.#end(new CoordinatorError("not_held", `${this.#title} has been released`));
     try {
-      await within(LEAVE_MS, this.#sendRelease());
+      await within(LEAVE_MS, this.#sendRelease().finally(this.#leaveSession));
     } catch (error) {
       if (hasCode(error, "not_held", "session_not_found")) this.#loss = this.#lossError(error.message);
       else if (!hasCode(error, "client_closed")) throw error;
@@ -277,6 +280,8 @@ export class Ticket {
       } catch (error) {
         if (!(error instanceof CoordinatorError)) throw error;
         if (failures && error.code === "not_held") return; // An earlier attempt was applied.
+        // Only the end of its session can free the ticket now, and a shared one would be renewed for ever.
+        if (error.code === "permission_denied") this.#pool.retire(this.#session);
         if (!error.retryable && !hasCode(error, "outcome_unknown", "exhausted", "unauthenticated")) throw error;
       }
       await sleep(backoff(failures + 1), this.#session.signal);
@@ -304,16 +309,15 @@ export async function acquire(
   kind: Kind,
   name: string,
   extra: object,
-  { signal, timeoutMs, ttlMs, session: given }: GrantOptions,
+  { signal, timeoutMs, ttlMs, session: own }: GrantOptions,
 ): Promise<Ticket> {
   checkDuration("timeoutMs", timeoutMs);
-  if (given !== undefined && !(given instanceof RenewedSession)) {
-    throw invalid("session", "must be one from client.sessions.open");
-  }
+  const given = checkSession(own);
   const deadline = now() + (timeoutMs ?? Infinity);
   for (;;) {
     signal?.throwIfAborted();
     const session = given ?? (await abortable(sharedSession(context, ttlMs, deadline), signal));
+    if (!given && !session.alive) continue; // It was retired before this request could use it.
     session.signal.throwIfAborted();
     const ticket = new Ticket(context, kind, name, session);
     try {
@@ -334,7 +338,12 @@ export async function acquire(
 async function sharedSession(context: Context, ttlMs: number | undefined, deadline: number): Promise<RenewedSession> {
   const session = await within(deadline + GRACE_MS - now(), context.sessions.shared(ttlMs));
   if (session) return session;
-  throw new CoordinatorError("connect_failed", "no session could be opened in time");
+  throw noAnswer(context.connection);
+}
+
+/** Unlike `acquire_timeout`, this error does not claim that somebody else holds the grant. */
+function noAnswer(connection: Connection): CoordinatorError {
+  return connection.obstacle ?? new CoordinatorError("connect_failed", "the cluster did not answer in time");
 }
 
 /** Send a write with the guard of a grant, if there is one. A refused guard also ends the grant. */

@@ -6,7 +6,7 @@ import type { Context, ReadOptions } from "./context.ts";
 import { CoordinatorError, invalid } from "./errors.ts";
 import type { KeyValue, Txn } from "./generated/protocol.ts";
 import { guarded, type WriteOptions } from "./grants.ts";
-import type { Session } from "./sessions.ts";
+import { checkSession, type Session } from "./sessions.ts";
 import { openStream, type Source, type Stream, type StreamOptions } from "./streams.ts";
 
 const PAGE_KEYS = 1000;
@@ -34,29 +34,29 @@ export interface KeyEvent extends Entry {
 
 export interface GetOptions extends ReadOptions {
   /** Read the state at this past revision. */
-  revision?: number;
+  revision?: number | undefined;
 }
 
 export interface ChangeOptions extends WriteOptions {
   /** Write only if this is the key's `modRevision`, or 0 and it does not exist; otherwise fail with `conflict`. */
-  ifRevision?: number;
+  ifRevision?: number | undefined;
 }
 
 export interface PutOptions extends ChangeOptions {
   /** Delete the key when this session ends. */
-  session?: Session;
+  session?: Session | undefined;
 }
 
 export interface DeleteOptions extends ChangeOptions {
   /** Delete all keys that begin with the given one. */
-  prefix?: boolean;
+  prefix?: boolean | undefined;
 }
 
 export interface WatchOptions extends StreamOptions {
   /** Watch all keys that begin with the given one. */
-  prefix?: boolean;
+  prefix?: boolean | undefined;
   /** The first revision to report. Default: the next. */
-  startRevision?: number;
+  startRevision?: number | undefined;
 }
 
 /** `client.kv`. Keys belong to no namespace. */
@@ -91,7 +91,7 @@ export class KV {
   /** Write a key. */
   async put(key: string, data: Data, options: PutOptions = {}): Promise<{ revision: number }> {
     const [value, encoding] = encode("value", data);
-    const put = { key, value, encoding, lease: options.session?.id };
+    const put = { key, value, encoding, lease: checkSession(options.session)?.id };
     const { revision } =
       options.ifRevision === undefined
         ? await guarded(options.guard, (guard) => this.#context.connection.call("kv.put", { ...put, guard }, options))

@@ -9,11 +9,11 @@ export type LockMode = "exclusive" | "shared";
 
 export interface LockOptions extends GrantOptions {
   /** Shared holders exclude only exclusive ones. Default: `exclusive`. */
-  mode?: LockMode;
+  mode?: LockMode | undefined;
   /** Do not wait: if the lock can't be granted at once, call the callback with null. */
-  ifAvailable?: boolean;
+  ifAvailable?: boolean | undefined;
   /** Why it is taken; shown to operators. */
-  reason?: string;
+  reason?: string | undefined;
 }
 
 /** A lock, while its callback runs. */
@@ -38,6 +38,7 @@ export interface LockState {
   queue: LockParty[];
 }
 
+type WaitingLockOptions = LockOptions & { ifAvailable?: false | undefined };
 type Callback<L, T> = (lock: L) => T | Promise<T>;
 
 /** `client.locks`. */
@@ -57,7 +58,7 @@ export class Locks {
    * @returns What the callback returns. Rejects with `lock_lost` if the lock was lost while the callback ran.
    */
   request<T>(name: string, callback: Callback<Lock, T>): Promise<T>;
-  request<T>(name: string, options: LockOptions & { ifAvailable?: false }, callback: Callback<Lock, T>): Promise<T>;
+  request<T>(name: string, options: WaitingLockOptions, callback: Callback<Lock, T>): Promise<T>;
   request<T>(name: string, options: LockOptions, callback: Callback<Lock | null, T>): Promise<T>;
   async request<T>(name: string, second: LockOptions | Callback<Lock, T>, third?: Callback<Lock, T>): Promise<T> {
     const [options, callback] = optionsAndCallback<LockOptions, Callback<Lock, T>>(second, third);

@@ -13,21 +13,21 @@ export type Status = "passing" | "warning" | "critical" | "draining" | "maintena
 
 export interface RegisterOptions {
   /** The id of the instance. A process that registers an id takes it over. Default: a random one. */
-  instance?: string;
-  address?: string;
-  port?: number;
-  tags?: string[];
-  metadata?: Record<string, string>;
-  zone?: string;
-  version?: string;
+  instance?: string | undefined;
+  address?: string | undefined;
+  port?: number | undefined;
+  tags?: string[] | undefined;
+  metadata?: Record<string, string> | undefined;
+  zone?: string | undefined;
+  version?: string | undefined;
   /** Its share of the traffic. Default: 1. */
-  weight?: number;
+  weight?: number | undefined;
   /** Default: `passing`. */
-  status?: Status;
+  status?: Status | undefined;
   /** How long the instance outlives a process that has died. Default: 10,000. */
-  ttlMs?: number;
+  ttlMs?: number | undefined;
   /** Called with the error of each failed attempt to register again. The attempts continue. */
-  onError?: (error: CoordinatorError) => void;
+  onError?: ((error: CoordinatorError) => void) | undefined;
 }
 
 /** A registered instance. */
@@ -69,11 +69,12 @@ export class KeptRegistration implements Registration {
   readonly #forgetClient: () => void;
 
   constructor({ sessions, namespace }: Context, service: string, options: RegisterOptions) {
-    const { onError, ...data } = options;
+    const { tags, metadata } = options;
     this.service = service;
     this.instance = options.instance || randomId(); // Chosen here, so that an unanswered request can be undone.
     this.#key = { namespace, service, instance: this.instance };
-    this.#options = { ...structuredClone(data), onError };
+    // Unlike `structuredClone`, JSON also copies the proxies of reactive frameworks.
+    this.#options = { ...options, ...(JSON.parse(JSON.stringify({ tags, metadata })) as RegisterOptions) };
     this.#report = { status: options.status ?? "passing", reason: "" };
     this.#pool = sessions;
     this.#forgetClient = sessions.onClose((error) => this.#end(error));

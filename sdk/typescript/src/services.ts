@@ -29,12 +29,12 @@ export interface Instance {
 
 /** Selects instances; all conditions must hold. */
 export interface InstanceFilter {
-  tags?: string[];
-  metadata?: Record<string, string>;
-  zone?: string;
-  version?: string;
+  tags?: string[] | undefined;
+  metadata?: Record<string, string> | undefined;
+  zone?: string | undefined;
+  version?: string | undefined;
   /** Default: those that can take traffic, `passing` and `warning`. */
-  statuses?: readonly Status[] | "all";
+  statuses?: readonly Status[] | "all" | undefined;
 }
 
 /** The selected instances at a revision, and how they differ from the previous update. */

@@ -20,6 +20,8 @@ const RETRY_MAX_MS = 500;
 const CHECK_MS = 250;
 /** An answer that was delayed by an outage brings a session that is no longer trusted. */
 const OPEN_ATTEMPTS = 3;
+/** How many unused shared sessions are kept. A program that computes its TTLs would otherwise pile them up. */
+export const IDLE_SESSIONS_MAX = 8;
 
 /** How much earlier than the cluster the client gives a session up. */
 export function marginMs(ttlMs: number): number {
@@ -28,9 +30,9 @@ export function marginMs(ttlMs: number): number {
 
 export interface SessionOptions {
   /** How long the session outlives its last renewal. Default: 10,000. */
-  ttlMs?: number;
+  ttlMs?: number | undefined;
   /** Shown to operators. */
-  metadata?: Record<string, string>;
+  metadata?: Record<string, string> | undefined;
 }
 
 /** A session of this client, which is renewed in the background. */
@@ -65,6 +67,8 @@ export class RenewedSession implements Session {
   #deadline = 0;
   #renewAt: number;
   #refusal = "";
+  #tickets = 0;
+  #isRetired = false;
   #timer: Timer | undefined;
 
   constructor(connection: Connection, id: string, ttlMs: number, sentAt: number) {
@@ -92,6 +96,25 @@ export class RenewedSession implements Session {
       this.lose(this.#refusal || `no renewal was acknowledged within the TTL of ${this.ttlMs} ms`);
     }
     return !this.#loss;
+  }
+
+  get isIdle(): boolean {
+    return !this.#tickets && !this.#dependents.size;
+  }
+
+  /** Count a ticket as a user of the session, until the returned function is called. */
+  addTicket(): () => void {
+    this.#tickets++;
+    return () => {
+      this.#tickets--;
+      if (this.#isRetired) this.retire();
+    };
+  }
+
+  /** End the session once no ticket uses it. Its registrations then move to another. */
+  retire(): void {
+    this.#isRetired = true;
+    if (!this.#tickets) this.lose("it is no longer used");
   }
 
   /** Tell `dependent` when the session is lost. Returns how to undo that. */
@@ -176,6 +199,12 @@ export class RenewedSession implements Session {
   }
 }
 
+/** Return the session that a caller has passed as an option, if any. */
+export function checkSession(session: Session | undefined): RenewedSession | undefined {
+  if (session === undefined || session instanceof RenewedSession) return session;
+  throw invalid("session", "must be one from client.sessions.open");
+}
+
 /** The sessions on one connection. */
 export class SessionPool {
   readonly connection: Connection;
@@ -219,7 +248,7 @@ export class SessionPool {
       });
       const session = new RenewedSession(this.connection, opened.session, opened.ttl_ms, sentAt);
       this.#live.add(session);
-      session.attach(() => void this.#live.delete(session));
+      session.signal.addEventListener("abort", () => this.#live.delete(session));
       if (this.closing.aborted) await session.close();
       if (session.alive) return session;
       if (attempt === OPEN_ATTEMPTS) throw session.signal.reason;
@@ -232,12 +261,23 @@ export class SessionPool {
     if (current?.alive) return current;
     let opening = this.#opening.get(ttlMs);
     if (!opening) {
+      const idle = [...this.#shared.values()].filter((session) => session.isIdle);
+      for (const session of idle.slice(0, -IDLE_SESSIONS_MAX)) this.retire(session);
       opening = this.open({ ttlMs }).finally(() => this.#opening.delete(ttlMs));
       this.#opening.set(ttlMs, opening);
     }
     const session = await opening;
     this.#shared.set(ttlMs, session);
     return session;
+  }
+
+  /** Stop sharing a session, and end it once no ticket uses it. A caller's own session is left alone. */
+  retire(session: RenewedSession): void {
+    for (const [ttlMs, shared] of this.#shared) {
+      if (shared !== session) continue;
+      this.#shared.delete(ttlMs);
+      session.retire();
+    }
   }
 
   /**

@@ -11,9 +11,9 @@ const BUFFER_BYTES_MAX = 16 * 1024 * 1024;
 
 export interface StreamOptions {
   /** Ends the stream; its iterator then throws the signal's reason. */
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** How many items the cluster may send ahead of the reader. Default: 256. */
-  bufferSize?: number;
+  bufferSize?: number | undefined;
 }
 
 /** An open stream. Leaving a `for await` loop closes it, and so does closing the client. */

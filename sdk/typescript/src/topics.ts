@@ -26,9 +26,9 @@ export interface Message {
 }
 
 export interface PublishOptions extends WriteOptions {
-  headers?: Record<string, string>;
+  headers?: Record<string, string> | undefined;
   /** The topic keeps one message with this id, whoever repeats it. The client's own retries need none. */
-  id?: string;
+  id?: string | undefined;
 }
 
 /** Messages that were removed before they could be delivered. */
@@ -45,13 +45,13 @@ export interface SubscribeOptions extends StreamOptions {
    * Where to begin: with new messages (`latest`, the default), the oldest that are kept (`earliest`), the last
    * of each topic (`last`), those published since a time, or at a sequence.
    */
-  start?: "latest" | "earliest" | "last" | Date | { sequence: number };
+  start?: "latest" | "earliest" | "last" | Date | { sequence: number } | undefined;
   /** The last sequence already handled, by topic. It overrides `start` for those topics. */
-  after?: Record<string, number>;
+  after?: Record<string, number> | undefined;
   /** Only messages that have all of these headers. */
-  headers?: Record<string, string>;
+  headers?: Record<string, string> | undefined;
   /** Called for each gap, after which the subscription continues. Without it, a gap is a `topic_truncated` error. */
-  onGap?: (gap: Gap) => void;
+  onGap?: ((gap: Gap) => void) | undefined;
 }
 
 /** `client.topics`. */

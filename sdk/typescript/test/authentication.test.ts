@@ -54,3 +54,41 @@ test("tokens are renewed on the same connection, which outlives them", async (t)
     await holders[index]!.release();
   }
 });
+
+test("a token function that hangs is called again, on the same connection", async (t) => {
+  const issuer = await open(t, ROOT);
+  let calls = 0;
+  const token = async () => {
+    if (++calls === 2) await new Promise(() => {});
+    return (await issuer.connection.call("auth.login", ROOT)).token;
+  };
+  const client = await open(t, { token });
+  const { hello } = client.connection;
+  await until(() => calls > 2);
+  await client.kv.put(unique(), "x");
+  assert.equal(client.connection.hello, hello);
+});
+
+test("a lock whose release is denied is freed, and the client's other holdings go on", async (t) => {
+  const [root, name, other] = [await open(t, ROOT), unique(), unique()];
+  const user = { user: "bob", password: "another password" };
+  const permit = (action: string, on: string) => ({ role: "bob", domain: { action, namespace: "*", name: on } });
+  await root.connection.call("users.add", user);
+  await root.connection.call("roles.add", { role: "bob" });
+  await root.connection.call("users.grant_role", { user: "bob", role: "bob" });
+  const revoked = permit("lock:acquire", name);
+  for (const grant of [revoked, permit("lock:acquire", other), permit("session:open", "*"), permit("service:*", "*")]) {
+    await root.connection.call("roles.grant", grant);
+  }
+  const client = await open(t, user);
+  const [holder, registration] = [await hold(client, other), await client.services.register(name)];
+  const request = client.locks.request(name, async () => {
+    await root.connection.call("roles.revoke", revoked);
+    throw new RangeError("the callback's own");
+  });
+  await assert.rejects(request, RangeError);
+  await holder.release();
+  await root.locks.request(name, () => {});
+  await until(() => registration.registered);
+  assert.equal((await root.services.discover(name)).length, 1);
+});

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Client } from "../src/index.ts";
+import { IDLE_SESSIONS_MAX } from "../src/sessions.ts";
 import { aborted, hold, open, openProxied, take, unique, until } from "./support.ts";
 
 const SHORT_TTL_MS = 1000;
@@ -161,4 +162,29 @@ test("observers see every term and proclamation, across a broken connection", as
   const seen = (await take(changes, 4)).map(({ kind, leader }) => [kind, leader?.value]);
   assert.deepEqual(seen, [["vacant", undefined], ["elected", "a"], ["proclaimed", "b"], ["vacant", undefined]]);
   assert.equal(await elections.leader(name), undefined);
+});
+
+test("unused sessions do not pile up when each request has another TTL", async (t) => {
+  const [client, name] = [await open(t), unique()];
+  const [holder, registration] = [await hold(client, unique()), await client.services.register(name, { ttlMs: 9000 })];
+  const used = new Set<string>();
+  for (let count = 0; count < 3 * IDLE_SESSIONS_MAX; count++) {
+    const { holders } = await client.locks.request(name, { ttlMs: 60_000 + count }, () => client.locks.query(name));
+    used.add(holders[0]!.session);
+  }
+  await until(async () => {
+    const { sessions } = await client.connection.call("sessions.list", {});
+    return sessions.filter(({ session }) => used.has(session)).length === IDLE_SESSIONS_MAX + 1;
+  });
+  assert.ok(holder.lock.held && registration.registered);
+  await holder.release();
+});
+
+test("a cluster that does not answer is not mistaken for a lock that is taken", async (t) => {
+  const [{ client, proxy }, name, ttlMs] = [await openProxied(t), unique(), 60_000];
+  await client.locks.request(name, { ttlMs }, () => {});
+  proxy.cut("down");
+  await until(() => client.connection.state !== "connected");
+  const request = client.locks.request(name, { ttlMs, ifAvailable: true }, () => "called");
+  await assert.rejects(request, { code: "connect_failed" });
 });

@@ -123,3 +123,22 @@ test("a stream ends by close, by its signal and with the client", async (t) => {
   await assert.rejects(client.kv.get("k"), { code: "client_closed" });
   await assert.rejects(client.kv.watch("k"), { code: "client_closed" });
 });
+
+test("a value may fill a request, however long it is as JSON", async (t) => {
+  const [{ kv, connection }, key] = [await open(t), unique()];
+  const { hello } = connection;
+  const size = hello!.max_request_bytes - 1024;
+  await kv.put(key, new Uint8Array(size).fill(200));
+  assert.equal((await kv.get(key))?.bytes.length, size);
+  const escaped = "\x01".repeat(size);
+  await kv.put(key, escaped);
+  assert.ok((await kv.get(key))?.value === escaped);
+  await assert.rejects(kv.put(key, new Uint8Array(2 * size)), { code: "request_too_large" });
+  assert.equal(connection.hello, hello);
+});
+
+test("the id of a session is refused in place of the session", async (t) => {
+  const { kv, sessions } = await open(t);
+  const session = (await sessions.open()).id as never;
+  await assert.rejects(kv.put(unique(), "x", { session }), { code: "invalid_request", details: { field: "session" } });
+});

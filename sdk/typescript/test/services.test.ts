@@ -70,3 +70,10 @@ test("a registration that an operator removes stays removed", async (t) => {
   await aborted(signal);
   assert.equal(signal.reason.code, "not_found");
 });
+
+test("tags and metadata may be proxies, as in reactive frameworks", async (t) => {
+  const [{ services }, name] = [await open(t), unique()];
+  await services.register(name, { tags: new Proxy(["a"], {}), metadata: new Proxy({ b: "c" }, {}) });
+  const [instance] = await services.discover(name);
+  assert.deepEqual([instance?.tags, instance?.metadata], [["a"], { b: "c" }]);
+});
