@@ -41,6 +41,17 @@ await client.close();
 console.log("closed");
 """
 
+STRICT_CONSUMER = """
+import { connect } from "coordinator-sdk";
+export type { Connection } from "coordinator-sdk/connection";
+export type { Operations } from "coordinator-sdk/protocol";
+
+export async function work(token?: string, signal?: AbortSignal): Promise<number> {
+  const client = await connect({ endpoints: "", token });
+  return client.locks.request("lock", { signal }, (lock) => lock.token);
+}
+"""
+
 
 def run(*command: str | Path, cwd: Path) -> str:
     """Run a program that must end by itself and succeed; return its output."""
@@ -118,3 +129,15 @@ def test_node_exits_by_itself_after_close(project: Path, url: str) -> None:
     """No timer or socket outlives `close()`, even with a registration, locks and open streams."""
     (project / "busy.js").write_text(BUSY_UNTIL_CLOSED, encoding="utf-8")
     assert run(node(), "busy.js", url, cwd=project) == "closed\n"
+
+
+def test_commonjs_and_the_strictest_settings_can_use_it(project: Path) -> None:
+    """It can be required, its types are found without `exports`, and options may be undefined."""
+    required = (
+        'require("coordinator-sdk").connect.name + require("coordinator-sdk/package.json").type'
+    )
+    assert run(node(), "--print", required, cwd=project) == "connectmodule\n"
+    (project / "consumer.ts").write_text(STRICT_CONSUMER, encoding="utf-8")
+    strictly = ["--noEmit", "--strict", "--exactOptionalPropertyTypes", "--target", "es2022"]
+    legacy = ["--module", "commonjs", "--moduleResolution", "node10", "--ignoreDeprecations", "6.0"]
+    run(tool("tsc"), *strictly, *legacy, "consumer.ts", cwd=project)
