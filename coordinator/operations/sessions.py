@@ -15,7 +15,7 @@ from coordinator.api.reading import View, joined, lease_times, read_long
 from coordinator.api.registry import Change, ListQuery, Live, Operation, chosen_id
 from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_lease
-from coordinator.state.keyspace import SYSTEM
+from coordinator.state.keyspace import SYSTEM, USER
 from coordinator.state.sessions import records
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, SessionNotFound
@@ -92,6 +92,8 @@ async def _get(titles: Titles, connection: Connection, id: int, op: SessionGet) 
         )
     (info,) = await read_long(node, lambda view: joined(_infos(titles, view, [record])))
     (info.remaining_ms,) = await lease_times(node, [op.session])
+    lease = node.keyspace.leases.get(op.session)
+    info.key_count = 0 if lease is None else len(lease.keys[USER])
     connection.answer(id, node.revision, info)
 
 

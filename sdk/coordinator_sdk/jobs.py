@@ -201,10 +201,13 @@ class Run(Held):
     async def _start(self) -> JobInfo:
         """Ask to run the job, and return its state; the token is set if this process runs it."""
         while True:
-            session = self._session = await self._sessions.shared(self._ttl)
+            session = self._session = await self._sessions._borrow(self._ttl)
             start = JobStart(self._namespace, self.name, session.id, self._owner, self._work)
             try:
-                answer = await self._link.call(start, None if self._timeout is None else NO_TIMEOUT)
+                with session._in_use():
+                    answer = await self._link.call(
+                        start, None if self._timeout is None else NO_TIMEOUT
+                    )
             except SessionNotFound as error:
                 session._end(str(error))
                 continue

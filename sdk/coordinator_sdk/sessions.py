@@ -18,7 +18,7 @@ from .errors import CoordinatorError, InvalidRequest, SessionNotFound
 from .protocol.sessions import SessionClose, SessionGet, SessionInfo, SessionList, SessionOpen
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator, Mapping
+    from collections.abc import Awaitable, Callable, Generator, Iterator, Mapping
 
     from ._grants.grants import Grant
     from .protocol.kv import LeaseRevokeResult
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 __all__ = ["CONNECTED", "LOST", "SUSPENDED", "Session", "SessionOpening", "Sessions"]
 
 DEFAULT_TTL = 10.0
+IDLE_SESSIONS_MAX = 8
+"""How many unused shared sessions are kept; a program that computes its TTLs would pile them up."""
 
 
 class Dependent(Protocol):
@@ -76,6 +78,9 @@ class Session:
         self._is_closed = False
         self._moving: list[asyncio.Future[Any]] = []
         self._dependents: dict[Dependent, None] = {}
+        self._users = 0
+        self._is_kept = False
+        """Whether it stays open while unused, because the program may rely on it."""
         self._live_sessions = living
         """The client's sessions that are not lost, by id."""
         living[id] = self
@@ -136,6 +141,24 @@ class Session:
     def detach(self, dependent: Dependent) -> None:
         """Undo `attach`."""
         self._dependents.pop(dependent, None)
+
+    @contextlib.contextmanager
+    def _in_use(self) -> Iterator[None]:
+        """Keep it open during a request that needs it while nothing is attached."""
+        self._users += 1
+        try:
+            yield
+        finally:
+            self._users -= 1
+
+    def _keep(self) -> Session:
+        """Never close it for being unused."""
+        self._is_kept = True
+        return self
+
+    @property
+    def _is_idle(self) -> bool:
+        return not (self._is_kept or self._users or self._dependents)
 
     def _on_renewal_change(self, renewal: Renewal) -> None:
         if renewal.state != LOST:
@@ -293,6 +316,7 @@ class Sessions:
         self._link = link
         self._shared: dict[float, Session] = {}
         self._openings: dict[float, asyncio.Task[Session]] = {}
+        self._retirements: set[asyncio.Task[None]] = set()
         self._live_sessions: dict[int, Session] = {}
         self.bodies: dict[object, list[Grant]] = {}
         self.followed = 0
@@ -344,7 +368,14 @@ class Sessions:
         return await fetch_all_pages(self._link, SessionList(), "sessions")
 
     async def shared(self, ttl: Duration) -> Session:
-        """Return the session that all users of this TTL share, opening it if necessary."""
+        """Return the session that all users of this TTL share, opening it if necessary.
+
+        It then stays open for as long as the client does.
+        """
+        return (await self._borrow(ttl))._keep()
+
+    async def _borrow(self, ttl: Duration) -> Session:
+        """Like `shared`, for a caller that attaches to the session, or uses it, before it waits."""
         loop = self._link.loop  # Forgets the sessions of an event loop that has ended.
         ttl = check_ttl(ttl)
         session = self._shared.get(ttl)
@@ -352,10 +383,37 @@ class Sessions:
             return session
         opening = self._openings.get(ttl)
         if opening is None:
+            self._retire_idle()
             opening = loop.create_task(self._open_shared(ttl), name="open-session")
             self._openings[ttl] = opening
             opening.add_done_callback(note_failure)
-        return await asyncio.shield(opening)
+        session = await asyncio.shield(opening)
+        is_retired = self._shared.get(ttl) is not session  # before this task woke up
+        return await self._borrow(ttl) if is_retired else session
+
+    def _retire_idle(self) -> None:
+        """Stop sharing the oldest unused sessions, and close them."""
+        idle = [(ttl, session) for ttl, session in self._shared.items() if session._is_idle]
+        for ttl, session in idle[:-IDLE_SESSIONS_MAX]:
+            del self._shared[ttl]
+            task = self._link.loop.create_task(self._retire(ttl, session), name="retire-session")
+            self._retirements.add(task)
+            task.add_done_callback(self._retirements.discard)
+
+    async def _retire(self, ttl: float, session: Session) -> None:
+        """Close a session unless it has keys: its id can be read from a guard or the cluster."""
+        while session.alive and not (self._link.closing or self._link.closed):
+            try:
+                if (await self.get(session.id)).key_count:  # An older member does not say.
+                    session._keep()
+            except CoordinatorError:
+                await asyncio.sleep(session.ttl)
+                continue
+            if session._is_idle:
+                session._close_in_background()
+            else:
+                self._shared.setdefault(ttl, session)
+            return
 
     async def close(self, within: Duration) -> None:
         """End every session of this client, waiting at most ``within`` seconds."""
@@ -368,7 +426,7 @@ class Sessions:
             finally:
                 await successor._link.stop()
         openings = [task for task in self._openings.values() if not task.done()]
-        for task in openings:
+        for task in (*openings, *self._retirements):
             task.cancel()
         closing = [
             asyncio.ensure_future(session.close())

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+from contextlib import nullcontext
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any
@@ -69,9 +70,11 @@ class World:
         self.streams: list[Any] = []
         self.session = 0
 
-    async def shared(self, ttl: float) -> Any:
+    async def _borrow(self, ttl: float) -> Any:
         self.session = self.machine.open_session(self.session + 1)
-        return SimpleNamespace(id=self.session, alive=True, attach=id, detach=id)
+        return SimpleNamespace(
+            id=self.session, alive=True, attach=id, detach=id, _in_use=nullcontext
+        )
 
     async def call(self, request: Any) -> Any:
         await asyncio.sleep(0)

@@ -10,7 +10,7 @@ from coordinator.domains.elections.model import ELECTIONS
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.planned_handover import HandOver
 from coordinator.state.grants.visibility import hiding_others
-from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
     ElectionCancel,
@@ -38,10 +38,15 @@ DOMAIN = Domain(
     commands={
         ElectionCampaign: DomainCommand(apply_campaign, _OWN, is_session_bound=True),
         ElectionProclaim: DomainCommand(ELECTIONS.proclaim, _OWN, is_session_bound=True),
-        ElectionResign: DomainCommand(ELECTIONS.release, _OWN),
+        ElectionResign: DomainCommand(ELECTIONS.release, or_own_grant(_OWN, ELECTIONS.domain)),
         ElectionCancel: DomainCommand(
             ELECTIONS.cancel,
-            allowed("election:campaign", owners=ELECTIONS.sessions, otherwise="election:operate"),
+            or_own_ticket(
+                allowed(
+                    "election:campaign", owners=ELECTIONS.sessions, otherwise="election:operate"
+                ),
+                ELECTIONS.sessions,
+            ),
         ),
         ElectionHandOver: DomainCommand(_HAND_OVER.ask, allowed("election:operate"), since=3),
     },

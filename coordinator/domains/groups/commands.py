@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from coordinator.domains.groups.membership import MEMBERS
 from coordinator.state.domain import Domain, DomainCommand
-from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
 from coordinator.state.quotas.kinds import Accounting
 from coordinator_sdk.protocol.groups import (
     GroupArrive,
@@ -35,8 +35,10 @@ DOMAIN = Domain(
         GroupJoin: DomainCommand(
             MEMBERS.acquire, _OWN, since=3, is_session_bound=True, share_weight=MEMBER_WEIGHT
         ),
-        GroupLeave: DomainCommand(MEMBERS.release, _OWN, since=3),
-        GroupRemove: DomainCommand(MEMBERS.remove, _OWN_TICKET, since=3),
+        GroupLeave: DomainCommand(MEMBERS.release, or_own_grant(_OWN, MEMBERS.domain), since=3),
+        GroupRemove: DomainCommand(
+            MEMBERS.remove, or_own_ticket(_OWN_TICKET, MEMBERS.sessions), since=3
+        ),
         GroupArrive: DomainCommand(MEMBERS.arrive, _OWN, since=3),
     },
     queries={

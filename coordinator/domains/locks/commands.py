@@ -11,7 +11,7 @@ from coordinator.domains.locks.transactions import RULE, apply_txn
 from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.grants.planned_handover import HandOver
 from coordinator.state.grants.visibility import hiding_others
-from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
 from coordinator.state.quotas.kinds import Accounting
 from coordinator_sdk.protocol.locks import (
     LockAcquire,
@@ -37,12 +37,15 @@ DOMAIN = Domain(
             allowed("lock:acquire", also_on="also", owners=LOCKS.sessions),
             is_session_bound=True,
         ),
-        LockRelease: DomainCommand(LOCKS.release, _OWN),
+        LockRelease: DomainCommand(LOCKS.release, or_own_grant(_OWN, LOCKS.domain)),
         LockShare: DomainCommand(LOCKS.share, _OWN, since=3),
         LockTxn: DomainCommand(apply_txn, RULE, since=5),
         LockCancel: DomainCommand(
             LOCKS.cancel,
-            allowed("lock:acquire", owners=LOCKS.sessions, otherwise="lock:force-release"),
+            or_own_ticket(
+                allowed("lock:acquire", owners=LOCKS.sessions, otherwise="lock:force-release"),
+                LOCKS.sessions,
+            ),
         ),
         LockForceRelease: DomainCommand(LOCKS.force_release, allowed("lock:force-release")),
         LockHandOver: DomainCommand(_HAND_OVER.ask, allowed("lock:force-release"), since=3),

@@ -12,7 +12,7 @@ from coordinator.domains.semaphores.model import SEMAPHORES
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.permits import resized_bytes
 from coordinator.state.grants.visibility import hiding_others
-from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
 from coordinator.state.quotas.kinds import Accounting, objects
 from coordinator_sdk.protocol.semaphores import (
     SemaphoreAcquire,
@@ -37,10 +37,15 @@ DOMAIN = Domain(
     SEMAPHORES.domain,
     commands={
         SemaphoreAcquire: DomainCommand(SEMAPHORES.acquire, _OWN, since=2, is_session_bound=True),
-        SemaphoreRelease: DomainCommand(SEMAPHORES.release, _OWN, since=2),
+        SemaphoreRelease: DomainCommand(
+            SEMAPHORES.release, or_own_grant(_OWN, SEMAPHORES.domain), since=2
+        ),
         SemaphoreCancel: DomainCommand(
             apply_cancel,
-            allowed("lock:acquire", owners=SEMAPHORES.sessions, otherwise="lock:force-release"),
+            or_own_ticket(
+                allowed("lock:acquire", owners=SEMAPHORES.sessions, otherwise="lock:force-release"),
+                SEMAPHORES.sessions,
+            ),
             since=2,
         ),
         SemaphoreResize: DomainCommand(SEMAPHORES.resize, allowed("lock:force-release"), since=2),

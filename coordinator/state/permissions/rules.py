@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 ISOLATION_FORMAT: Final = 6
 """The format from which guards, leases and consumer groups reveal nothing to other users."""
+GIVING_UP_FORMAT: Final = 6
+"""The format from which giving up an own grant or ticket needs no permission."""
 _GRANT_ACTIONS: Final = {
     **dict.fromkeys(("locks", "semaphores", "groups"), ("lock:read", "lock:acquire")),
     "elections": ("election:read", "election:campaign"),
@@ -143,6 +145,42 @@ def allowed(
     if otherwise:
         needs += f"; or `{otherwise}`"
     return Rule(needs, allows)
+
+
+def or_own_grant(rule: Rule, domain: str) -> Rule:
+    """Extend the rule of a release to the holder, who could as well end its session.
+
+    Otherwise a grant whose permission was revoked would be held for as long as its process lives.
+    """
+
+    def sessions(requester: Requester, request: Any) -> list[int]:
+        place = request.namespace, domain, "holder", request.name
+        standby = request.namespace, domain, "standby", request.name  # Groups have these.
+        owner = request.session, request.owner
+        if requester.session(request.session) is None:
+            return []
+        keys = (systemkey.pack(*key) for key in (place, place + owner, standby + owner))
+        records = map(requester.get, keys)
+        return [held.lease for held in records if held and held.lease == request.session]
+
+    return _or_own(rule, sessions, "to hold it")
+
+
+def or_own_ticket(rule: Rule, sessions: Callable[[Requester, Any], list[int]]) -> Rule:
+    """Like `or_own_grant`, for a cancellation; ``sessions`` returns those of its ticket."""
+    return _or_own(rule, sessions, "own ticket")
+
+
+def _or_own(rule: Rule, sessions: Callable[[Requester, Any], list[int]], needs: str) -> Rule:
+    def allows(requester: Requester, request: Any) -> bool:
+        if rule.allows is None or rule.allows(requester, request):
+            return True
+        if requester.format < GIVING_UP_FORMAT:
+            return False
+        found = [requester.session(session) for session in sessions(requester, request)]
+        return bool(found) and all(each and requester.is_own(each.actor) for each in found)
+
+    return Rule(f"{rule.needs}; or {needs}", allows)
 
 
 def all_if_empty(name: str) -> str | None:

@@ -218,7 +218,7 @@ class Grant(Held, WarnsIfUnused):
     @property
     def session(self) -> Session | None:
         """The session that holds it; when the session ends, so does the grant."""
-        return self._session
+        return self._session and self._session._keep()
 
     @property
     def position(self) -> int:
@@ -389,7 +389,9 @@ class Grant(Held, WarnsIfUnused):
         while True:
             session = self._session_or_ttl
             if isinstance(session, int | float):
-                session = await self._sessions.shared(session)
+                session = await self._sessions._borrow(session)
+                if self._kind not in HELD_KINDS:  # Its release may carry more than closing does.
+                    session._keep()
             self._session = session
             try:
                 return session, await self._wait_for_outcome(session, deadline)
@@ -406,7 +408,7 @@ class Grant(Held, WarnsIfUnused):
             )
 
         self._outcome = self._link.loop.create_future()
-        self._stream = TicketStream(self, acquire)
+        stream = self._stream = TicketStream(self, acquire)
         session.attach(self)
         try:
             if session.alive:
@@ -416,7 +418,9 @@ class Grant(Held, WarnsIfUnused):
             ticket = await self._outcome
         except BaseException as error:
             self._stop_following(session)
-            if not isinstance(error, NotApplied) and not self._link.closed:
+            # A ticket that is in the queue stays there when the right to follow it is revoked.
+            may_exist = stream.has_ticket or not isinstance(error, NotApplied)
+            if may_exist and not self._link.closed:
                 # Retry without limit, or the cluster would grant a ticket that nobody awaits.
                 self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
             raise
@@ -551,12 +555,16 @@ class Grant(Held, WarnsIfUnused):
             return True
         self._state = _RELEASING
         try:
-            return await send_release(
-                self._link, self._make_release(session), lambda: session.alive
-            )
+            with session._in_use():
+                return await send_release(
+                    self._link, self._make_release(session), lambda: session.alive
+                )
         except NotHeld as error:
             if self._is_token_in_doubt:  # A cancel names the ticket, and needs no token.
-                return await send_release(self._link, self._make_cancel(), lambda: session.alive)
+                with session._in_use():
+                    return await send_release(
+                        self._link, self._make_cancel(), lambda: session.alive
+                    )
             self.reason_lost = self.reason_lost or str(error)
             self.lost.set()
             raise self._lost_error() from error
@@ -663,6 +671,8 @@ class TicketStream(ClientStream[TicketState]):
         self.decode = LockTicket.decode_answer
         self._grant = grant
         self._acquire = acquire
+        self.has_ticket = False
+        """Whether the cluster has reported the ticket."""
 
     @property
     def awaited(self) -> asyncio.Future[TicketState] | None:
@@ -687,7 +697,7 @@ class TicketStream(ClientStream[TicketState]):
             self._grant._ticket_failed(exception)
 
     def _update(self, ticket: TicketState) -> None:
-        self.ready = True
+        self.ready = self.has_ticket = True
         if ticket.state == GRANTED:
             self.mode = READ
         elif ticket.state != QUEUED:

@@ -181,7 +181,7 @@ class Registration(WarnsIfUnused):
     @property
     def session(self) -> Session | None:
         """The session that it is attached to."""
-        return self._session
+        return self._session and self._session._keep()
 
     @property
     def _title(self) -> str:
@@ -506,11 +506,12 @@ class Registration(WarnsIfUnused):
             self._incarnation = await asyncio.to_thread(listening_sockets, self._body.port)
         while True:
             try:
-                session = await self._sessions.shared(self._ttl)
+                session = await self._sessions._borrow(self._ttl)
                 self._body.session = session.id
                 self._sessions_tried[session.id] = None
                 try:
-                    result = await self._send_register()
+                    with session._in_use():
+                        result = await self._send_register()
                     break
                 except SessionNotFound as error:
                     session._end(str(error))

@@ -455,7 +455,7 @@ class Consumer(WarnsIfUnused):
     async def _join(self) -> None:
         """Attach to a session, unless it has one or is closed meanwhile."""
         while self._session is None and not self._worker.is_stopping:
-            session = await self._sessions.shared(self._ttl)
+            session = await self._sessions._borrow(self._ttl)
             if session.alive and not self._worker.is_stopping:
                 session.attach(self)
                 self._session = session

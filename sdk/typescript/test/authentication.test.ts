@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect } from "../src/index.ts";
+import { connect, CoordinatorError } from "../src/index.ts";
 import { hold, open, take, unique, until, url } from "./support.ts";
 
 const ROOT = { user: "root", password: "correct horse battery" };
@@ -84,6 +84,13 @@ test("a lock whose release is denied is freed, and the client's other holdings g
   const [holder, registration] = [await hold(client, other), await client.services.register(name)];
   const request = client.locks.request(name, async () => {
     await root.connection.call("roles.revoke", revoked);
+    // Only a cluster below format 6 denies the release.
+    const deny = () => Promise.reject(new CoordinatorError("permission_denied", "denied"));
+    const call = t.mock.method(client.connection, "call");
+    const original = Object.getPrototypeOf(client.connection).call.bind(client.connection);
+    call.mock.mockImplementation((op, params, options) =>
+      op === "locks.release" && (params as { name: string }).name === name ? deny() : original(op, params, options),
+    );
     throw new RangeError("the callback's own");
   });
   await assert.rejects(request, RangeError);

@@ -293,3 +293,42 @@ async def test_permissions_of_a_document_are_those_of_its_keys(
             assert archived.value == {"a": 1}
         await root.auth.allow_keys("shop", "write", key)
         assert (await client.config.put("checkout", {"a": 3})).value == {"a": 3}
+
+
+@pytest.mark.parametrize("kind", ["lock", "shared", "permit", "leadership"])
+async def test_a_grant_is_released_after_its_permission_was_revoked(
+    server: CoordinatorProcess, root: Client, kind: str
+) -> None:
+    def grant(client: Client) -> Any:
+        name = f"{kind}/l"
+        if kind == "permit":
+            return client.locks.semaphore(name, limit=1)
+        if kind == "leadership":
+            return client.elections.lead(name)
+        return client.locks.lock(name, shared=kind == "shared" and client is not root)
+
+    await make(root, kind, SECRET)
+    await root.auth.allow(kind, "election:campaign", "default", f"{kind}/*")
+    async with Client(server.url, auth=Password(kind, SECRET)) as client:
+        async with grant(client) as held:
+            await root.auth.disallow(kind, "lock:acquire", "default", f"{kind}/*")
+            await root.auth.disallow(kind, "election:campaign", "default", f"{kind}/*")
+        async with grant(root):
+            assert held.session.alive
+
+
+async def test_a_waiter_leaves_the_queue_when_its_permission_is_revoked(
+    server: CoordinatorProcess, root: Client
+) -> None:
+    await make(root, "wes", SECRET)
+    async with Client(server.url, auth=Password("wes", SECRET)) as client, root.locks.lock("wes/l"):
+        lock = client.locks.lock("wes/l")
+        waiting = asyncio.ensure_future(lock.acquire())
+        while not lock.position:
+            await root.locks.get("wes/l")
+        await root.auth.disallow("wes", "lock:acquire", "default", "wes/*")
+        with pytest.raises(PermissionDenied):
+            await waiting
+        async with asyncio.timeout(10):
+            while (await root.locks.get("wes/l")).queue:
+                pass

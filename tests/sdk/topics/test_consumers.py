@@ -635,14 +635,14 @@ async def test_a_consumer_retries_until_it_gets_a_session(
     """A consumer recovers even if the cluster is unreachable for longer than a call's timeout."""
     client = workers[0]
     async with client.topics.consume("orders.new", group="billing") as consumer:
-        shared, failures = client.sessions.shared, [ConnectFailed("away"), OutcomeUnknown("late")]
+        shared, failures = client.sessions._borrow, [ConnectFailed("away"), OutcomeUnknown("late")]
 
         async def fail_first(ttl: float) -> Any:
             if failures:
                 raise failures.pop()
             return await shared(ttl)
 
-        monkeypatch.setattr(client.sessions, "shared", fail_first)
+        monkeypatch.setattr(client.sessions, "_borrow", fail_first)
         [reader] = await reading(consumer)
         assert consumer._session is not None
         await workers[1]._link.call(SessionClose(consumer._session.id))

@@ -2256,6 +2256,7 @@ export interface SessionInfo {
   metadata: Record<string, string>;
   holds: string[];
   namespaces: string[];
+  key_count: number;
 }
 
 export interface SessionList {
