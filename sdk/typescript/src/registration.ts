@@ -146,9 +146,12 @@ export class KeptRegistration implements Registration {
     const fields = { ...this.#key, address, port, tags, metadata, zone, version, weight };
     while (!this.signal.aborted) {
       let session: RenewedSession | undefined;
+      let leave: () => void = ignore;
       try {
         session = await this.#pool.shared(ttlMs);
         if (this.signal.aborted) return;
+        if (!session.alive) continue; // It was retired before this request could use it.
+        leave = session.attach(ignore); // Otherwise it would count as idle until the answer comes.
         this.#sessionIds.add(session.id);
         const { revision } = await session.connection.call("services.register", {
           ...fields,
@@ -164,6 +167,8 @@ export class KeptRegistration implements Registration {
         if (session.alive && !this.signal.aborted) return this.#attach(session);
       } catch (error) {
         if (!this.#recover(error, session)) throw error;
+      } finally {
+        leave();
       }
     }
   }

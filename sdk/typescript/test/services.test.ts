@@ -77,3 +77,21 @@ test("tags and metadata may be proxies, as in reactive frameworks", async (t) =>
   const [instance] = await services.discover(name);
   assert.deepEqual([instance?.tags, instance?.metadata], [["a"], { b: "c" }]);
 });
+
+test("a session is not retired while an instance is being registered with it", async (t) => {
+  const [client, name, count] = [await open(t), unique(), 30];
+  const call = client.connection.call.bind(client.connection) as (op: string, ...rest: unknown[]) => Promise<unknown>;
+  const held: (() => void)[] = [];
+  let sent = 0;
+  t.mock.method(client.connection, "call", async (op: string, ...rest: unknown[]) => {
+    const answer = await call(op, ...rest);
+    if (op === "services.register" && ++sent <= count) await new Promise<void>((resolve) => held.push(resolve));
+    return answer;
+  });
+  const started = Array.from({ length: count }, (_, n) => client.services.register(name, { ttlMs: 60_000 + n }));
+  await until(() => held.length === count);
+  await client.locks.request(name, () => {});
+  for (const resolve of held) resolve();
+  await Promise.all(started);
+  assert.equal(sent, count);
+});
