@@ -93,7 +93,7 @@ async def _get(titles: Titles, connection: Connection, id: int, op: SessionGet) 
     (info,) = await read_long(node, lambda view: joined(_infos(titles, view, [record])))
     (info.remaining_ms,) = await lease_times(node, [op.session])
     lease = node.keyspace.leases.get(op.session)
-    info.key_count = 0 if lease is None else len(lease.keys[USER])
+    info.has_keys = lease is not None and bool(lease.keys[USER])
     connection.answer(id, node.revision, info)
 
 

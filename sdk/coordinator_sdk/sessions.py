@@ -374,17 +374,21 @@ class Sessions:
         """
         return (await self._borrow(ttl))._keep()
 
+    def _live(self, ttl: float) -> Session | None:
+        """Return the shared session of a valid TTL if it is open and alive; see `_borrow`."""
+        self._link._here()  # Forgets the sessions of an event loop that has ended.
+        session = self._shared.get(ttl)
+        return session if session is not None and session.alive else None
+
     async def _borrow(self, ttl: Duration) -> Session:
         """Like `shared`, for a caller that attaches to the session, or uses it, before it waits."""
-        loop = self._link.loop  # Forgets the sessions of an event loop that has ended.
         ttl = check_ttl(ttl)
-        session = self._shared.get(ttl)
-        if session is not None and session.alive:
+        if (session := self._live(ttl)) is not None:
             return session
         opening = self._openings.get(ttl)
         if opening is None:
             self._retire_idle()
-            opening = loop.create_task(self._open_shared(ttl), name="open-session")
+            opening = self._link.loop.create_task(self._open_shared(ttl), name="open-session")
             self._openings[ttl] = opening
             opening.add_done_callback(note_failure)
         session = await asyncio.shield(opening)
@@ -404,7 +408,7 @@ class Sessions:
         """Close a session unless it has keys: its id can be read from a guard or the cluster."""
         while session.alive and not (self._link.closing or self._link.closed):
             try:
-                if (await self.get(session.id)).key_count:  # An older member does not say.
+                if (await self.get(session.id)).has_keys is not False:  # Older members don't say.
                     session._keep()
             except CoordinatorError:
                 await asyncio.sleep(session.ttl)

@@ -210,6 +210,12 @@ def _may_get_session(requester: Requester, op: sessions.SessionGet) -> bool:
     return _may_see_session(requester, record.actor, record.application)
 
 
+def _hide_keys(requester: Requester, op: sessions.SessionGet, info: sessions.SessionInfo) -> None:
+    lease, rights = requester.keyspace.leases.get(op.session), requester.rights
+    keys = () if lease is None else lease.keys[USER]
+    info.has_keys = any(rights.may_read(key) or rights.may_write(key) for key in keys)
+
+
 def _may_see_session(requester: Requester, actor: str, application: str) -> bool:
     return requester.is_own(actor) or requester.rights.may("session:read", "", application)
 
@@ -437,7 +443,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     ),
     sessions.SessionOpen: allowed("session:open", on="application"),
     sessions.SessionClose: Rule("own session; or `session:operate`", _may_close_session),
-    sessions.SessionGet: Rule("own session; or `session:read`", _may_get_session),
+    sessions.SessionGet: Rule("own session; or `session:read`", _may_get_session, _hide_keys),
     sessions.SessionList: Rule(
         "`session:read` or `session:open`; shows own sessions and those that may be read",
         _may_list_sessions,

@@ -58,8 +58,8 @@ class SessionInfo(Struct, array_like=True):
     """What is attached to it, as ``domain/namespace/name`` strings."""
     namespaces: list[str] = []
     """The namespaces in ``holds``, which is ambiguous if a namespace or name contains a slash."""
-    key_count: int = -1
-    """How many keys are attached to it; -1 in a list, and from an older member."""
+    has_keys: bool | None = None
+    """Whether keys that the caller may use are attached; None in a list or from an older member."""
 
 
 class SessionOpenResult(Struct, array_like=True):

@@ -2256,7 +2256,7 @@ export interface SessionInfo {
   metadata: Record<string, string>;
   holds: string[];
   namespaces: string[];
-  key_count: number;
+  has_keys: boolean | null;
 }
 
 export interface SessionList {
