@@ -197,6 +197,10 @@ class ClusterView(ABC):
     def propose(self, proposal: Proposal) -> None:
         """Propose a command, or refuse it."""
 
+    def pending_commands(self) -> int:
+        """Return how many commands this member has accepted and not applied yet."""
+        return self._replica.pending
+
     @property
     @abstractmethod
     def has_fast_path(self) -> bool:

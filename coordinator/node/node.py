@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator import __version__
 from coordinator.node.clients.connected_clients import ConnectedClients
 from coordinator.node.clients.freshness import Freshness
+from coordinator.node.clients.shares import FairShares
 from coordinator.node.clients.turns import Turns
 from coordinator.node.clients.watch_catchup import WatchCatchup
 from coordinator.node.cluster_view import ClusterHost, ClusterView, MemberRemoved, MembershipEnded
@@ -149,6 +150,7 @@ class Node:
         self.catch_up = self._watch_catchup.catch_up
         self.cluster = self._make_cluster_view()
         self.cluster.leader_watch.containment = self.cluster.relay.containment = self.containment
+        self.shares = FairShares(self.replica, self.cluster.pending_commands)
         self._loop = TurnLoop(
             self.replica,
             booted.log,
@@ -590,6 +592,7 @@ class Node:
 
     def _after_apply(self) -> None:
         self._persistence.collect()
+        self.shares.advance()
         if self._awaiting_sweep and not self.keyspace.is_sweepable:
             self._wake_sweep_waiters()
         if self.keyspace.compact_revision != self.hub.compact_revision:

@@ -248,6 +248,10 @@ class RaftClusterView(ClusterView):
             self._forwarding.submit(proposal)
         self._schedule()
 
+    def pending_commands(self) -> int:
+        """Also count the commands that are on their way to the leader."""
+        return self._replica.pending + self._forwarding.pending
+
     @property
     def has_fast_path(self) -> bool:
         """Whether this member leads, in contact with a quorum and with no tie between states."""

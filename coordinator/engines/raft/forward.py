@@ -75,6 +75,11 @@ class Forwarding:
         self._received_clocks: dict[int, int] = {}
         replica.ask_again = self._retry
 
+    @property
+    def pending(self) -> int:
+        """The number of commands that have no place in the leader's log yet."""
+        return len(self._waiting) + len(self._sent)
+
     def submit(self, proposal: Proposal) -> None:
         """Queue a command for the leader; it is sent as soon as there is one."""
         replica = self._replica

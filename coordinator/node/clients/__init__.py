@@ -9,4 +9,6 @@ A read of more than a few thousand records runs in slices, one per turn of the e
 so that it does not delay other requests. It still sees a single revision, because
 `coordinator.state.keyspace.pinned.PinnedSpace` keeps the versions that are overwritten meanwhile.
 An operation that is declared as a `ListQuery` always reads this way.
+
+A connection with many requests starts them a share at a time (`shares`).
 """

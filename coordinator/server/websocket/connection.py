@@ -4,9 +4,10 @@ uvicorn hands an upgraded connection to this class. Nearly all messages are a si
 and are parsed straight from the buffer. Everything else goes to the sans-I/O core of
 ``websockets``, one whole frame at a time, so that its parser is always at a frame boundary.
 
-Requests that can't start yet wait in a backlog, and reading is paused meanwhile. That happens until
-the greeting is answered, while too many requests are in flight, while the client does not read its
-answers, and between the turns in which a frame of many requests is served.
+Requests that can't start yet wait in a backlog: until the greeting is answered, while too many are
+in flight, while the client does not read its answers, and until it is this connection's turn
+(`coordinator.node.clients.shares`). Reading continues until the backlog is full, so that renewals
+can overtake it.
 """
 
 from __future__ import annotations
@@ -31,7 +32,9 @@ from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
 from coordinator.api.operation_times import stop
 from coordinator.api.retries import retry_error
+from coordinator.node.clients.shares import AT_ONCE_MAX, FEW, SHARE
 from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
+from coordinator.server.websocket.backlog import CREDENTIALS, Backlog, Message
 from coordinator.server.websocket.batch_proposals import propose_batch
 from coordinator.server.websocket.greeting import Greeting, greet, record_departure
 from coordinator.server.websocket.handshake import (
@@ -51,7 +54,6 @@ from coordinator_sdk.errors import (
     Stopping,
     Unauthenticated,
 )
-from coordinator_sdk.protocol.auth import Login, Reauthenticate
 from coordinator_sdk.protocol.cluster import Hello, HelloResult
 from coordinator_sdk.protocol.codec import CODECS, JSON, Request
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
@@ -62,9 +64,9 @@ if TYPE_CHECKING:
 
 WRITE_HIGH_BYTES = 262_144
 """A client with this many unsent bytes counts as slow."""
-REQUESTS_PER_TURN = 64
-"""How many requests of a frame are served in one turn; a batch of plain changes is never split."""
-BEFORE_HELLO = (Login, Reauthenticate)
+DECODED_PER_TURN = 64
+"""Once this many requests have been decoded, further messages wait for a later turn."""
+_CLOSE = 0x88  # FIN, and the opcode.
 _CONTROL = 0x08  # Set in the opcodes of control frames.
 _frame_start = struct.Struct(">BBH").unpack_from
 """Opcode and length, and the two bytes after them, which may hold a longer length."""
@@ -114,8 +116,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._sent_members_version = 0
         """The membership version last sent to the client; -1 forces a frame."""
         self._timer: asyncio.TimerHandle | None = None
-        self._backlog: deque[tuple[Request[Any], int]] = deque()
-        self._waits_for_turn = False
+        self._backlog = Backlog()
+        self._waits_for_share = self._waits_to_decode = False
+        self._has_undecoded = False
+        """Whether the buffer holds whole frames that were left for later."""
+        self._decoded = 0
+        """The number of requests decoded in this turn."""
         self._is_paused = self._has_partial_message = self._is_held = False
         self._deferred: deque[Callable[[], None]] = deque()
         self._items: list[bytes] = []
@@ -174,6 +180,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.end()
         if not self.transport.is_closing():
             self._set_paused(False)
+            if self._has_undecoded:  # The client's close frame may be among them.
+                self._loop.call_soon(self.data_received, b"")
             self._loop.call_later(CLOSE_GRACE_SECONDS, self.transport.abort)
 
     def _fail_core(self, code: int, reason: str) -> None:
@@ -295,15 +303,19 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._buffer:
             self._buffer += data
             chunk = self._buffer
+        self._decoded, had_undecoded, self._has_undecoded = 0, self._has_undecoded, False
         used = self._take_frames(chunk)
         if chunk is self._buffer:
             del self._buffer[:used]
         elif used < len(data):
             self._buffer += data[used:]
         if self._buffer or self._fragments or self._has_partial_message:
-            held = len(self._buffer) + sum(map(len, self._fragments or ()))
+            held = 0 if self._has_undecoded else len(self._buffer)
+            held += sum(map(len, self._fragments or ()))
             self._has_partial_message = held > 0
             self._serving.partial_requests.hold(self, self._address, held)
+        if self._has_undecoded or had_undecoded:
+            self._regulate_reading()
 
     def give_up(self, error: Exhausted) -> None:
         """Close, as partial requests use too much memory."""
@@ -345,6 +357,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             stop = body + length
             if stop > end:
                 break
+            if self._decoded >= DECODED_PER_TURN or (first_byte == _CLOSE and self._backlog.count):
+                self._has_undecoded = True
+                return at
             if first_byte == whole_message and self._fragments is None:
                 self._message(apply_mask(data[body:stop], data[body - 4 : body]))
             else:
@@ -403,8 +418,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._items.append(self.codec.encode_closing(error))
             self._fail_core(CloseCode.INVALID_DATA, error.message)
             return
-        if floor > self.floor:
-            self.floor = floor
+        self._decoded += len(requests) + len(failures) or 1
         self._accounts.count(self.caller.origin, len(requests))
         self._serving.dispatcher.check_sizes(len(payload), requests, failures)
         for id, failed in failures:
@@ -415,39 +429,50 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         count = len(requests)
         if (
             self._is_greeted
-            and not self._backlog
+            and not self._backlog.count
             and not self.is_full
             and self.in_flight + count <= self.limits.in_flight
+            and self._may_start_at_once(count)
         ):
-            self.in_flight += count
-            self.sent_ms = sent_ms
-            table, plain, position = self._table, self._plain, 0
-            while position < count:
-                request = requests[position]
-                kind = type(request.body)
-                if kind in plain:
-                    proposed = propose_batch(self, requests, position, plain[kind])
-                    if proposed:
-                        dispatcher = self._serving.dispatcher
-                        dispatcher.count(kind, proposed)
-                        dispatcher.times.start_first(self, kind, request.id, request.body)
-                        position += proposed
-                        continue
-                    if proposed is None:
-                        plain = {}
-                position += 1
-                try:
-                    table[kind](self, request.id, request.body)
-                except Exception as error:
-                    self.fail(request.id, error)
-                if REQUESTS_PER_TURN <= position < count:
-                    self.in_flight -= count - position
-                    self._backlog.extend([(each, sent_ms) for each in requests[position:]])
-                    self._wait_for_turn()
-                    break
+            self._start(requests, floor, sent_ms)
         else:
-            self._backlog.extend([(request, sent_ms) for request in requests])
+            message = Message(requests, floor, sent_ms, len(payload))
+            self._backlog.add(message, may_overtake=self._is_greeted)
             self.pump()
+
+    def _may_start_at_once(self, count: int) -> bool:
+        """Whether so many requests may start without waiting for this connection's turn."""
+        in_flight = self.in_flight
+        return in_flight + count <= FEW or (
+            self._decoded <= AT_ONCE_MAX and count <= self.node.shares.allowance(in_flight)
+        )
+
+    def _start(self, requests: list[Request[Any]], floor: int, sent_ms: int) -> None:
+        """Start requests of one message, in order."""
+        if floor > self.floor:
+            self.floor = floor
+        count = len(requests)
+        self.in_flight += count
+        self.sent_ms = sent_ms
+        table, plain, position = self._table, self._plain, 0
+        while position < count:
+            request = requests[position]
+            kind = type(request.body)
+            if kind in plain:
+                proposed = propose_batch(self, requests, position, plain[kind])
+                if proposed:
+                    dispatcher = self._serving.dispatcher
+                    dispatcher.count(kind, proposed)
+                    dispatcher.times.start_first(self, kind, request.id, request.body)
+                    position += proposed
+                    continue
+                if proposed is None:
+                    plain = {}
+            position += 1
+            try:
+                table[kind](self, request.id, request.body)
+            except Exception as error:
+                self.fail(request.id, error)
 
     def _count_large(self, requests: Sequence[Request[Any]], size: int) -> None:
         id = self._large.take(requests, size)
@@ -455,34 +480,60 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self.opening.add(id)  # Answers check this one set, which is usually empty.
 
     def pump(self) -> None:
-        """Serve waiting requests as far as the limits allow, and pause reading while any wait."""
-        backlog, limit, served = self._backlog, self.limits.in_flight, 0
-        while backlog and not self._is_closing and not self._waits_for_turn:
-            if served == REQUESTS_PER_TURN:
-                self._wait_for_turn()
-                break
-            if not self._is_greeted:
-                if self.in_flight:
-                    break
-                self._greet(*backlog.popleft())
-                continue
-            if self.in_flight >= limit or self.is_full:
-                break
-            self.in_flight += 1
-            request, self.sent_ms = backlog.popleft()
-            self._serve(request)
-            served += 1
-        self._set_paused(bool(backlog) or self.is_full or self._is_held)
+        """Start the waiting requests that may start now, and queue for a share if others could."""
+        backlog = self._backlog
+        while backlog.count and not (self._is_greeted or self.in_flight or self._is_closing):
+            message = backlog.take(1)
+            self.floor = max(self.floor, message.floor)
+            self._greet(message.requests[0], message.sent_ms)
+        allowed = FEW  # Renewals wait neither for a share nor for the requests in flight.
+        while backlog.renewals and (most := min(allowed, self._room() + FEW)) > 0:
+            message = backlog.take(most)
+            allowed -= len(message.requests)
+            self._start(message.requests, message.floor, message.sent_ms)
+        if backlog.count and not self._waits_for_share and self._room() > 0:
+            if self.in_flight + backlog.count <= FEW:
+                self._start_share()
+            else:
+                self._waits_for_share = True
+                self.node.shares.wait(self._take_share)
+        self._regulate_reading()
 
-    def _wait_for_turn(self) -> None:
-        """Yield to other clients before serving the rest of the backlog, and pause reading."""
-        self._waits_for_turn = True
-        self.node.turns.soon(self._take_turn)
-        self._set_paused(True)
+    def _room(self) -> int:
+        """Return how many more requests may be in flight; negative if none may start at all."""
+        if self._is_closing or self.is_full or not self._is_greeted:
+            return -FEW
+        return self.limits.in_flight - self.in_flight
 
-    def _take_turn(self) -> None:
-        self._waits_for_turn = False
+    def _take_share(self) -> None:
+        self._start_share()
+        self._waits_for_share = False
         self.pump()
+
+    def _start_share(self) -> None:
+        backlog, share = self._backlog, float(SHARE)
+        while backlog.count and share > 0 and (room := self._room()) > 0:
+            message, share = backlog.take_share(share, room)
+            self._start(message.requests, message.floor, message.sent_ms)
+
+    def _regulate_reading(self) -> None:
+        """Pause reading while no more requests can be taken; else continue with the buffer."""
+        if self._is_closing or self.is_closed:
+            return
+        backlog = self._backlog
+        is_blocked = self.is_full or self._is_held or backlog.is_full
+        is_blocked = is_blocked or (backlog.count > 0 and not self._is_greeted)
+        self._set_paused(is_blocked or self._has_undecoded)
+        if self._has_undecoded and not (is_blocked or self._waits_to_decode):
+            closes_next = self._buffer[:1] == bytes((_CLOSE,))
+            if not (closes_next and backlog.count):  # What was sent before a close still starts.
+                self._waits_to_decode = True
+                self.node.turns.soon(self._decode_more)
+
+    def _decode_more(self) -> None:
+        self._waits_to_decode = False
+        if not self.is_closed:
+            self.data_received(b"")
 
     def _serve(self, request: Request[Any]) -> None:
         try:
@@ -503,7 +554,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
     def _greet(self, request: Request[Any], sent_ms: int) -> None:
         self.in_flight += 1
         self._awaits_greeting = None
-        if type(request.body) in BEFORE_HELLO:
+        if type(request.body) in CREDENTIALS:
             self._serve(request)
         elif self.named is not None and type(request.body) is not Hello:
             # The greeting borrows the request's id, so that its failure answers the request.
@@ -520,7 +571,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self.answer(id, revision, result)
             return
         self.in_flight -= 1
-        self._backlog.appendleft(self._awaits_greeting)
+        self._backlog.put_back(*self._awaits_greeting)
         self._awaits_greeting = None
         self._sent_members_version = self.node.machine.members_version
         self.node.soon(self.pump)
@@ -620,7 +671,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if (items or members_changed) and not (self._is_closing or self.transport.is_closing()):
             self._items, self._queued_bytes, self._sent_members_version = [], 0, members
             self._write_items(items)
-        if self._deferred or self._backlog:
+        if self._deferred or self._backlog.count:
             self._resume()
 
     def _write_items(self, items: list[bytes]) -> None:

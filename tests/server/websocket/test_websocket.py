@@ -14,8 +14,8 @@ import msgspec
 import pytest
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
+from coordinator.node.clients.shares import SHARE
 from coordinator.operations import keyspace
-from coordinator.server.websocket.connection import REQUESTS_PER_TURN
 from coordinator_sdk.protocol.cluster import (
     ClusterMembers,
     ClusterMembersResult,
@@ -141,7 +141,7 @@ async def test_a_long_frame_is_served_in_turns(member: Running) -> None:
     async with member.web_socket() as socket:
         look()
         await socket.answers(await socket.send(*[LeaseTimeToLive(77)] * 500))
-    assert max(after - before for before, after in pairwise(served)) == REQUESTS_PER_TURN
+    assert max(after - before for before, after in pairwise(served)) == SHARE
 
 
 async def test_batched_requests_are_answered_independently(member: Running) -> None:

@@ -2,7 +2,8 @@
 
 All responses to one read leave in one write, as do all responses from one turn of the node.
 Everything that a client can make us store or do is bounded: streams, headers, frames that carry no
-request, resets, bytes of partial messages, and unread bytes.
+request, resets, bytes of partial messages, and unread bytes. Frames beyond the connection's share
+of the member wait in a backlog, which only renewals overtake.
 """
 
 from __future__ import annotations
@@ -15,8 +16,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.frames import ConnectionBroken, H2Error, StreamBroken
 from coordinator.net.grpc.hpack_decoder import TABLE_BYTES_MAX
+from coordinator.node.clients.shares import SHARE
 from coordinator.server.etcd.caller_cache import CallerCache, CallerLookup
 from coordinator.server.etcd.http2 import grpc_responses
+from coordinator.server.etcd.http2.backlog import FRAMES_PER_CALL, FrameBacklog
 from coordinator.server.etcd.http2.headers import RequestHead, RequestHeadDecoder, check_trailers
 from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, HTTP2_PREFACE, close_gracefully
 
@@ -55,6 +58,10 @@ class Http2Stream(Protocol):
     send_window: int
     is_in_flight: bool
     is_closed: bool
+
+    @property
+    def is_renewing(self) -> bool:
+        """Whether its messages renew leases."""
 
     def receive_data(self, data: bytes, is_last: bool) -> None:
         """Receive a part of the body."""
@@ -149,6 +156,9 @@ class Http2Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._reader = RequestHeadDecoder(self.limits.header_bytes)
         self._unparsed = b""
+        self._backlog = FrameBacklog()
+        self._is_held = False
+        """Whether reading is paused for the large changes of all clients."""
         self._last_stream = 0
         self._block: tuple[int, int, list[bytes]] | None = None
         """Flags, stream and parts of a header block that waits for its CONTINUATION frames."""
@@ -201,6 +211,7 @@ class Http2Connection(asyncio.Protocol):
             stream.release()
         self._unparsed, self._block = b"", None
         self.count_held()
+        self._backlog.clear()
         self._blocked.clear()
         self._deferred.clear()
 
@@ -218,6 +229,7 @@ class Http2Connection(asyncio.Protocol):
         """Send GOAWAY with the reason for a connection error, and close."""
         if self._is_closed:
             return
+        self._backlog.clear()
         self.resume_requests()  # Closing with unread data would reset the connection.
         self._out.append(frames.goaway(self._last_stream, error.code, error.reason))
         self.flush()
@@ -315,15 +327,22 @@ class Http2Connection(asyncio.Protocol):
 
     def pause_requests(self) -> None:
         """Pause reading because the large changes of all clients use too much memory."""
-        if not self._is_closed:
-            self._is_read_paused = True
-            self.transport.pause_reading()
+        self._is_held = True
+        self._regulate_reading()
 
     def resume_requests(self) -> None:
         """Resume reading."""
-        if self._is_read_paused and not self.transport.is_closing():
-            self.transport.resume_reading()
-        self._is_read_paused = False
+        self._is_held = False
+        self._regulate_reading()
+
+    def _regulate_reading(self) -> None:
+        wanted = not self._is_closed and (self._is_held or self._backlog.is_full)
+        if wanted != self._is_read_paused and not self.transport.is_closing():
+            self._is_read_paused = wanted
+            if wanted:
+                self.transport.pause_reading()
+            else:
+                self.transport.resume_reading()
 
     def give_up(self, error: Exhausted) -> None:
         """Close the connection because partial requests use too much memory."""
@@ -332,7 +351,9 @@ class Http2Connection(asyncio.Protocol):
 
     def _handle_frames(self, data: bytes) -> int:
         """Handle every complete frame; return the number of bytes consumed."""
-        at, end = 0, len(data)
+        at, end, waiting = 0, len(data), self._backlog.streams
+        allowed = 0 if waiting else FRAMES_PER_CALL * self.node.shares.allowance(len(self._streams))
+        overtaking = SHARE
         while end - at >= 9:  # A frame header: length (3 bytes), type, flags, stream id (4 bytes).
             length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
             if length > frames.FRAME_BYTES_MIN:
@@ -343,18 +364,63 @@ class Http2Connection(asyncio.Protocol):
                 break
             kind, flags = data[at + 3], data[at + 4]
             stream = int.from_bytes(data[at + 5 : body], "big") & frames.WINDOW_MAX
-            if self._block is not None and kind != frames.CONTINUATION:
-                raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a header block is interrupted")
-            if kind == frames.DATA:
-                self._data(flags, stream, data[body:stop])
-            elif kind == frames.HEADERS:
-                self._headers(flags, stream, data[body:stop])
-            else:
-                self._control_frame(kind, flags, stream, data[body:stop])
             at = stop
+            if allowed > 0:
+                allowed -= 1
+                self._frame(kind, flags, stream, data[body:stop])
+            elif overtaking and self._overtake(kind, flags, stream, data[body:stop]):
+                overtaking -= 1
+            else:
+                if not waiting:
+                    self.node.shares.wait(self._take_share)
+                self._backlog.add((kind, flags, stream, data[body:stop]))
             if self._is_closed:
                 return end
+        if waiting:
+            self._regulate_reading()
         return at
+
+    def _frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+        if self._block is not None and kind != frames.CONTINUATION:
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a header block is interrupted")
+        if kind == frames.DATA:
+            self._data(flags, stream, payload)
+        elif kind == frames.HEADERS:
+            self._headers(flags, stream, payload)
+        else:
+            self._control_frame(kind, flags, stream, payload)
+
+    def _overtake(self, kind: int, flags: int, stream: int, payload: bytes) -> bool:
+        """Handle a frame out of turn if it carries renewals; return whether it does."""
+        open_stream = self._streams.get(stream)
+        is_renewal = kind == frames.DATA and open_stream is not None and open_stream.is_renewing
+        if not is_renewal or stream in self._backlog.streams:
+            return False
+        self._data(flags, stream, payload)
+        return True
+
+    def _take_share(self) -> None:
+        """Handle the next waiting frames, as it is this connection's turn."""
+        backlog = self._backlog
+        try:
+            for _ in range(FRAMES_PER_CALL * SHARE):
+                if backlog.streams:
+                    self._frame(*backlog.take())
+        except ConnectionBroken as error:
+            self._close_with_error(error)
+        except Exception:
+            self.transport.abort()  # As the event loop does if `data_received` raises.
+            raise
+        if self._is_closed:
+            return
+        if backlog.streams:
+            self.node.shares.wait(self._take_share)
+        self.count_held()
+        self._replenish()
+        self._regulate_reading()
+        self.flush()
+        if self._has_client_goaway and not backlog.streams:
+            self._loop.call_later(CLOSE_GRACE_SECONDS, self._close_if_idle)
 
     def _control_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         if not self._has_settings and kind != frames.SETTINGS:
@@ -699,7 +765,7 @@ class Http2Connection(asyncio.Protocol):
 
     def _close_if_idle(self) -> None:
         """Close the connection if either side has sent GOAWAY and no stream is left."""
-        is_over = self._is_shutting_down or self._has_client_goaway
+        is_over = self._is_shutting_down or (self._has_client_goaway and not self._backlog.streams)
         if is_over and not self._streams and not self._is_closed:
             self.flush()
             self.transport.close()

@@ -157,6 +157,11 @@ class GrpcStream(Call):
 
     # ------------------------------------------------------------- receiving
 
+    @property
+    def is_renewing(self) -> bool:
+        """Whether its messages renew leases."""
+        return self.served.method.path == "/etcdserverpb.Lease/LeaseKeepAlive"
+
     def receive_data(self, data: bytes, is_last: bool) -> None:
         """Receive a part of the body."""
         if self._is_half_closed:

@@ -1,0 +1,57 @@
+"""The frames of one HTTP/2 connection that wait for its turn; see `node.clients.shares`."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from coordinator.node.clients.shares import READ_AHEAD_BYTES
+
+FRAMES_PER_CALL: Final = 2
+"""A unary call arrives as a HEADERS frame and a DATA frame."""
+FRAME_BYTES: Final = 32
+"""What a waiting frame counts as, in addition to its payload."""
+
+Frame = tuple[int, int, int, bytes]
+"""Type, flags, stream id and payload."""
+
+
+class FrameBacklog:
+    """Waiting frames, in their order.
+
+    Attributes:
+        streams: The number of waiting frames of each stream that has some.
+    """
+
+    __slots__ = ("_bytes", "_frames", "streams")
+
+    def __init__(self) -> None:
+        self.streams: dict[int, int] = {}
+        self._frames: deque[Frame] = deque()
+        self._bytes = 0
+
+    @property
+    def is_full(self) -> bool:
+        """Whether so many bytes wait that no more should be read."""
+        return self._bytes >= READ_AHEAD_BYTES
+
+    def add(self, frame: Frame) -> None:
+        """Append a frame."""
+        _, _, stream, payload = frame
+        self._frames.append(frame)
+        self._bytes += FRAME_BYTES + len(payload)
+        self.streams[stream] = self.streams.get(stream, 0) + 1
+
+    def take(self) -> Frame:
+        """Remove and return the first frame."""
+        _, _, stream, payload = frame = self._frames.popleft()
+        self._bytes -= FRAME_BYTES + len(payload)
+        if left := self.streams.pop(stream) - 1:
+            self.streams[stream] = left
+        return frame
+
+    def clear(self) -> None:
+        """Drop all frames."""
+        self.streams.clear()
+        self._frames.clear()
+        self._bytes = 0
