@@ -18,6 +18,7 @@ from coordinator.api.domain_api import DomainApi
 from coordinator.api.http import heartbeats
 from coordinator.api.http.description import Description
 from coordinator.api.http.errors import answer_error
+from coordinator.api.http.list_cache import ListCache
 from coordinator.api.http.models import invalid_field
 from coordinator.api.http.routes import age, router_of
 from coordinator.api.limits.connection_slots import ConnectionSlots
@@ -59,6 +60,7 @@ from coordinator.server import member_metrics
 from coordinator.server.etcd.lazy_server import LazyEtcdServer
 from coordinator.server.http.head import without_body
 from coordinator.server.http.pages import MANUAL, Pages, manual_folder, page_folder
+from coordinator.server.http.shortcut import Shortcut
 from coordinator.server.serving import Serving
 from coordinator.server.websocket.description import AsyncDescription
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, NotFound
@@ -141,6 +143,9 @@ def build_app(node: Node, domains: Sequence[DomainApi], limits: Limits | None = 
     app.state.serving, app.state.metrics = serving, metrics
     app.state.totals = TallyFollower(node, tallies)
     app.state.etcd, app.state.backups, app.state.monitor = etcd, backups, monitor
+    app.state.list_cache = list_cache = ListCache()
+    node.on_machine.append(list_cache.answers.clear)  # Another state may have the same revision.
+    serving.shortcut = Shortcut(serving, list_cache, app.is_observed)
     app.state.pages, app.state.manual = Pages(page_folder), Pages(manual_folder, MANUAL)
     for router in (
         keyspace_routes.router,
@@ -187,6 +192,10 @@ class _Application(FastAPI):
             elif scope["method"] == "HEAD":
                 app = without_body(app)
         await app(scope, receive, send)
+
+    def is_observed(self) -> bool:
+        """Return whether OpenTelemetry is set up, so that FastAPI records requests."""
+        return self._native_telemetry.enabled()
 
 
 def _non_utf8_part(scope: Scope) -> str | None:

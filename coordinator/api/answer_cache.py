@@ -7,7 +7,7 @@ cheaper than building the answer.
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 from msgspec import Raw, Struct
@@ -33,11 +33,8 @@ BYTES_MAX: Final = 1 << 20
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class AnswerCache:
-    """An LRU cache of answers by request; their lists are stored encoded."""
-
-    def __init__(self) -> None:
-        self._answers: OrderedDict[bytes, tuple[list[KeyValue], Struct]] = OrderedDict()
+class AnswerStore(Protocol):
+    """A cache of answers, in the form in which one kind of connection sends them."""
 
     def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
         """Return the cached answer to a request, if it is still valid.
@@ -47,11 +44,6 @@ class AnswerCache:
             request: The request.
             ranges: All records that the answer depends on.
         """
-        entry = self._answers.get(key := _encode(request))
-        if entry is None or entry[0] != _records(keyspace, ranges):
-            return None
-        self._answers.move_to_end(key)
-        return entry[1]
 
     def put(
         self,
@@ -62,8 +54,36 @@ class AnswerCache:
         field: str,
     ) -> Struct:
         """Cache a current answer whose list is in ``field``, and return the answer to send."""
+
+
+class AnswerCache:
+    """An LRU cache of answers by request; their lists are stored as MessagePack."""
+
+    def __init__(self) -> None:
+        self._answers: OrderedDict[bytes, tuple[list[KeyValue], Struct]] = OrderedDict()
+
+    def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
+        """See `AnswerStore.get`."""
+        entry = self._answers.get(key := _encode(request))
+        if entry is None or entry[0] != live_records(keyspace, ranges):
+            return None
+        self._answers.move_to_end(key)
+        answer = entry[1]
+        if "revision" in answer.__struct_fields__:
+            return msgspec.structs.replace(answer, revision=keyspace.revision)
+        return answer
+
+    def put(
+        self,
+        keyspace: Keyspace,
+        request: Struct,
+        ranges: Sequence[KeyRange],
+        answer: Struct,
+        field: str,
+    ) -> Struct:
+        """See `AnswerStore.put`."""
         items = getattr(answer, field)
-        if len(items) < ITEMS_MIN or (records := _records(keyspace, ranges)) is None:
+        if len(items) < ITEMS_MIN or (records := live_records(keyspace, ranges)) is None:
             return answer
         encoded = Raw(MSGPACK.encode_value(items))
         answer = msgspec.structs.replace(answer, **{field: encoded})
@@ -74,14 +94,16 @@ class AnswerCache:
         return answer
 
 
-def _records(keyspace: Keyspace, ranges: Sequence[KeyRange]) -> list[KeyValue] | None:
-    """Return the live records in the ranges; None if too many, or if an entry is half applied."""
+def live_records(
+    keyspace: Keyspace, ranges: Sequence[KeyRange], most: int = RECORDS_MAX
+) -> list[KeyValue] | None:
+    """Return the live records in the ranges; None above ``most``, or in a half-applied entry."""
     if keyspace.open is not None and keyspace.open.changed:
         return None
     store, names = keyspace.stores[SYSTEM], list[bytes]()
     for start, end in ranges:
         if start < end:
-            names += store.keys.first(start, end, RECORDS_MAX + 1)
-        if len(names) > RECORDS_MAX:
+            names += store.keys.first(start, end, most + 1)
+        if len(names) > most:
             return None
     return list(map(store.live.__getitem__, names))

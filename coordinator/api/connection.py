@@ -39,6 +39,7 @@ from coordinator_sdk.protocol.codec import MSGPACK, ServerCodec
 from coordinator_sdk.protocol.kv import WatchCancelled
 
 if TYPE_CHECKING:
+    from coordinator.api.answer_cache import AnswerStore
     from coordinator.api.limits.connection_slots import ConnectionSlot
     from coordinator.api.limits.quotas import QuotaUse
     from coordinator.api.login.authentication import Authenticator
@@ -99,6 +100,8 @@ class Responder:
         first_id: Requests with a lower id may have been sent before, on another connection.
         trace: The trace parent of its request; empty if there is none.
         clocks: The start times of its pending requests; None if they are not timed here.
+        encodes_answers: Whether answers are sent in its codec, so that they may contain pre-encoded
+            parts.
     """
 
     __slots__ = ()
@@ -113,6 +116,7 @@ class Responder:
     first_id: int = 0
     clocks: Clocks | None = None
     trace: str = ""
+    encodes_answers = False
 
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
         """Answer request ``id``."""
@@ -129,6 +133,10 @@ class Responder:
     def unanswered(self) -> None:
         """Count a request as finished without answering it."""
         raise NotImplementedError
+
+    def answer_store(self, shared: AnswerStore) -> AnswerStore | None:
+        """Return where its answers are cached, if anywhere; ``shared`` has them as MessagePack."""
+        return shared if self.encodes_answers and self.codec is MSGPACK else None
 
     def defer(self, work: Callable[[], None]) -> bool:
         """Call ``work`` once the client has read what was sent.
@@ -188,12 +196,9 @@ class Connection(Responder):
         slot: Its connection slot; None where something else holds the slot.
         grants: The client's recent grants; None if the client does not follow its grants.
         gives_credit: Whether the client can send credit for an open stream.
-        encodes_answers: Whether answers are sent in its codec, so that they may contain pre-encoded
-            parts.
     """
 
     gives_credit = True
-    encodes_answers = False
 
     def __init__(self, node: Node, caller: Caller, codec: ServerCodec, limits: Limits) -> None:
         self.node = node

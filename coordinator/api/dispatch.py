@@ -144,6 +144,16 @@ class Dispatcher:
             self.large_change_budget.release(large_bytes)
             connection.end()
 
+    def read(self, connection: Connection, body: Struct) -> None:
+        """Start a query like `call`, for a connection of one request that takes the answer itself.
+
+        Raises:
+            CoordinatorError: The operation was refused at once.
+        """
+        self.accounts.count(address_of(connection.caller.origin))
+        _check_size(body, self.limits.request_bytes)
+        self.table[type(body)](connection, 0, body)
+
     def count(self, kind: type[Struct], number: int) -> None:
         """Count requests that were served without the table."""
         self._counts[str(kind.__struct_config__.tag)][0] += number

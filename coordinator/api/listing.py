@@ -14,12 +14,10 @@ from coordinator.api.login.authorization import authorize, redact
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.api.reading import at_once, in_steps, in_turns, lease_times, past_view
 from coordinator.state.keyspace.ranges import Steps
-from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.requests import answer_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
+    from coordinator.api.answer_cache import AnswerStore
     from coordinator.api.connection import Connection
     from coordinator.api.reading import KeyRange, View
     from coordinator.api.registry import ListQuery
@@ -62,37 +60,30 @@ class Lister:
         if self._listing.ranges is not None and body.revision:
             connection.spawn(id, self._answer_past(connection, id, body))
             return
-        ranges = self._cache_ranges(connection, requester, body)
-        if ranges and (answer := self._cache.get(node.keyspace, body, ranges)):
-            self._answer_cached(connection, id, answer)
+        store = self._store(connection, requester, body)
+        if store is not None and (answer := store.get(node.keyspace, body, self._ranges(body))):
+            connection.answer(id, node.keyspace.revision, answer)
             return
-        gathered = at_once(node, lambda view: self._gather(node, view, requester, body, ranges))
+        gathered = at_once(node, lambda view: self._gather(node, view, requester, body, store))
         if gathered is None or self._listing.leased_by:
             connection.spawn(id, self._answer_in_turns(connection, id, body, gathered))
         else:
             connection.answer(id, *gathered)
 
-    def _cache_ranges(
+    def _store(
         self, connection: Connection, requester: Requester | None, body: Any
-    ) -> list[KeyRange]:
-        """Return the key ranges that the answer depends on; none if it can't be cached."""
-        listing, rules = self._listing, connection.node.machine.rules
-        if (
-            not listing.is_cached
-            or listing.ranges is None
-            or not connection.encodes_answers
-            or connection.codec is not MSGPACK
-            # The answer depends on the caller's permissions.
-            or (requester is not None and rules[type(body)].hide is not None)
-        ):
-            return []
-        return listing.ranges(body)
+    ) -> AnswerStore | None:
+        """Return where the answer is cached; None if it can't be."""
+        if not self._listing.is_cached:
+            return None
+        if requester is not None and connection.node.machine.rules[type(body)].hide is not None:
+            return None  # The answer depends on the caller's permissions.
+        return connection.answer_store(self._cache)
 
-    def _answer_cached(self, connection: Connection, id: int, answer: Struct) -> None:
-        revision = connection.node.keyspace.revision
-        if self._has_revision:
-            answer = msgspec.structs.replace(answer, revision=revision)
-        connection.answer(id, revision, answer)
+    def _ranges(self, body: Any) -> list[KeyRange]:
+        """Return the key ranges that the answer depends on."""
+        assert self._listing.ranges is not None
+        return self._listing.ranges(body)
 
     async def _answer_in_turns(
         self, connection: Connection, id: int, body: Any, gathered: tuple[int, Struct] | None
@@ -102,8 +93,8 @@ class Lister:
 
             def begin(view: View) -> Steps[Struct]:
                 requester = authorize(node, connection.caller, body)
-                ranges = self._cache_ranges(connection, requester, body)
-                return self._gather(node, view, requester, body, ranges)
+                store = self._store(connection, requester, body)
+                return self._gather(node, view, requester, body, store)
 
             gathered = await in_turns(node, begin)
         revision, result = gathered
@@ -113,8 +104,7 @@ class Lister:
 
     async def _answer_past(self, connection: Connection, id: int, body: Any) -> None:
         node = connection.node
-        assert self._listing.ranges is not None
-        view = await past_view(node, self._listing.ranges(body), body.revision)
+        view = await past_view(node, self._ranges(body), body.revision)
         requester = authorize(node, connection.caller, body)
         result = await in_steps(node, view, self._gather(node, view, requester, body))
         await connection.answer_long(id, node.revision, result)
@@ -125,11 +115,11 @@ class Lister:
         view: View,
         requester: Requester | None,
         body: Any,
-        ranges: Sequence[KeyRange] = (),
+        store: AnswerStore | None = None,
     ) -> Steps[Struct]:
         """Build the answer, yielding after each batch of items.
 
-        The answer is cached if ``ranges`` are given and their records have not changed meanwhile.
+        The answer is cached in ``store``, unless its records have changed meanwhile.
         """
         limit, field = body.limit, self._field
         fields: dict[str, Any] = {"revision": view.revision} if self._has_revision else {}
@@ -157,8 +147,8 @@ class Lister:
             last = getattr(items[-1], self._listing.named_by)
             fields["next"] = last if isinstance(last, str) else f"{last:016x}"
         result: Struct = self._answer_type(**fields, **{field: items})
-        if ranges and view.is_current(ranges):
-            return self._cache.put(node.keyspace, body, ranges, result, field)
+        if store is not None and view.is_current(ranges := self._ranges(body)):
+            return store.put(node.keyspace, body, ranges, result, field)
         return result
 
     async def _fill_lease_times(self, node: Node, items: list[Any]) -> None:

@@ -405,7 +405,7 @@ async def lease_times(node: Node, leases: list[int]) -> list[int]:
         CoordinatorError: No leader has answered.
     """
     answer: asyncio.Future[list[int]] = asyncio.get_running_loop().create_future()
-    node.read_lease_times(leases, partial(_resolve, answer))
+    node.read_lease_times(leases, partial(resolve, answer))
     return await answer
 
 
@@ -420,11 +420,11 @@ async def fresh(node: Node, *, serializable: bool = False) -> None:
         CoordinatorError: No leader has confirmed the read index.
     """
     confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    node.read(partial(_resolve, confirmed), serializable=serializable)
+    node.read(partial(resolve, confirmed), serializable=serializable)
     await confirmed
 
 
-def _resolve(future: asyncio.Future[Any], outcome: object) -> None:
+def resolve(future: asyncio.Future[Any], outcome: object) -> None:
     """Complete a future with the result or error of a callback, unless it was cancelled."""
     if future.done():
         return

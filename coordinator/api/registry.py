@@ -169,7 +169,7 @@ class ListQuery(_Operation):
         size_of: Returns the size of an item in bytes, for items that may be large. The list is then
             also paged by size; a page ends with the batch that fills it.
         is_cached: Whether to cache recent answers. Only for frequent queries whose answer depends
-            on nothing but the records in ``ranges``.
+            on nothing but the records in ``ranges``. Their HTTP route also supports ``ETag``.
         items_for: Replaces ``items`` while authentication is on, if hidden records must be left
             out before an item is computed. Also takes the requester.
     """

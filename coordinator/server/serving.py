@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from coordinator.api.limits.connection_slots import ConnectionSlot, ConnectionSlots
     from coordinator.api.login.caller import Caller
     from coordinator.net.tls.credentials import TlsCredentials
+    from coordinator.server.http.shortcut import Shortcut
     from coordinator.server.websocket.connection import WebSocketConnection
 
     MakeHttp2 = Callable[[set[Any], tuple[str, int], ConnectionSlot], asyncio.Protocol]
@@ -66,6 +67,7 @@ class Serving:
         http2: Creates the protocol for a connection that starts with the HTTP/2 preface, given the
             server's set of connections, the client's address and its slot; None if HTTP/2 is not
             served.
+        shortcut: Serves repeated reads of cached lists without FastAPI; None if it serves all.
         health_answers: How many ``/health`` requests were answered as healthy (True) and unhealthy
             (False).
         is_app_websocket: Returns whether the ASGI application handles the WebSockets at a path.
@@ -98,6 +100,7 @@ class Serving:
         self.credentials: list[TlsCredentials] = []
         self.http2: MakeHttp2 | None = None
         self.is_app_websocket: Callable[[str], bool] = lambda path: False
+        self.shortcut: Shortcut | None = None
         self.health_answers = {True: 0, False: 0}
         self.leader_wait = LeaderWait(node.cluster.leader_watch, config.election_timeout)
         node.cluster.leader_watch.on_lost.append(self._on_leader_lost)

@@ -37,7 +37,9 @@ from coordinator.api.http import conversion, models
 from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.credentials import caller_of, require_user
 from coordinator.api.http.errors import JSON_TYPE, NOSNIFF, ErrorBody, answer_error
+from coordinator.api.http.headers import age_header, member_headers
 from coordinator.api.http.lazy_routes import LazyRouter
+from coordinator.api.http.list_reads import IF_NONE_MATCH, NOT_MODIFIED, serve_list
 from coordinator.api.http.streaming import StandsStill, answer_stream
 from coordinator.api.http.targets import Parameters
 from coordinator.api.http.tracing import traced
@@ -172,19 +174,13 @@ def answer_json(
 
 def age(request: Request) -> dict[str, str]:
     """Build the header that says how stale an answer may be while there is no leader."""
-    age_ms = request.app.state.node.cluster.leader_watch.leaderless_ms
-    return {"coordinator-leaderless-ms": str(age_ms)} if age_ms else {}
+    return age_header(request.app.state.node)
 
 
 def standing(request: Request) -> dict[str, str]:
     """Build the headers with the member, term and revision of an answer."""
     node = request.app.state.node
-    return age(request) | {
-        "coordinator-cluster": conversion.format_id(node.cluster_id),
-        "coordinator-member": conversion.format_id(node.member_id),
-        "coordinator-term": str(node.term),
-        "coordinator-revision": str(node.revision),
-    }
+    return member_headers(node, node.revision)
 
 
 def documented(
@@ -261,6 +257,11 @@ def _describe(
         errors_of_kind += HISTORY_ERRORS
     answer = stream_content(items_of(kind)) if is_stream else answer_of(kind)
     serve = route.serve or partial(_serve_stream if is_stream else _serve_call, route)
+    responses = documented(answer, route.status, errors_of_kind)
+    openapi_extra = LAST_EVENT_ID if route.position else None
+    if getattr(operation, "is_cached", False):
+        serve, openapi_extra = serve_list, {"parameters": [IF_NONE_MATCH]}
+        responses[304] = dict(NOT_MODIFIED)
     router.add_api_route(
         path,
         _FieldLayout(method, path, kind).endpoint(
@@ -270,9 +271,9 @@ def _describe(
         summary=route.summary,
         description=kind.__doc__ or "",
         operation_id=operation_id(kind),
-        responses=documented(answer, route.status, errors_of_kind),
+        responses=responses,
         status_code=route.status,
-        openapi_extra=LAST_EVENT_ID if route.position else None,
+        openapi_extra=openapi_extra,
     )
 
 

@@ -85,6 +85,7 @@ class OriginCheck:
 
     def __init__(self, config: Config, members: Callable[[], Iterable[str]] = tuple) -> None:
         self._members = members
+        self._last_address = "127.0.0.1"  # Parsing an address for each request is slow.
         urls = (*config.listen_client_urls, *config.advertise_client_urls)
         self._hosts = {"localhost", *(parse_url(url).host.lower() for url in urls)}
         # An allowed host may be given as a URL or with a port; only the name counts.
@@ -150,7 +151,9 @@ class OriginCheck:
         return is_named and is_same_host(origin, host)
 
     def _is_known_host(self, name: str) -> bool:
-        # An IP address is safe: DNS rebinding needs a name.
-        if name in self._hosts or "*" in self._hosts or is_address(name):
+        if name in self._hosts or "*" in self._hosts or name == self._last_address:
+            return True
+        if is_address(name):  # An IP address is safe: DNS rebinding needs a name.
+            self._last_address = name
             return True
         return name.endswith(self._domains)

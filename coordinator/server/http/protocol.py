@@ -93,6 +93,9 @@ class HttpProtocol(HttpToolsProtocol):
         self._first_bytes: bytes | None = b"" if serving.http2 is not None else None
         """The bytes received while they could still be the HTTP/2 preface; None afterwards."""
         self._deadline: asyncio.TimerHandle | None = None
+        self._is_parsing = False
+        self._wanted_deadline: tuple[float, str] | None = None
+        """The deadline to set after parsing; most requests are complete by then, and need none."""
         self._stall_timer: asyncio.TimerHandle | None = None
         self._served: RequestResponseCycle | None = None
         """The request that was started last; with pipelining, ``cycle`` is a later one."""
@@ -140,7 +143,9 @@ class HttpProtocol(HttpToolsProtocol):
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
         self._served = cycle
-        super()._start_asgi_task(cycle, app)
+        shortcut, run_app = self._serving.shortcut, super()._start_asgi_task
+        if shortcut is None or not shortcut.serve(cycle, run_app):
+            run_app(cycle, app)
 
     def _should_upgrade(self) -> bool:
         """Return whether to accept the upgrade: only to a WebSocket, by a GET."""
@@ -171,9 +176,13 @@ class HttpProtocol(HttpToolsProtocol):
 
     def _set_deadline(self, seconds: float, what: str) -> None:
         self._clear_deadline()
-        self._deadline = self.loop.call_later(seconds, self._on_deadline, what)
+        if self._is_parsing:
+            self._wanted_deadline = seconds, what
+        else:
+            self._deadline = self.loop.call_later(seconds, self._on_deadline, what)
 
     def _clear_deadline(self) -> None:
+        self._wanted_deadline = None
         if self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
@@ -215,11 +224,15 @@ class HttpProtocol(HttpToolsProtocol):
             self._first_bytes = None
         self._unset_keepalive_if_required()
         cycle: RequestResponseCycle | None = self.cycle
+        self._is_parsing = True
         if self._deadline is None and (cycle is None or cycle.response_complete):
             self._set_deadline(self._limits.header_s, "headers")
         rest = memoryview(data)
         while rest and not self._is_refused:
             rest = self._parse(rest)
+        self._is_parsing = False
+        if self._wanted_deadline is not None:
+            self._set_deadline(*self._wanted_deadline)
 
     def _parse(self, data: memoryview) -> memoryview:
         """Parse bytes and return the rest; the parser stops after every upgrade request."""
