@@ -26,8 +26,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Generator
-from itertools import count
-from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.replica.effects import (
@@ -46,9 +44,8 @@ from coordinator.replica.effects import (
 )
 from coordinator.replica.expiry.deadlines import LeaderClock
 from coordinator.state.machine import formats
-from coordinator.state.machine.applied import Applied
+from coordinator.state.machine.applied import Applied, AppliedBatch
 from coordinator.state.machine.batches import apply_batch
-from coordinator.state.machine.requests import Outcome
 from coordinator.wire.command import FORMAT
 from coordinator.wire.raft import Entry, EntryType
 from coordinator_sdk.errors import (
@@ -65,6 +62,7 @@ if TYPE_CHECKING:
     from coordinator.replica.order import Order
     from coordinator.state.keyspace.records import Events
     from coordinator.state.machine.machine import Machine
+    from coordinator.state.machine.requests import Outcome
 
 QUEUE_MAX: Final = 65_536
 """Limit on proposals queued for the next turn."""
@@ -74,8 +72,6 @@ PAUSE_MS: Final = 1000
 """A longer gap between ticks means that the process was stalled."""
 REBUILD: Final = b"rebuild"
 """Context of a MSG_SNAP that carries a state requested for a rebuild; the core must not see it."""
-_answer_all_of = attrgetter("answer_all")
-_sequence_of = attrgetter("sequence")
 
 
 class Replica:
@@ -357,8 +353,12 @@ class Replica:
         end = min(position + entries_max, count)
         while position < end:
             if position + 1 < end:
-                if self._apply_batch(end):
-                    position = self._position
+                if batch := apply_batch(self.machine, entries, position, end):
+                    start = position
+                    self._position = position = start + len(batch.outcomes)
+                    self._applied_batch(entries[start:position], batch)
+                    if batch.is_full:
+                        break
                     continue
                 end = min(end, position + SINGLE_ENTRIES_MAX)
             if not self._apply_entry(entries[position]):
@@ -368,16 +368,6 @@ class Replica:
             self._entries = []
             self.order.applied(self._receipt)
         return self.has_committed
-
-    def _apply_batch(self, end: int) -> bool:
-        """Apply the next plain commands as one batch; False if the next entry is not plain."""
-        start = self._position
-        batch = apply_batch(self.machine, self._entries, start, end)
-        if batch is None:
-            return False
-        self._position += len(batch.changes)
-        self._applied_batch(self._entries[start : self._position], batch.changes, batch.results)
-        return True
 
     def _apply_slice(self) -> bool:
         assert self._steps is not None
@@ -443,12 +433,11 @@ class Replica:
         if self._awaiting_apply:
             self._answer_reads(entry.index)
 
-    def _applied_batch(
-        self, entries: list[Entry], changes: list[Events], results: list[Any]
-    ) -> None:
+    def _applied_batch(self, entries: list[Entry], batch: AppliedBatch) -> None:
         """Publish the events of a batch, then answer its proposals and the waiting reads."""
-        first = changes[0][0][1].kv.mod_revision
-        if len(changes) == 1 or self.on_batch is None:
+        changes = list(filter(None, batch.changes))
+        first = self.machine.keyspace.revision + 1 - len(changes)
+        if len(changes) <= 1 or self.on_batch is None:
             for revision, events in enumerate(changes, first):
                 for _ in self._on_events(revision, events) or ():
                     pass
@@ -456,26 +445,18 @@ class Replica:
             self.on_batch(first, changes)
         answers: list[tuple[int, int, Any]] = []
         answer_all: AnswerBatch | None = None
-        proposals = self.order.claim_batch(entries)
-        if proposals and None not in proposals:
-            callbacks = dict.fromkeys(map(_answer_all_of, proposals))
-            if len(callbacks) == 1 and None not in callbacks:
-                answer_all = next(iter(callbacks))
-                ids = map(_sequence_of, proposals)
-                answers = list(zip(ids, count(first), results, strict=False))
-                proposals = []
-        for revision, proposal in enumerate(proposals, first):
+        for proposal, outcome in zip(self.order.claim_batch(entries), batch.outcomes, strict=False):
             if proposal is None or proposal.done is None:
                 continue
-            result = results[revision - first]
-            if proposal.answer_all is None:
-                self.answer(proposal.done, Outcome(revision, result))
-                continue
-            if proposal.answer_all is not answer_all:
+            together = proposal.answer_all if outcome.error is None else None
+            if together is not answer_all:
                 if answer_all is not None:
                     self.answer(answer_all, answers)
-                answer_all, answers = proposal.answer_all, []
-            answers.append((proposal.sequence, revision, result))
+                answer_all, answers = together, []
+            if together is None:
+                self.answer(proposal.done, outcome)
+            else:
+                answers.append((proposal.sequence, outcome.revision, outcome.result))
         if answer_all is not None:
             self.answer(answer_all, answers)
         self._answer_reads(entries[-1].index)

@@ -169,7 +169,7 @@ class DomainTxn(Protocol):
 
 
 class PlainView(Protocol):
-    """The system keyspace as it is before a batch of plain commands; see `DomainCommand.plain`.
+    """The system keyspace as it is before a run of plain commands; see `DomainCommand.plain`.
 
     Attributes:
         life: As in `DomainTxn`.
@@ -192,11 +192,11 @@ class PlainView(Protocol):
 
 PlainWrite = tuple[bytes, bytes, Any, Sequence[bytes]]
 """The whole effect of a plain command: the key and value that it writes, its result, and the keys
-that it deletes, which existed before the batch."""
+that it deletes, which existed before the run."""
 
 PlainWriter = Callable[[Any, int], PlainWrite | None]
 """Returns the write of a command at a revision; None if the command is not plain, which ends the
-batch.
+run.
 
 Each call must treat the writes returned earlier as applied.
 """
@@ -214,8 +214,10 @@ class DomainCommand:
             release something, or must work in an emergency.
         since: The cluster format that it needs. The request declares the formats of its later
             fields, in ``fields_since``.
-        plain: Begins a batch of commands that each write one record, and may delete others. A
-            batch has the same effect as calling ``apply`` for each, but is faster.
+        is_batched: Whether it may be applied in a batch. Watches and its sender are then notified
+            at the end of the batch, and see a later state; the event log does not see it.
+        plain: Begins a run of commands that each write one record, and may delete others. A run has
+            the same effect as calling ``apply`` for each, but is faster. Implies ``is_batched``.
         is_session_bound: Whether what it adds ends with the session that it names. It is then
             bounded by the share of that session's user. A command that is neither this nor
             consuming may use the reserve above the quota; see `coordinator.state.growth`.
@@ -235,6 +237,7 @@ class DomainCommand:
     frees_space: bool = False
     share_weight: int = 1
     is_reserved: bool = False
+    is_batched: bool = False
 
 
 @dataclass(frozen=True)

@@ -22,10 +22,13 @@ from coordinator.node.peers.outbox import Outbox
 from coordinator.raft import RawNode
 from coordinator.replica.effects import Append, Effects
 from coordinator.replica.replica import Replica
-from coordinator.state.keyspace.records import SYSTEM, Events
-from coordinator.state.machine.applied import Applied
+from coordinator.state.keyspace.records import Events
+from coordinator.state.machine.applied import Applied, AppliedBatch
 from coordinator.wire.raft import Entry, Message, MessageType
+from coordinator_sdk.protocol.kv import PutResult
 from coordinator_sdk.protocol.locks import LockAcquire
+from coordinator_sdk.protocol.tickets import TicketState
+from coordinator_sdk.protocol.topics import TopicPublishResult
 from tests.simulation.checkers.consensus import Consensus
 from tests.simulation.checkers.latches import LatchWait
 from tests.simulation.clock import NoEnd
@@ -112,15 +115,16 @@ class Record:
         machine = replica.machine
         self._applied(replica, entry, machine.chain, machine.keyspace.revision, what.events)
 
-    def applied_batch(self, replica: Replica, entries: list[Entry], changes: list[Events]) -> None:
+    def applied_batch(self, replica: Replica, entries: list[Entry], batch: AppliedBatch) -> None:
         """Take note of entries that a member has just applied at once."""
-        kind = "messages" if changes[0][0][0] == SYSTEM else "puts"
-        self.counts[f"runs of {kind}"] += len(changes) > 1
-        first = replica.machine.keyspace.revision + 1 - len(changes)
-        for number, (entry, events) in enumerate(zip(entries, changes, strict=True), first):
+        if len(entries) > 1:
+            kinds = {type(outcome.result) for outcome in batch.outcomes}
+            for kind, name in _BATCHES.items():
+                self.counts[name] += kind in kinds
+        for entry, events, outcome in zip(entries, batch.changes, batch.outcomes, strict=True):
             chain = replica.machine.chain_at(entry.index)
             assert chain is not None
-            self._applied(replica, entry, chain, number, events)
+            self._applied(replica, entry, chain, outcome.revision, events)
 
     def _applied(
         self, replica: Replica, entry: Entry, chain: bytes, number: int, events: Events
@@ -176,6 +180,14 @@ class Record:
         return state.hexdigest()
 
 
+_BATCHES = {
+    PutResult: "runs of puts",
+    TopicPublishResult: "runs of messages",
+    TicketState: "batches with grants",
+}
+"""The counters of batches, by a type of result that they contain."""
+
+
 class _Notes(logging.Handler):
     """Puts what members log among what people want to see in the end."""
 
@@ -209,11 +221,9 @@ def recording(record: Record) -> Iterator[None]:
         record.applied(replica, entry, what)
         applied_before(replica, entry, what)
 
-    def applied_batch(
-        replica: Replica, entries: list[Entry], changes: list[Events], results: list[Any]
-    ) -> None:
-        record.applied_batch(replica, entries, changes)
-        applied_run_before(replica, entries, changes, results)
+    def applied_batch(replica: Replica, entries: list[Entry], batch: AppliedBatch) -> None:
+        record.applied_batch(replica, entries, batch)
+        applied_run_before(replica, entries, batch)
 
     def in_slices(
         replica: Replica, steps: Generator[None, None, Applied]

@@ -34,6 +34,7 @@ def test_runs_of_puts_keep_every_promise():
     result = simulate(3)
     assert result.violations == []
     assert result.counts["runs of puts"] > 100
+    assert result.counts["batches with grants"] > 10
 
 
 @pytest.mark.slow

@@ -36,8 +36,11 @@ DOMAIN = Domain(
             LOCKS.acquire,
             allowed("lock:acquire", also_on="also", owners=LOCKS.sessions),
             is_session_bound=True,
+            is_batched=True,
         ),
-        LockRelease: DomainCommand(LOCKS.release, or_own_grant(_OWN, LOCKS.domain)),
+        LockRelease: DomainCommand(
+            LOCKS.release, or_own_grant(_OWN, LOCKS.domain), is_batched=True
+        ),
         LockShare: DomainCommand(LOCKS.share, _OWN, since=3),
         LockTxn: DomainCommand(apply_txn, RULE, since=5),
         LockCancel: DomainCommand(

@@ -36,9 +36,11 @@ def apply_cancel(txn: DomainTxn, command: SemaphoreCancel) -> Struct:
 DOMAIN = Domain(
     SEMAPHORES.domain,
     commands={
-        SemaphoreAcquire: DomainCommand(SEMAPHORES.acquire, _OWN, since=2, is_session_bound=True),
+        SemaphoreAcquire: DomainCommand(
+            SEMAPHORES.acquire, _OWN, since=2, is_session_bound=True, is_batched=True
+        ),
         SemaphoreRelease: DomainCommand(
-            SEMAPHORES.release, or_own_grant(_OWN, SEMAPHORES.domain), since=2
+            SEMAPHORES.release, or_own_grant(_OWN, SEMAPHORES.domain), since=2, is_batched=True
         ),
         SemaphoreCancel: DomainCommand(
             apply_cancel,

@@ -355,6 +355,7 @@ DOMAIN = Domain(
             apply_register,
             _or_operator(_REGISTERS, "; `service:operate` if permanent"),
             is_session_bound=True,
+            is_batched=True,
         ),
         ServiceDeregister: DomainCommand(apply_deregister, _or_operator(_MANAGES, "")),
         ServiceSetStatus: DomainCommand(

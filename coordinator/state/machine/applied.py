@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from msgspec import Struct
 
 from coordinator.state.keyspace.records import Events
@@ -25,9 +23,11 @@ class Applied(Struct, gc=False):
 
 
 class AppliedBatch(Struct, gc=False):
-    """The result of applying a batch of entries, each of which made one revision."""
+    """What applying a batch of entries did."""
 
     changes: list[Events]
-    """The events of each entry."""
-    results: list[Any]
-    """The result of each entry, for its sender."""
+    """The events of each entry; empty for one that made no revision."""
+    outcomes: list[Outcome]
+    """The outcome of each entry, for its sender."""
+    is_full: bool
+    """Whether the batch ended because of its size, so that other work should get its turn."""

@@ -1,49 +1,57 @@
-"""The fast path for batches of plain commands, which are most of what a busy cluster writes.
+"""Applies consecutive puts, publishes, grants, releases and registrations as one batch. Pure.
 
-A plain command writes one record without a lease, may delete others, and returns only its own
-result. Most puts and publishes are plain. `apply_batch` leaves state, outcomes and hash chain
-exactly as `Machine.apply` would; tests compare the two. A command that is not plain, or is refused,
-ends the batch and goes through `Machine.apply`.
+The commands of a batch may be of any of these types and from any clients. They share the work
+around a command: the accounts of the request table and of the quotas, the hash chain, and in the
+replica the delivery to watches and the answers. A command is applied in one of two ways:
+
+* A *plain* command writes one record without a lease, and may delete others. Most puts and
+  publishes are plain. A *run* of them, all of one type, is written without transactions.
+* Any other command is applied by the same function, in the same transaction, as outside a batch.
+
+`apply_batch` leaves state, outcomes and hash chain exactly as `Machine.apply` would; tests compare
+the two. A command that may be a retry, lacks permission or meets the cluster's quota ends the
+batch, and goes through `Machine.apply`.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from itertools import count, repeat
+from itertools import chain, count, repeat
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
 from coordinator.state.keyspace.batches import write_batch
-from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator.state.keyspace.records import OVERHEAD_BYTES, rows_of
 from coordinator.state.machine.applied import AppliedBatch
+from coordinator.state.machine.batch_outcomes import BatchOutcomes
 from coordinator.state.machine.hash_chain import link_header
 from coordinator.state.machine.namespaces import removal
-from coordinator.state.machine.requests import RECORDS_PER_CLIENT, StoredOutcome
-from coordinator.wire.command import UnknownCommand
+from coordinator.state.machine.requests import Outcome
+from coordinator.wire.command import Envelope, UnknownCommand
 from coordinator.wire.raft import Entry, EntryType
 from coordinator_sdk.protocol.kv import Put, PutResult
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from coordinator.state.domain import PlainWrite, PlainWriter
+    from coordinator.state.keyspace.records import Events
     from coordinator.state.keyspace.space import Space
     from coordinator.state.machine.machine import Machine
-    from coordinator.state.machine.requests import ClientOutcomes
-    from coordinator.wire.command import Envelope
     from coordinator_sdk.protocol.kv import KeyValue
 
 BATCH_BYTES: Final = 262_144
 """Approximate limit on the bytes that one batch writes; watchers get a batch in one item."""
+BATCH_EVENTS: Final = 256
+"""Approximate limit on the keys that the transactions of one batch change; it bounds their time."""
 _TAG_END: Final = 512
 """How many bytes of an entry are searched for the command's tag; the sender's fields come first."""
 _NORMAL: Final = EntryType.NORMAL
-_encode = msgspec.msgpack.Encoder().encode
+
+_Command = tuple[Entry, Envelope[Any]]
 
 
 class BeforeBatch:
-    """The records of one space as they are before a batch; a `coordinator.state.domain.PlainView`.
+    """The records of one space as they are before a run; a `coordinator.state.domain.PlainView`.
 
     Attributes:
         life: The revision at which a restored cluster began; 0 if it was never restored.
@@ -67,7 +75,7 @@ class BeforeBatch:
 
 
 def plain_puts(before: BeforeBatch) -> PlainWriter:
-    """Begin a batch of puts."""
+    """Begin a run of puts."""
     record_of = before.get
 
     def write(put: Put, revision: int) -> PlainWrite | None:
@@ -84,7 +92,7 @@ def plain_puts(before: BeforeBatch) -> PlainWriter:
 def apply_batch(
     machine: Machine, entries: list[Entry], start: int, end: int
 ) -> AppliedBatch | None:
-    """Apply the next plain commands, as long as they have the same type and client.
+    """Apply the next commands, as long as they can be part of one batch.
 
     Args:
         machine: The state machine.
@@ -93,146 +101,209 @@ def apply_batch(
         end: Position after the last one to apply.
 
     Returns:
-        Their events and results; None if the next entry must go through `Machine.apply`.
+        Their events and outcomes; None if the next entry must go through `Machine.apply`.
     """
     first = entries[start]
-    if first.type is not _NORMAL:
+    if first.type is not _NORMAL or not machine.batched_tags.search(first.data, 0, _TAG_END):
         return None
-    for tag in machine.plain_tags:
-        if first.data.find(tag, 0, _TAG_END) >= 0:
-            break
-    else:
-        return None
-    envelope = machine.codec.decode(first.data)
-    kind = type(envelope.body)
-    plain = machine.plain.get(kind)
-    outcomes = machine.requests.outcomes_of(envelope.client)
-    if plain is None or not _can_begin(machine, envelope, outcomes):
-        return None
-    if not machine.requests.has_room_for_batch(end - start, has_results=kind is not Put):
-        return None
-    if envelope.clock_ms != machine.clock_ms:
-        # The clock only advances here, which is harmless if `Machine.apply` gets the entry later.
-        machine.advance_clock(envelope.clock_ms)
-    space, begin = plain
-    write = begin(BeforeBatch(machine, machine.keyspace.stores[space]))
-    if machine.removing:
-        write = removal.unless_frozen(machine, write)
-    writes = _accept(machine, envelope, outcomes, space, write, entries[start:end])
-    if not writes:
-        return None
-    batch = write_batch(machine.keyspace, space, writes, machine.clock_ms)
-    machine.usage.charge_batch(space, batch.changes)
-    last = entries[start + len(writes) - 1]
-    machine.changes.versions += batch.rows
-    revision = machine.keyspace.revision + 1 - len(writes)
-    operation = str(kind.__struct_config__.tag)
-    machine.audit_log.note(revision, envelope, operation, machine.clock_ms)
-    if outcomes is not None:
-        machine.requests.used(envelope.client, outcomes, last.index)
-        machine.requests.count_added(envelope.client, outcomes, len(writes))
-    headers = map(link_header, count(first.index), count(revision), batch.digests, batch.counts)
-    links = map(b"".join, zip(headers, batch.row_digests, repeat(machine.counts()), strict=False))
-    machine.finish_batch(last, links)
-    return AppliedBatch(batch.changes, [result for _, _, result, _ in writes])
+    return _Batch(machine).apply(entries[start:end]) if _can_begin(machine) else None
 
 
-def _accept(
-    machine: Machine,
-    first: Envelope[Any],
-    outcomes: ClientOutcomes | None,
-    space: int,
-    write: PlainWriter,
-    entries: list[Entry],
-) -> list[PlainWrite]:
-    """Collect a batch's writes and store its outcomes; ``first`` is the first entry's envelope."""
-    keyspace, requests, decode = machine.keyspace, machine.requests, machine.codec.decode
-    client, clock_ms, origin, actor = first.client, first.clock_ms, first.origin, first.actor
-    kind, has_tiny_results = type(first.body), type(first.body) is Put
-    refusal_of = machine.authorize if machine.auth.enabled else None
-    revision, format = keyspace.revision, machine.format
-    room = budget = min(machine.quota_bytes - keyspace.bytes_used, BATCH_BYTES)
-    quota_bounds, checked = machine.usage.bounds[space], set[int]()
-    records = {} if outcomes is None else outcomes.records
-    floor = 0 if outcomes is None else outcomes.floor
-    dropped_through = -1 if outcomes is None else outcomes.dropped_through
-    writes: list[PlainWrite] = []
-    envelope, uncounted_bytes = first, 0
-    for entry in entries:
-        if writes:
-            try:
-                envelope = decode(entry.data)
-            except UnknownCommand:
-                break
-            if (
-                entry.type is not _NORMAL
-                or envelope.client != client
-                or envelope.clock_ms != clock_ms
-                or envelope.origin != origin
-                or envelope.actor != actor
-                or envelope.trace
-                or envelope.cause
-            ):
-                break
-        body, sequence = envelope.body, envelope.sequence
-        if type(body) is not kind or room <= 0 or sequence in records or sequence < floor:
-            break
-        if len(records) >= RECORDS_PER_CLIENT or sequence <= dropped_through:
-            break
-        if refusal_of is not None and refusal_of(envelope) is not None:
-            break
-        written = write(body, revision + 1)
-        if written is None:
-            break
-        key, value, result, deleted = written
-        if bisect_right(quota_bounds, key) not in checked:
-            # The whole batch stays below the tightest quota, so that none of it can be refused.
-            left, is_uniform = machine.usage.room_for(space, key)
-            if is_uniform:
-                checked.add(bisect_right(quota_bounds, key))
-            if left < budget:
-                room, budget = room - budget + left, left
-                if room <= 0:
-                    break
-        revision += 1
-        if outcomes is not None:
-            if envelope.floor > floor:
-                if uncounted_bytes:
-                    requests.hold(client, outcomes, uncounted_bytes, entry.index - 1, format)
-                    uncounted_bytes = 0
-                floor = envelope.floor
-                requests.raise_floor(client, outcomes, floor)
-            if has_tiny_results:
-                records[sequence] = StoredOutcome(body, 0, "", revision, None, False, result)
-            else:
-                raw = _encode(result)
-                uncounted_bytes += len(raw)
-                records[sequence] = StoredOutcome(body, 0, "", revision, None, False, None, raw)
-        room -= len(key) + len(value) + OVERHEAD_BYTES
-        for gone in deleted:
-            room -= len(gone) + OVERHEAD_BYTES
-        writes.append(written)
-    if outcomes is not None and uncounted_bytes:
-        requests.hold(client, outcomes, uncounted_bytes, entries[len(writes) - 1].index, format)
-    return writes
-
-
-def _can_begin(machine: Machine, envelope: Envelope[Any], outcomes: ClientOutcomes | None) -> bool:
-    """Return whether the state allows a batch to begin with a command."""
-    keyspace, client = machine.keyspace, envelope.client
-    compacted = keyspace.compact_revision
-    if (
+def _can_begin(machine: Machine) -> bool:
+    """Return whether the state allows a batch; no command of a batch changes that."""
+    compacted = machine.keyspace.compact_revision
+    return not (
         machine.is_just_restored
         or machine.alarms
         or machine.effects
-        or envelope.trace
-        or envelope.cause
-        or (client and outcomes is None)
-        # An earlier timestamp sets the clock back or is ignored: `Machine.apply` handles both.
-        or envelope.clock_ms < machine.clock_ms
-        or (compacted and (keyspace.is_sweepable or machine.audit_log.is_sweepable(compacted)))
-    ):
-        return False
-    if machine.auth.enabled:
-        return bool(envelope.actor) and (outcomes is None or outcomes.actor == envelope.actor)
-    return not envelope.actor
+        or (
+            compacted
+            and (machine.keyspace.is_sweepable or machine.audit_log.is_sweepable(compacted))
+        )
+    )
+
+
+class _Batch:
+    """One batch, with the work that is put off until its end."""
+
+    __slots__ = (
+        "_changes",
+        "_event_count",
+        "_links",
+        "_machine",
+        "_outcomes",
+        "_requests",
+        "_uncharged",
+        "_written_bytes_max",
+    )
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine = machine
+        self._requests = BatchOutcomes(machine.requests, machine.format)
+        self._changes: list[Events] = []
+        self._outcomes: list[Outcome] = []
+        self._links: list[bytes] = []
+        self._uncharged: Events = []
+        self._event_count = 0
+        self._written_bytes_max = machine.keyspace.written_bytes + BATCH_BYTES
+
+    def apply(self, entries: list[Entry]) -> AppliedBatch | None:
+        """Implement `apply_batch`."""
+        machine, keyspace, outcomes = self._machine, self._machine.keyspace, self._outcomes
+        commands = self._candidates(entries)
+        command, is_full = next(commands, None), False
+        while command is not None and not is_full and keyspace.bytes_used < machine.quota_bytes:
+            entry, envelope = command
+            if type(envelope.body) in machine.plain:
+                command = self._write_run(command, commands)
+            if machine.index < entry.index:
+                if machine.auth.enabled and machine.authorize(envelope) is not None:
+                    break
+                self._transact(entry, envelope)
+                command = next(commands, None)
+            is_full = (
+                self._event_count >= BATCH_EVENTS
+                or keyspace.written_bytes >= self._written_bytes_max
+            )
+        if not outcomes:
+            return None
+        self._settle()
+        self._charge()
+        return AppliedBatch(self._changes, outcomes, is_full)
+
+    def _candidates(self, entries: list[Entry]) -> Iterator[_Command]:
+        """Yield the leading commands that may be in the batch; apply each before the next."""
+        machine, is_first_try = self._machine, self._requests.is_first_try
+        decode, batched, has_users = machine.codec.decode, machine.batched, machine.auth.enabled
+        for entry in entries:
+            try:
+                envelope = decode(entry.data)
+            except UnknownCommand:
+                return
+            if entry.type is not _NORMAL or type(envelope.body) not in batched:
+                return
+            if envelope.clock_ms != machine.clock_ms:
+                # An earlier timestamp sets the clock back or is ignored: `Machine.apply` does that.
+                if self._outcomes or envelope.clock_ms < machine.clock_ms:
+                    return
+                # This is harmless if `Machine.apply` gets the entry later.
+                machine.advance_clock(envelope.clock_ms)
+            if (
+                (not envelope.actor if has_users else envelope.actor)
+                or (envelope.client and not is_first_try(envelope))
+                or (machine.removing and removal.is_frozen(machine, envelope.body))
+            ):
+                return
+            yield entry, envelope
+
+    def _settle(self) -> None:
+        """Bring the request table and the hash chain up to date."""
+        machine = self._machine
+        machine.stamp_ms = machine.clock_ms
+        self._requests.settle()
+        machine.hash_chain.extend(self._links)
+        self._links = []
+
+    def _charge(self) -> None:
+        """Bring the usage up to date; without quotas, no command depends on it."""
+        if self._uncharged:
+            usage, events, self._uncharged = self._machine.usage, self._uncharged, []
+            usage.charge(usage.ledger(), events, may_refuse=False)
+
+    def _transact(self, entry: Entry, envelope: Envelope[Any]) -> None:
+        """Apply a command with its own function."""
+        machine, kind = self._machine, type(envelope.body)
+        txn = machine.transaction(entry, envelope)
+        try:
+            result = machine.applies[kind](txn, envelope.body)
+            if kind not in machine.exempt:
+                if machine.usage.has_quotas:
+                    txn.charge(may_refuse=kind not in machine.essential)
+                else:
+                    self._uncharged += txn.keys.events
+        except Exception as error:
+            self._settle()
+            refused = machine.fail(entry, envelope, txn, error)
+            assert refused.outcome is not None
+            self._changes.append(refused.events)
+            self._outcomes.append(refused.outcome)
+            return
+        commit = txn.commit()
+        machine.index, machine.term = entry.index, entry.term
+        outcome = Outcome(commit.revision, result)
+        if envelope.client:
+            self._requests.add(envelope, entry.index, outcome)
+        if events := commit.events:
+            self._event_count += len(events)
+            machine.changes.versions += rows_of(events)
+            operation = machine.operations[kind]
+            machine.audit_log.note(commit.revision, envelope, operation, machine.clock_ms)
+        self._links.append(machine.link(outcome, commit.digests))
+        self._changes.append(events)
+        self._outcomes.append(outcome)
+
+    def _write_run(self, first: _Command, rest: Iterator[_Command]) -> _Command | None:
+        """Apply the plain commands of one type from ``first`` on; return the next command."""
+        machine, keyspace = self._machine, self._machine.keyspace
+        kind = type(first[1].body)
+        space, begin = machine.plain[kind]
+        write = begin(BeforeBatch(machine, keyspace.stores[space]))
+        refusal_of = machine.authorize if machine.auth.enabled else None
+        store_outcome, note_author = self._requests.add, machine.audit_log.note
+        operation, clock_ms = machine.operations[kind], machine.clock_ms
+        room = budget = min(
+            machine.quota_bytes - keyspace.bytes_used,
+            self._written_bytes_max - keyspace.written_bytes,
+        )
+        quota_bounds, checked = machine.usage.bounds[space], set[int]()
+        revision, outcomes = keyspace.revision, self._outcomes
+        writes: list[PlainWrite] = []
+        following, last = None, first[0]
+        for entry, envelope in chain((first,), rest):
+            body = envelope.body
+            if (
+                type(body) is not kind
+                or room <= 0
+                or (refusal_of is not None and refusal_of(envelope) is not None)
+                or (written := write(body, revision + 1)) is None
+            ):
+                following = entry, envelope
+                break
+            key, value, result, deleted = written
+            if quota_bounds and bisect_right(quota_bounds, key) not in checked:
+                # The whole run stays below the tightest quota, so that none of it can be refused.
+                left, is_uniform = machine.usage.room_for(space, key)
+                if is_uniform:
+                    checked.add(bisect_right(quota_bounds, key))
+                if left < budget:
+                    room, budget = room - budget + left, left
+                    if room <= 0:
+                        following = entry, envelope
+                        break
+            revision += 1
+            outcome, last = Outcome(revision, result), entry
+            outcomes.append(outcome)
+            if envelope.client:
+                store_outcome(envelope, entry.index, outcome)
+            note_author(revision, envelope, operation, clock_ms)
+            room -= len(key) + len(value) + OVERHEAD_BYTES
+            for gone in deleted:
+                room -= len(gone) + OVERHEAD_BYTES
+            writes.append(written)
+        if writes:
+            self._commit_run(space, writes, last)
+        return following
+
+    def _commit_run(self, space: int, writes: list[PlainWrite], last: Entry) -> None:
+        """Write the records of a run that ends with the entry ``last``."""
+        machine = self._machine
+        indexes, revisions = count(machine.index + 1), count(machine.keyspace.revision + 1)
+        run = write_batch(machine.keyspace, space, writes, machine.clock_ms)
+        machine.index, machine.term = last.index, last.term
+        self._charge()
+        machine.usage.charge_batch(space, run.changes)
+        machine.changes.versions += run.rows
+        self._changes += run.changes
+        headers = map(link_header, indexes, revisions, run.digests, run.counts)
+        ends = repeat(machine.counts())
+        self._links += map(b"".join, zip(headers, run.row_digests, ends, strict=False))

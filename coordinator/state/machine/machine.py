@@ -12,6 +12,7 @@ caller to drive, and the entry stays invisible until it is complete.
 
 from __future__ import annotations
 
+import re
 import struct
 from collections import deque
 from dataclasses import dataclass, field
@@ -50,7 +51,7 @@ from coordinator_sdk.protocol.kv import KeyValue, Put
 from coordinator_sdk.protocol.requests import BaseRequest, answer_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Generator, Iterator, Sequence
 
     from coordinator.state.machine.members import Member
     from coordinator.state.machine.membership import Decision
@@ -117,24 +118,28 @@ class Machine:
         """The name of the domain of each command and query that has one."""
         self.rules = CORE_RULES | QUOTA_RULES
         """The permission rule of each command and query."""
+        self.batched: set[type[Any]] = {Put}
+        """The commands that `apply_batch` accepts."""
         self.plain: dict[type[Any], tuple[int, Any]] = {Put: (USER, plain_puts)}
-        """Per command that `apply_batch` accepts: its space, and the function to begin a batch."""
+        """For those that can be plain: the space, and the function that begins a run of them."""
         self.since = dict(formats.CORE)
         """The format that introduced each command or field, unless that was the first format."""
         for domain in domains:
             self._add_domain(domain)
         kinds = (*self.applies, *membership.CHANGES)
         self.since |= formats.fields_since(kinds)
-        self._operations = {kind: str(kind.__struct_config__.tag) for kind in kinds}
-        self.plain_tags = [_encode(self._operations[kind]) for kind in self.plain]
-        """The encoded tags of the commands in `plain`, to spot their entries without decoding."""
+        self.operations = {kind: str(kind.__struct_config__.tag) for kind in kinds}
+        """The tag of each command."""
+        tags = sorted(re.escape(_encode(self.operations[kind])) for kind in self.batched)
+        self.batched_tags = re.compile(b"|".join(tags))
+        """Finds the encoded tags of `batched`, to spot their entries without decoding."""
         self.codec = CommandCodec(kinds)
         self.keyspace = keyspace or Keyspace()
         self.usage = UsageTable(self.keyspace, {each.name: each.accounting for each in domains})
         self.auth = AuthStore()
         self.audit_log = AuditLog()
         requests = [kind for kind in kinds if issubclass(kind, BaseRequest)]
-        self.requests = RequestTable({self._operations[kind]: answer_of(kind) for kind in requests})
+        self.requests = RequestTable({self.operations[kind]: answer_of(kind) for kind in requests})
         self.timers = TimerTable()
         self.members: dict[int, Member] = {}
         self.members_version = 0
@@ -194,6 +199,8 @@ class Machine:
                 self.essential.add(kind)
             if command.is_consuming:
                 self.consuming |= {kind}
+            if command.is_batched or command.plain is not None:
+                self.batched.add(kind)
             if command.plain is not None:
                 assert command.is_consuming, "a batch checks the quota"
                 self.plain[kind] = SYSTEM, command.plain
@@ -305,17 +312,7 @@ class Machine:
             return self._finish(entry, envelope, refused)
         if self.removing and (frozen := removal.refusal(self, envelope.body)) is not None:
             return self._finish(entry, envelope, self.refusal(frozen))
-        meta = Meta(
-            entry.index,
-            entry.term,
-            envelope.client,
-            envelope.sequence,
-            envelope.actor,
-            envelope.origin,
-            self.clock_ms,
-            envelope.scope,
-        )
-        txn = EntryTxn(self, meta)
+        txn = self.transaction(entry, envelope)
         body = envelope.body
         kind = type(body)
         if kind in commands.MAY_BE_LARGE and commands.is_large(self, body):
@@ -331,9 +328,23 @@ class Machine:
             elif kind not in self.exempt:
                 txn.charge(may_refuse=kind not in self.essential)
         except Exception as error:
-            return self._fail(entry, envelope, txn, error)
+            return self.fail(entry, envelope, txn, error)
         commit = self._commit(txn, body) if is_at_quota else txn.commit()
         return self._finish(entry, envelope, self._outcome(txn, result), commit)
+
+    def transaction(self, entry: Entry, envelope: Envelope[Any]) -> EntryTxn:
+        """Open the transaction in which an entry's command is applied."""
+        meta = Meta(
+            entry.index,
+            entry.term,
+            envelope.client,
+            envelope.sequence,
+            envelope.actor,
+            envelope.origin,
+            self.clock_ms,
+            envelope.scope,
+        )
+        return EntryTxn(self, meta)
 
     def _commit(self, txn: EntryTxn, body: Any) -> Commit:
         """Commit a command. At the quota, one that needs space drops as much history as it adds.
@@ -376,7 +387,7 @@ class Machine:
             result = yield from commands.apply_large(txn, envelope.body)
             txn.charge(may_refuse=type(envelope.body) not in self.essential)
         except Exception as error:
-            return self._fail(entry, envelope, txn, error)
+            return self.fail(entry, envelope, txn, error)
         rows, digests = txn.keys.prepared_rows()
         commit = self._commit(txn, envelope.body)
         return self._finish(entry, envelope, self._outcome(txn, result), commit, rows, digests)
@@ -387,7 +398,7 @@ class Machine:
             return Outcome(self.keyspace.revision, result)
         return Outcome(self.keyspace.revision, result, None, keys.pending or None, True)
 
-    def _fail(
+    def fail(
         self, entry: Entry, envelope: Envelope[Any], txn: EntryTxn, error: Exception
     ) -> Applied:
         """Roll an entry back that was refused, or whose command raised an unexpected error."""
@@ -474,9 +485,9 @@ class Machine:
         elif events:
             self.changes.versions += rows_of(events)
         if events and envelope is not None:
-            operation = self._operations[type(envelope.body)]
+            operation = self.operations[type(envelope.body)]
             self.audit_log.note(self.keyspace.revision, envelope, operation, self.clock_ms)
-        self._extend_chain(outcome, commit.digests, digests)
+        self.hash_chain.extend((self.link(outcome, commit.digests, digests),))
         # Cheaper than asking the keyspace with every entry.
         compact_revision = self.keyspace.compact_revision
         if compact_revision:
@@ -486,11 +497,10 @@ class Machine:
                 self.audit_log.sweep(compact_revision, SWEEP_PER_ENTRY)
         return Applied(entry.index, outcome, events)
 
-    def _extend_chain(
-        self, outcome: Outcome | None, digests: Sequence[int], encoded: bytes
-    ) -> None:
-        """chain(i) = H(chain(i-1), i, live rows, effects, result code); members compare it.
+    def link(self, outcome: Outcome | None, digests: Sequence[int], encoded: bytes = b"") -> bytes:
+        """Return the last entry's link of the hash chain, and clear its effects.
 
+        chain(i) = H(chain(i-1), i, live rows, effects, result code); members compare it.
         From format 2 on it also covers the clock, leases, timers, clients and all other state.
         """
         keyspace = self.keyspace
@@ -503,7 +513,7 @@ class Machine:
             if self.effects:
                 parts += self.effects
                 self.effects = []
-        self.hash_chain.extend((b"".join(parts),))
+        return b"".join(parts)
 
     def counts(self) -> bytes:
         """Return the clock and the numbers of leases, timers and clients, for the hash chain."""
@@ -511,11 +521,6 @@ class Machine:
             return b""
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
-
-    def finish_batch(self, last: Entry, links: Iterable[bytes]) -> None:
-        """Advance index, term and hash chain past a batch; see `apply_batch`."""
-        self.index, self.term = last.index, last.term
-        self.hash_chain.extend(links)
 
     def note_effect(self, *facts: object) -> None:
         """Include a change outside the keyspace in the hash chain."""

@@ -54,8 +54,6 @@ _FREED_SHARE = 8
 DROPPED_CLIENTS_MAX = 500
 """But once it is within its limit, one entry drops from no more clients than this."""
 _ERROR_NOT_KEPT = "an earlier try of this request was refused; the reason was not kept"
-PLAIN_RESULT_BYTES_MAX = 1024
-"""The most that the result of one command of a batch adds to the table."""
 
 
 class Outcome(Struct, gc=False):
@@ -391,7 +389,7 @@ class RequestTable:
             error, raw = (error[0], _ERROR_NOT_KEPT, {}), _encode(error)
             if len(raw) > LARGE_RESULT_BYTES_MAX:
                 raw = b""
-        elif not _is_plain(result):
+        elif not is_tiny(result):
             result, raw = None, _encode(result)
             size_max = LARGE_RESULT_BYTES_MAX if format >= _TRACKING_FORMAT else RESULT_BYTES_MAX
             if len(raw) > size_max:
@@ -417,19 +415,12 @@ class RequestTable:
         outcomes.records.clear()
         self._changed[client] = None
 
-    def has_room_for_batch(self, size: int, *, has_results: bool) -> bool:
-        """Return whether a batch can't fill the table; all members must overflow at one entry."""
-        size = min(size, RECORDS_PER_CLIENT)
-        if has_results and self._bytes.total + size * PLAIN_RESULT_BYTES_MAX > TABLE_BYTES_MAX:
-            return False
-        return self._counts.total + size <= RECORDS_MAX
-
-    def count_added(self, client: int, outcomes: ClientOutcomes, count: int) -> None:
-        """Account for outcomes that were added directly to a client's records."""
-        self._counts.add(outcomes.actor, client, count)
+    def room(self) -> tuple[int, int]:
+        """Return how many outcomes, and how many bytes of results, fit into the table."""
+        return RECORDS_MAX - self._counts.total, TABLE_BYTES_MAX - self._bytes.total
 
     def outcomes_of(self, client: int) -> ClientOutcomes | None:
-        """Return a client's outcomes, to add to them directly; call `used` afterwards."""
+        """Return a client's outcomes, to add to them directly; call `account` afterwards."""
         return self._clients.get(client)
 
     def raise_floor(self, client: int, outcomes: ClientOutcomes, floor: int) -> None:
@@ -439,17 +430,27 @@ class RequestTable:
         if count:
             self._counts.add(outcomes.actor, client, len(outcomes.records) - count)
 
-    def hold(
-        self, client: int, outcomes: ClientOutcomes, size: int, index: int, format: int
+    def account(
+        self, client: int, outcomes: ClientOutcomes, index: int, count: int, size: int, format: int
     ) -> None:
-        """Account for ``size`` bytes of results that were added directly to a client's records.
+        """Account for outcomes within `room` that were added directly to a client's records.
 
         Call this before the client's floor is raised again.
+
+        Args:
+            client: The client's id.
+            outcomes: Its outcomes.
+            index: The entry of the last one that was added.
+            count: How many were added.
+            size: The bytes of their results.
+            format: The cluster's format.
         """
         self.used(client, outcomes, index)
-        self._hold(client, outcomes, size)
-        if format >= _TRACKING_FORMAT:
-            self._make_room(client, outcomes, format)
+        self._counts.add(outcomes.actor, client, count)
+        if size:
+            self._hold(client, outcomes, size)
+            if format >= _TRACKING_FORMAT:
+                self._make_room(client, outcomes, format)
 
     def _hold(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
         self._clients_with_results[client] = None
@@ -518,7 +519,7 @@ class RequestTable:
                 raw = b""
             elif error is None and self._result_types.get(tag) is PutResult:
                 result = self._decoded(tag, raw)
-                result, raw = (result, b"") if _is_plain(result) else (None, raw)
+                result, raw = (result, b"") if is_tiny(result) else (None, raw)
             outcomes.records[sequence] = StoredOutcome(
                 None, digest, tag, revision, error, truncated, result, raw
             )
@@ -564,7 +565,7 @@ def _forget_below(records: dict[int, StoredOutcome], floor: int) -> int:
     return freed
 
 
-def _is_plain(result: Any) -> bool:
+def is_tiny(result: Any) -> bool:
     """Return whether a result is so small that it is kept as it is, outside the size limits."""
     return result is None or (type(result) is PutResult and result.prev_kv is None)
 

@@ -39,6 +39,7 @@ class UsageTable:
         namespaces: The namespaces that have usage, a quota or a prefix.
         prefixes: The key prefixes that have a quota.
         bounds: For each space, the keys at which the quotas that apply may change.
+        has_quotas: Whether any namespace or prefix has a quota.
     """
 
     def __init__(self, keyspace: Keyspace, domains: Mapping[str, Accounting]) -> None:
@@ -102,7 +103,7 @@ class UsageTable:
             NoSpace: It would add to a limit that is reached. Nothing was changed.
         """
         ledger.follow(events)
-        if may_refuse and self._has_quotas:
+        if may_refuse and self.has_quotas:
             self._check(ledger)
         if ledger.quota_keys:
             self._change_quotas(ledger)
@@ -121,7 +122,7 @@ class UsageTable:
         Returns:
             The size, and whether it holds for all keys between the same two `bounds`.
         """
-        if not self._has_quotas:
+        if not self.has_quotas:
             return UNLIMITED, True
         is_uniform = True
         if space == USER:
@@ -279,7 +280,7 @@ class UsageTable:
         self._key_owners, self._key_bounds = owners, owners.bounds
         self._named: set[str] = {*limited, *owners.prefixes.values()} - {""}
         """The namespaces that a quota names; their accounts stay even while they are empty."""
-        self._has_quotas = bool(limited or owners.prefixes)
+        self.has_quotas = bool(limited or owners.prefixes)
         namespace_bounds = sorted(chain.from_iterable(map(systemkey.children, limited)))
         self.bounds = {USER: owners.bounds, SYSTEM: namespace_bounds}
         self._counters: list[tuple[Counter, ...] | None] = [

@@ -1,4 +1,4 @@
-"""Applying a batch of plain commands at once has the same result as applying each entry."""
+"""Applying a batch of commands at once has the same result as applying each entry."""
 
 import random
 from collections import Counter
@@ -7,10 +7,13 @@ from typing import Any
 import pytest
 
 from coordinator.domains import DOMAINS, apis
-from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator.state.grants.grant_records import decode_holder
+from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM
+from coordinator.state.machine import requests
 from coordinator.state.machine.applied import Applied
-from coordinator.state.machine.batches import apply_batch
+from coordinator.state.machine.batches import BATCH_EVENTS, apply_batch
 from coordinator.state.machine.machine import Machine
+from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT, Envelope, QuotaSet
 from coordinator.wire.raft import ConfState, Entry
 from coordinator_sdk.protocol.auth import (
@@ -34,7 +37,11 @@ from coordinator_sdk.protocol.kv import (
     PutResult,
     Txn,
 )
+from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.quotas import QuotaPut
+from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreRelease
+from coordinator_sdk.protocol.services import ServiceRegister
+from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,
@@ -201,15 +208,12 @@ def test_batches_give_the_same_result_as_the_general_path(format: int, has_users
         while position < len(entries):
             batch = apply_batch(machine, entries, position, len(entries))
             if batch is not None:
-                for result, events in zip(batch.results, batch.changes, strict=True):
+                for outcome, events in zip(batch.outcomes, batch.changes, strict=True):
                     applied = judge.apply(entries[position])
-                    assert isinstance(applied, Applied)
-                    assert applied.events == events
-                    assert applied.outcome is not None
-                    assert applied.outcome.result == result
+                    assert applied == Applied(entries[position].index, outcome, events)
                     position += 1
-                applied_in_batches[type(batch.results[0])] += len(batch.results)
-                pushed_out += sum([len(events) - 1 for events in batch.changes])
+                    applied_in_batches[type(outcome.result)] += 1
+                pushed_out += sum([len(events) - 1 for events in batch.changes if events])
             else:
                 assert machine.apply(entries[position]) == judge.apply(entries[position])
                 position += 1
@@ -240,7 +244,8 @@ def test_batches_are_counted_and_refused_like_single_entries(seed: int):
     entries, batched, refused = log.entries, 0, 0
     while (position := machine.index - 1) < len(entries):
         if batch := apply_batch(machine, entries, position, len(entries)):
-            batched += len(batch.results)
+            batched += len(batch.outcomes)
+            refused += "has used up" in repr(batch.outcomes)
         else:
             applied = machine.apply(entries[position])
             refused += "has used up" in repr(applied)
@@ -252,9 +257,158 @@ def test_batches_are_counted_and_refused_like_single_entries(seed: int):
     assert refused
 
 
+class MixedLog:
+    """Draws a log in which many clients send all commands of batches, and applies it one by one.
+
+    Attributes:
+        judge: The machine that has applied the log by the general path.
+        applied: What that returned for each entry.
+    """
+
+    CLIENTS = (0, 5, 6, 7, 8)
+
+    def __init__(self, seed: int, format: int) -> None:
+        self.draw = draw = random.Random(seed)
+        self.judge = machine_of(format)
+        self.entries: list[Entry] = []
+        self.applied: list[Applied] = []
+        self.clock_ms = 1_700_000_000_000
+        self.sent: dict[int, list[Any]] = {client: [] for client in self.CLIENTS}
+        self.releases: list[Any] = []
+        self.actors = dict.fromkeys(self.CLIENTS, "")
+        for body in [*map(ClientRegister, self.CLIENTS[1:]), LeaseGrant(60_000, LEASE), *TOPICS]:
+            self.add(body)
+        if seed % 2:
+            actions = "lock:acquire", "service:register"
+            grants = [DomainPermission(action, "default", "a*") for action in actions]
+            for body in *USERS[:-1], *[RoleGrant("some", domain=one) for one in grants], USERS[-1]:
+                self.add(body)
+            self.actors = {0: "root", 5: "root", 6: "writer", 7: "writer", 8: "root"}
+        for client in self.CLIENTS:
+            self.add(SessionOpen(60_000, 100 + client), client)
+        if seed % 3 == 0 and format == FORMAT:
+            self.add(QuotaPut("default", max_bytes=9000, max_objects=25))
+        if seed % 5 == 0:
+            self.add(QuotaSet(60_000), cause="test")
+        while len(self.entries) < 300:
+            self.clock_ms += draw.choice((0, 0, 0, 0, 1, 900))
+            client = draw.choice(self.CLIENTS)
+            for _ in range(draw.choice((1, 1, 2, 8))):
+                self._add_request(client)
+
+    def add(self, body: Any, client: int = 0, sequence: int = 0, cause: str = "") -> Any:
+        """Add an entry, and give its result."""
+        if client and not sequence:
+            self.sent[client].append(body)
+            sequence = len(self.sent[client])
+        floor = max(0, sequence - self.draw.choice((1, 5, 400, 400)))
+        sender = self.actors[client], f"address of {client}", cause, ""
+        envelope = Envelope(FORMAT, client, sequence, floor, *sender, self.clock_ms, body, 1 << 40)
+        entry = Entry(1 + len(self.entries) // 150, len(self.entries) + 2, data=encode(envelope))
+        applied = self.judge.apply(entry)
+        assert isinstance(applied, Applied)
+        assert applied.outcome is not None
+        self.entries.append(entry)
+        self.applied.append(applied)
+        return applied.outcome.result
+
+    def _add_request(self, client: int) -> None:
+        draw, sent = self.draw, self.sent[client]
+        name, session = draw.choice(("a", "a", "ab", "b")), 100 + client
+        value = draw.randbytes(draw.choice((0, 3, 300)))
+        chance = draw.random()
+        if chance < 0.03 and sent:
+            sequence = draw.randint(max(1, len(sent) - 6), len(sent))
+            self.add(sent[sequence - 1], client, sequence)
+        elif chance < 0.05:
+            session_again = SessionClose(session), SessionOpen(60_000, session)
+            compact = Compact(self.judge.keyspace.revision)
+            for body in draw.choice((session_again, [compact], [Delete(name.encode())])):
+                self.add(body, client)
+        elif chance < 0.25 and self.releases:
+            self.add(self.releases.pop(draw.randrange(len(self.releases))), client)
+        elif chance < 0.5:
+            self._acquire(client, ("default", name, session, f"owner {draw.randrange(4)}"))
+        elif chance < 0.6:
+            instance, port = f"i{draw.randrange(20)}", draw.randrange(1, 3)
+            self.add(ServiceRegister("default", name, session, instance, "host", port), client)
+        elif chance < 0.8:
+            lease, prev_kv = draw.choice((0, 0, 0, LEASE, 404)), draw.random() < 0.2
+            big = bytes(5000) if draw.random() < 0.1 else value
+            self.add(Put(name.encode(), big, lease=lease, prev_kv=prev_kv), client)
+        else:
+            topic, id = draw.choice(("orders", "orders.eu")), draw.choice(("", "", "", "x", "y"))
+            self.add(TopicPublish("default", topic, value, id=id), client)
+
+    def _acquire(self, client: int, place: tuple[str, str, int, str]) -> None:
+        ticket, timeout_ms = f"t{len(self.entries)}", self.draw.choice((None, 0, 0, 5000))
+        is_lock = self.draw.random() < 0.5 or self.judge.format < 2
+        request = (
+            LockAcquire(*place, ticket, timeout_ms)
+            if is_lock
+            else SemaphoreAcquire(*place, 2, 1, ticket, timeout_ms)
+        )
+        self.add(request, client)
+        # Any holder may be released, also one that was granted from the queue.
+        self.releases = []
+        for key, record in self.judge.keyspace.stores[SYSTEM].live.items():
+            namespace, domain, kind, *names = systemkey.unpack(key)
+            if kind == "holder" and record.lease:
+                release = LockRelease if domain == "locks" else SemaphoreRelease
+                holder = record.lease, decode_holder(record.value).owner, record.create_revision
+                self.releases.append(release(str(namespace), str(names[0]), *holder))
+
+
+@pytest.mark.parametrize("format", [1, 5, FORMAT])
+@pytest.mark.parametrize("is_table_small", [False, True])
+def test_no_result_depends_on_how_commands_are_batched(
+    format: int, is_table_small: bool, monkeypatch: pytest.MonkeyPatch
+):
+    """Any mix of commands and clients, cut into batches anywhere, gives the state, hash chain and
+    outcomes of the general path; also while the request table overflows."""
+    if is_table_small:
+        monkeypatch.setattr(requests, "RECORDS_MAX", 20)
+        monkeypatch.setattr(requests, "TABLE_BYTES_MAX", 500)
+        monkeypatch.setattr(requests, "CLIENT_BYTES_MAX", 200)
+    batched, refused, mixed = Counter[type[Any]](), 0, 0
+    for seed in range(6):
+        log, machine = MixedLog(seed + 6 * is_table_small, format), machine_of(format)
+        entries = log.entries
+        while (start := machine.index - 1) < len(entries):
+            end = min(len(entries), start + log.draw.choice((1, 2, 7, 64)))
+            batch = apply_batch(machine, entries, start, end)
+            if batch is None:
+                assert machine.apply(entries[start]) == log.applied[start], (seed, start)
+                continue
+            expected = log.applied[start : machine.index - 1]
+            assert batch.outcomes == [each.outcome for each in expected], (seed, start)
+            assert batch.changes == [each.events for each in expected], (seed, start)
+            sent = [machine.codec.decode(each.data) for each in entries[start : machine.index - 1]]
+            kinds = [type(each.body) for each in sent]
+            batched.update(
+                kind for kind, events in zip(kinds, batch.changes, strict=True) if events
+            )
+            refused += any(outcome.error for outcome in batch.outcomes)
+            mixed += len(set(kinds)) > 2 and len({each.client for each in sent}) > 2
+        assert whole_state(machine) == whole_state(log.judge), seed
+    absent = {SemaphoreAcquire, SemaphoreRelease} if format == 1 else set()
+    assert set(batched) == machine.batched - absent
+    assert min(*batched.values(), refused, mixed) >= 10
+
+
+def test_a_batch_of_transactions_is_bounded():
+    """A batch ends after a number of changes, so that the member can check the time."""
+    machine, count = machine_of(FORMAT), 2 * BATCH_EVENTS
+    envelope = Envelope(FORMAT, 0, 0, 0, "", "", "", "", 1, Put(b"key", prev_kv=True))
+    entries = [Entry(1, index, data=encode(envelope)) for index in range(2, 2 + count)]
+    batch = apply_batch(machine, entries, 0, count)
+    assert batch is not None
+    assert (len(batch.outcomes), batch.is_full) == (BATCH_EVENTS, True)
+
+
 def test_batches_contain_nothing_for_the_event_log():
     """Nothing that happens in a batch belongs in the event log, which does not see batches."""
-    operations = {str(kind.__struct_config__.tag) for kind in machine_of(FORMAT).plain}
+    operations = {str(kind.__struct_config__.tag) for kind in machine_of(FORMAT).batched}
     told = frozenset[str]().union(*(api.events.operations for api in apis()))
     assert told
     assert operations.isdisjoint(told)

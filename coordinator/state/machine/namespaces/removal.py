@@ -39,7 +39,6 @@ from coordinator_sdk.protocol.tickets import OwnGrant
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.state.domain import PlainWrite, PlainWriter
     from coordinator.state.machine.entry import EntryTxn
     from coordinator.state.machine.machine import Machine
     from coordinator_sdk.protocol.kv import KeyValue
@@ -82,15 +81,6 @@ def is_frozen(machine: Machine, command: Any) -> bool:
 def is_frozen_key(machine: Machine, key: bytes) -> bool:
     """Return whether a record or timer is in a namespace that is being removed."""
     return bool(machine.removing) and systemkey.unpack(key)[0] in machine.removing
-
-
-def unless_frozen(machine: Machine, write: PlainWriter) -> PlainWriter:
-    """Return a writer that ends its batch at a command in a namespace that is being removed."""
-
-    def checked(command: Any, revision: int) -> PlainWrite | None:
-        return None if is_frozen(machine, command) else write(command, revision)
-
-    return checked
 
 
 # ---------------------------------------------------------------- the request
