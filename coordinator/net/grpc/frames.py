@@ -24,6 +24,9 @@ WINDOW_MAX: Final = (1 << 31) - 1  # Also masks the reserved bit of stream ids a
 FRAME_BYTES_MIN: Final = 16_384  # The default of MAX_FRAME_SIZE, and the lowest it can be set to.
 FRAME_BYTES_MAX: Final = (1 << 24) - 1
 
+read_header: Final = struct.Struct("!LBL").unpack_from
+"""Read the 9 bytes of a frame header at an offset: ``length << 8 | type``, flags and stream id."""
+
 
 class H2Error(IntEnum):
     """The error codes of HTTP/2."""

@@ -72,7 +72,7 @@ class CallerCache:
         self._until_s = 0.0
 
     def caller(self, credential: bytes, now_s: float) -> Caller:
-        """Identify a caller, from the cache if the credential is the same; `now_s` is loop time."""
+        """Identify a caller, from the cache if the credential is the same; `now_s` is monotonic."""
         revision = self._node.machine.auth.revision, self._lookup.authenticator.logouts
         cached = self._caller
         if (

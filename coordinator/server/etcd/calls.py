@@ -220,18 +220,16 @@ class Headers:
 
     def __init__(self, node: Node) -> None:
         self._node = node
-        self._cluster_id, self._member_id = node.cluster_id, node.member_id
+        # Changing a message is much cheaper than building one.
+        self._header = HeaderMessage(cluster_id=node.cluster_id, member_id=node.member_id)
 
     def at(self, revision: int) -> bytes:
         """Encode the header with a revision; 0 leaves it out."""
-        header: bytes = HeaderMessage(
-            cluster_id=self._cluster_id,
-            member_id=self._member_id,
-            revision=revision,
-            raft_term=self._node.term,
-        ).SerializeToString()
+        message = self._header
+        message.revision, message.raft_term = revision, self._node.term
+        header: bytes = message.SerializeToString()
         # The tag of field 1, and the length: one byte, as four numbers have at most 11 bytes each.
-        return b"\x0a" + bytes((len(header),)) + header
+        return b"\x0a%c%b" % (len(header), header)
 
     def now(self) -> bytes:
         """Encode the header with the current revision."""

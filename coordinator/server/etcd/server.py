@@ -100,4 +100,4 @@ def http2(serving: Serving, served: dict[str, Served], client_bytes: ClientBytes
     router = GrpcRouter(served)
     serving.node.on_refusal.append(router.end_streams)
     serving.node.cluster.leader_watch.on_lost.append(router.end_streams_needing_leader)
-    return partial(Http2Connection, serving, router, client_bytes)
+    return partial(Http2Connection, serving, router.start, client_bytes)

@@ -354,16 +354,17 @@ class Http2Connection(asyncio.Protocol):
         at, end, waiting = 0, len(data), self._backlog.streams
         allowed = 0 if waiting else FRAMES_PER_CALL * self.node.shares.allowance(len(self._streams))
         overtaking = SHARE
-        while end - at >= 9:  # A frame header: length (3 bytes), type, flags, stream id (4 bytes).
-            length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
+        while end - at >= 9:
+            length_and_kind, flags, stream = frames.read_header(data, at)
+            length = length_and_kind >> 8
             if length > frames.FRAME_BYTES_MIN:
                 raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "a frame is too large")
             body = at + 9
             stop = body + length
             if stop > end:
                 break
-            kind, flags = data[at + 3], data[at + 4]
-            stream = int.from_bytes(data[at + 5 : body], "big") & frames.WINDOW_MAX
+            kind = length_and_kind & 0xFF
+            stream &= frames.WINDOW_MAX
             at = stop
             if allowed > 0:
                 allowed -= 1
@@ -643,7 +644,8 @@ class Http2Connection(asyncio.Protocol):
         self.send_window -= body_bytes
         self.write(data)
         # This is `credit_useful_frames`, inlined because every unary call comes here.
-        self._frame_budget = min(self._frame_budget + 3 * BUDGET_PER_USEFUL_FRAME, FRAME_BUDGET_MAX)
+        if self._frame_budget < FRAME_BUDGET_MAX:
+            self._frame_budget += 3 * BUDGET_PER_USEFUL_FRAME
 
     def write_queued(self, frame: bytes, body_bytes: int) -> None:
         """Queue a DATA frame whose body was counted by `add_queued`, and fits into the window."""
@@ -682,14 +684,14 @@ class Http2Connection(asyncio.Protocol):
 
     def credit_useful_frames(self, count: int) -> None:
         """Add to the budget of useless frames, for `count` useful ones."""
-        self._frame_budget = min(
-            self._frame_budget + count * BUDGET_PER_USEFUL_FRAME, FRAME_BUDGET_MAX
-        )
+        if self._frame_budget < FRAME_BUDGET_MAX:
+            self._frame_budget += count * BUDGET_PER_USEFUL_FRAME
 
     def close_stream(self, stream: Http2Stream) -> None:
         """Remove a stream whose response is complete."""
         self._streams.pop(stream.id, None)
-        self._reset_budget = min(self._reset_budget + 1, 2 * RESET_BUDGET)
+        if self._reset_budget < 2 * RESET_BUDGET:
+            self._reset_budget += 1
         if stream.is_in_flight:
             self._orphaned_calls += 1
         if self._is_shutting_down or self._has_client_goaway:

@@ -7,6 +7,7 @@ default must be told once, with `NO_TABLE`, that ours has size zero.
 
 from __future__ import annotations
 
+import struct
 from typing import TYPE_CHECKING
 
 from coordinator.net.grpc import frames
@@ -37,12 +38,22 @@ ACCEPT = literal(b"grpc-accept-encoding", b",".join(ENCODINGS))
 HEADERS = STATUS_200 + _CONTENT_TYPE
 OK = literal(b"grpc-status", b"0") + literal(b"grpc-message", b"")
 
-# Ready-made frames, split around the stream id; `DATA` is the type and flags of a DATA frame.
-_HEADERS_FRAME = frames.frame(frames.HEADERS, frames.END_HEADERS, 0, HEADERS)
-HEADERS_START, HEADERS_END = _HEADERS_FRAME[:5], _HEADERS_FRAME[9:]
-_OK_FRAME = frames.frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, 0, OK)
-OK_START, OK_END = _OK_FRAME[:5], _OK_FRAME[9:]
 DATA = bytes((frames.DATA, 0))
+"""The type and flags of a DATA frame."""
+
+# The length, type and flags of the two header frames of a successful call.
+_HEADERS_START = frames.frame(frames.HEADERS, frames.END_HEADERS, 0, HEADERS)[:5]
+_OK_START = frames.frame(frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, 0, OK)[:5]
+_before_message = struct.Struct(f"!5sL{len(HEADERS)}sLxLxL").pack
+_after_message = struct.Struct(f"!5sL{len(OK)}s").pack
+
+
+def whole_response(stream: int, message: bytes) -> bytes:
+    """Encode the three frames of a successful unary call whose message fits into one frame."""
+    size = len(message)
+    # After the DATA frame's length, its type, its flags and the message's compression flag are 0.
+    start = _before_message(_HEADERS_START, stream, HEADERS, (size + 5) << 8, stream, size)
+    return start + message + _after_message(_OK_START, stream, OK)
 
 
 def percent_encoded(message: str) -> bytes:

@@ -43,22 +43,16 @@ class GrpcRouter:
         for stream in list(self._streaming):
             stream.fail(0, error)
 
-    def __call__(self, connection: Http2Connection, id: int, head: RequestHead) -> GrpcStream:
+    def start(self, connection: Http2Connection, id: int, head: RequestHead) -> GrpcStream:
         """Start a call; if it can't be served, the returned stream is already closed."""
         served = self._served.get(head.path)
         stream = GrpcStream(connection, id, served or NO_METHOD)
-        fields = head.fields
-        content_type = fields.get(b"content-type", b"")
-        encoding = fields.get(b"grpc-encoding", IDENTITY)
+        encoding = head.encoding
         if head.method != b"POST":
             stream.refuse(b"405")
-        elif b"origin" in fields and not connection.allows(fields[b"origin"]):
+        elif head.origin is not None and not connection.allows(head.origin):
             stream.refuse(b"403")
-        elif content_type[:16] != b"application/grpc" or content_type[16:17] not in (
-            b"",
-            b"+",
-            b";",
-        ):
+        elif not head.is_grpc:
             stream.refuse(b"415")
         elif encoding not in ENCODINGS:
             name = encoding.decode("latin-1")
@@ -72,7 +66,7 @@ class GrpcRouter:
                 stream.begin(head)
                 if served.open_handler is not None:
                     self._streaming.add(stream)
-                if fields.get(b"hasleader") == b"true":
+                if head.needs_leader:
                     require_leader(connection.node)
                     if served.open_handler is not None:
                         self._needing_leader.add(stream)

@@ -52,6 +52,7 @@ UNREAD_BYTES: Final = 262_144
 """A client counts as slow when more than this many bytes wait for the window of one stream."""
 RECHECK_MESSAGES_MAX: Final = 16
 """Messages of a stream that are buffered while its credential is rechecked."""
+_OK, _CANCELLED = Code.OK, Code.CANCELLED  # Looking up a member of an enumeration is slow.
 
 
 class GrpcStream(Call):
@@ -75,10 +76,8 @@ class GrpcStream(Call):
         "_deferred",
         "_handler",
         "_has_headers",
-        "_id_bytes",
         "_is_half_closed",
         "_large_bytes",
-        "_message_max",
         "_partial",
         "_pending",
         "_pending_bytes",
@@ -104,15 +103,13 @@ class GrpcStream(Call):
         self.node = connection.node
         self.limits = connection.limits
         self._began_s = 0.0
-        self._code = Code.CANCELLED
-        self._id_bytes = id.to_bytes(4, "big")
+        self._code = _CANCELLED
         self._has_headers = False
         self._is_half_closed = False
         self._partial = b""
         self._large_bytes = 0
         self._receive_window = STREAM_WINDOW
         self._content_length = -1
-        self._message_max = connection.limits.request_bytes + MESSAGE_OVERHEAD_BYTES
         self._handler: CallHandler | None = None
         self._deadline: asyncio.TimerHandle | None = None
         self._pending: deque[bytes | memoryview] | None = None
@@ -126,12 +123,16 @@ class GrpcStream(Call):
         served = self.served
         served.metrics.begun += 1
         self._began_s = monotonic()
-        fields = head.fields
-        if b"content-length" in fields:
-            text = fields[b"content-length"]
-            self._content_length = int(text) if text.isdigit() and len(text) < 19 else 0
-        self._credential = fields.get(b"token") or fields.get(b"authorization") or b""
-        self._identify(served.method.path)
+        self._content_length = head.content_length
+        self._credential = head.credential
+        self.token_error = None
+        try:
+            self.caller = self._connection.caller_cache.caller(head.credential, self._began_s)
+        except CoordinatorError as error:
+            # A refused credential is rechecked later, as this member may lag.
+            self.caller = Caller(origin=self._connection.address)
+            if served.method.path not in UNAUTHENTICATED_METHODS:
+                self.token_error = status_of(error)
         if head.timeout_s is not None:
             loop = asyncio.get_running_loop()
             self._deadline = loop.call_later(head.timeout_s, self._expire)
@@ -140,16 +141,6 @@ class GrpcStream(Call):
                 self._handler = served.open_handler(self)
             else:
                 self._handler = _RecheckBuffer(self, served.open_handler)
-
-    def _identify(self, path: str) -> None:
-        """Identify the caller. A refused credential is rechecked later: this member may lag."""
-        caller_cache = self._connection.caller_cache
-        self.token_error = None
-        try:
-            self.caller = caller_cache.caller(self._credential, asyncio.get_running_loop().time())
-        except CoordinatorError as error:
-            self.caller = Caller(origin=self._connection.address)
-            self.token_error = None if path in UNAUTHENTICATED_METHODS else status_of(error)
 
     def identify_again(self) -> Caller:
         """See `Call.identify_again`."""
@@ -213,21 +204,21 @@ class GrpcStream(Call):
         connection.release_partial(len(self._partial))
         part = self._partial + data if self._partial else data
         self._partial = b""
-        at = 0
+        at, message_max = 0, self.limits.request_bytes + MESSAGE_OVERHEAD_BYTES
         while len(part) - at >= 5:
             length = int.from_bytes(part[at + 1 : at + 5], "big")
             if part[at] and not self.may_compress:
                 text = "grpc: compressed flag set with identity or empty encoding"
                 raise StatusError(Code.INTERNAL, text)
-            if length > self._message_max:
+            if length > message_max:
                 raise StatusError(
                     Code.RESOURCE_EXHAUSTED,
-                    f"grpc: received message larger than max ({length} vs. {self._message_max})",
+                    f"grpc: received message larger than max ({length} vs. {message_max})",
                 )
             if len(part) - at - 5 < length:
                 break
             payload = part[at + 5 : at + 5 + length]
-            self._message(decompress(payload, self._message_max) if part[at] else payload)
+            self._message(decompress(payload, message_max) if part[at] else payload)
             at += 5 + length
             if self.is_closed:
                 return
@@ -314,8 +305,7 @@ class GrpcStream(Call):
         self.unanswered()
         if self.is_closed:
             return
-        size = len(payload)
-        body = size + 5
+        body = len(payload) + 5
         if (
             body <= connection.frame_max
             and body <= connection.send_window
@@ -324,26 +314,8 @@ class GrpcStream(Call):
             and not connection.queued_bytes
             and not connection.owes_table_size
         ):
-            id = self._id_bytes  # The fast path: all three frames in one write.
-            connection.write_response(
-                b"".join(
-                    (
-                        grpc_responses.HEADERS_START,
-                        id,
-                        grpc_responses.HEADERS_END,
-                        body.to_bytes(3, "big"),
-                        grpc_responses.DATA,
-                        id,
-                        size.to_bytes(5, "big"),
-                        payload,
-                        grpc_responses.OK_START,
-                        id,
-                        grpc_responses.OK_END,
-                    )
-                ),
-                body,
-            )
-            self._code = Code.OK
+            connection.write_response(grpc_responses.whole_response(self.id, payload), body)
+            self._code = _OK
             self._close()
             return
         self.send(payload)
@@ -402,8 +374,8 @@ class GrpcStream(Call):
                 pending.popleft()
             self.send_window -= size
             self._pending_bytes -= size
-            frame = size.to_bytes(3, "big") + grpc_responses.DATA + self._id_bytes + data
-            connection.write_queued(frame, size)
+            start = size.to_bytes(3, "big") + grpc_responses.DATA + self.id.to_bytes(4, "big")
+            connection.write_queued(start + data, size)
         if not pending:
             if self._deferred:
                 deferred, self._deferred = self._deferred, None
@@ -530,7 +502,8 @@ class GrpcStream(Call):
         if self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
-        self._cancel_work()
+        if self._handler is not None or self._tasks:
+            self._cancel_work()
 
     def _cancel_work(self) -> None:
         handler, self._handler = self._handler, None

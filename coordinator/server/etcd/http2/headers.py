@@ -11,6 +11,7 @@ from typing import Final
 
 from coordinator.net.grpc.frames import H2Error, StreamBroken
 from coordinator.net.grpc.hpack_decoder import BAD, KEPT, PSEUDO, HeaderField, HpackDecoder
+from coordinator.server.etcd.http2.compression import IDENTITY
 
 CACHED_BLOCKS_MAX: Final = 256
 CACHED_BLOCK_BYTES_MAX: Final = 512
@@ -18,6 +19,7 @@ CACHED_BLOCK_BYTES_MAX: Final = 512
 TIMEOUT_SECONDS_MAX: Final = 10**7
 _TIMEOUT = re.compile(rb"([0-9]{1,8})([HMSmun])")
 _UNITS = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+_GRPC_TYPES: Final = (b"application/grpc", b"application/grpc+", b"application/grpc;")
 _PSEUDO: Final = (b":method", b":scheme", b":authority", b":path")
 
 
@@ -27,16 +29,36 @@ class RequestHead:
     Attributes:
         method: The HTTP method.
         path: The path of the gRPC method.
-        fields: The headers that the server uses.
+        is_grpc: Whether its content type is that of gRPC.
+        encoding: How its messages may be compressed.
+        content_length: The declared size of its body; -1 if there is none, 0 if it is malformed.
+        credential: The caller's token; empty if there is none.
+        origin: The origin of the web page that made it; None for other clients.
+        needs_leader: Whether it is to be refused while the member has no leader.
         timeout_s: The call's timeout; None if it has none.
     """
 
-    __slots__ = ("fields", "method", "path", "timeout_s")
+    __slots__ = (
+        "content_length",
+        "credential",
+        "encoding",
+        "is_grpc",
+        "method",
+        "needs_leader",
+        "origin",
+        "path",
+        "timeout_s",
+    )
 
     def __init__(self, method: bytes, path: bytes, fields: dict[bytes, bytes]) -> None:
         self.method = method
         self.path = path.decode("latin-1")
-        self.fields = fields
+        self.is_grpc = fields.get(b"content-type", b"")[:17] in _GRPC_TYPES
+        self.encoding = fields.get(b"grpc-encoding", IDENTITY)
+        self.content_length = _length(fields.get(b"content-length"))
+        self.credential = fields.get(b"token") or fields.get(b"authorization") or b""
+        self.origin = fields.get(b"origin")
+        self.needs_leader = fields.get(b"hasleader") == b"true"
         self.timeout_s = _seconds(fields.get(b"grpc-timeout"))
 
 
@@ -44,6 +66,12 @@ def parse_timeout(text: bytes) -> float | None:
     """Parse the header ``grpc-timeout``; None if it is malformed."""
     match = _TIMEOUT.fullmatch(text)
     return min(int(match[1]) * _UNITS[match[2]], TIMEOUT_SECONDS_MAX) if match is not None else None
+
+
+def _length(text: bytes | None) -> int:
+    if text is None:
+        return -1
+    return int(text) if text.isdigit() and len(text) < 19 else 0
 
 
 def _seconds(text: bytes | None) -> float | None:
