@@ -1,13 +1,15 @@
 """The operations that all kinds of grants share: acquire, release, show, follow a ticket.
 
-A waiter costs the hub one watch on its ticket's key, which changes only when the ticket is granted
-or ends. A holder that follows its grant watches the holder's key instead.
+A waiter costs the hub one listener on its ticket's key, which changes only when the ticket is
+granted or ends. A holder that follows its grant listens to the holder's key instead.
 """
 
 from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, replace
+from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.checks import check_between, check_name
@@ -18,12 +20,11 @@ from coordinator.api.reading import KeyRange, NowView, View
 from coordinator.api.registry import Change, ListQuery, Live, Query, chosen_id
 from coordinator.api.route import Route, WaitingRoute
 from coordinator.api.session_quota import admit_record
-from coordinator.api.states import RecordFollower
+from coordinator.state.grants.grant_records import decode_ticket
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.sessions import records
 from coordinator_sdk import errors
 from coordinator_sdk.errors import CoordinatorError
-from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.locks import check_set
 from coordinator_sdk.protocol.tickets import (
     CANCELLED,
@@ -48,6 +49,8 @@ SESSION_ENDED = "the session has ended"
 NAMESPACE_REMOVED = "its namespace was removed"
 FOLLOW_AFTER_SECONDS = 0.05
 """A grant that is held for longer gets a stream, which reports its end to the client."""
+FOLLOWED_PER_TURN = 64
+"""How many of these streams are opened in one turn of the event loop."""
 VALUE_BYTES_MAX = 65_536
 """The largest value of a grant, which is what a leader proclaims."""
 WITHIN_MS_MAX = 3_600_000
@@ -61,10 +64,12 @@ TICKET_DESCRIPTIONS = {
 
 
 @dataclass(eq=False)
-class TicketFollower(RecordFollower):
+class TicketFollower:
     """A stream of the states of one ticket.
 
     Attributes:
+        connection: The client's connection.
+        id: The request that opened the stream.
         queue: The queue that the ticket is for.
         request: The request that names the ticket.
         state: The state last sent to the client.
@@ -73,6 +78,8 @@ class TicketFollower(RecordFollower):
         open_states: The states in which the stream stays open.
     """
 
+    connection: Connection
+    id: int
     queue: GrantQueue
     request: Any
     state: str
@@ -80,18 +87,38 @@ class TicketFollower(RecordFollower):
     reason: str = ""
     open_states: tuple[str, ...] = (QUEUED, GRANTED)
     _session: int = 0
+    _key: bytes = b""
 
     def open(self) -> None:
-        """Watch the one key that changes next: the ticket's while it waits, then the holder's."""
+        """Listen to the key that changes next: the ticket's while it waits, then the holder's."""
         node, queue, request = self.connection.node, self.queue, self.request
         if not self._session:
             self._session = queue.sessions(NowView(node.keyspace), request)[0]
         if self.state == QUEUED:
-            key = queue.ticket_key(request.namespace, request.name, request.ticket)
+            self._key = queue.ticket_key(request.namespace, request.name, request.ticket)
         else:
-            key = queue.followed_key(NowView(node.keyspace), request)
-        start_revision = node.keyspace.revision + 1
-        node.hub.watch(self, 0, Watch(key, start_revision=start_revision, space=SYSTEM))
+            self._key = queue.followed_key(NowView(node.keyspace), request)
+        node.hub.listeners.add(self._key, self)
+
+    @property
+    def is_still_queued(self) -> bool:
+        """Whether a ticket that was queued at `open` still is; cheaper than `now`."""
+        record = self.connection.node.keyspace.get(SYSTEM, self._key)
+        return record is not None and decode_ticket(record.value).state == QUEUED
+
+    def key_changed(self) -> None:
+        """Send the new state; a failure ends only this stream."""
+        try:
+            self.send_state()
+        except Exception as error:
+            self.connection.break_off([self.id], error)
+
+    def cancel(self) -> None:
+        """End the stream; the ticket is not changed."""
+        self.connection.node.hub.listeners.remove(self)
+
+    def credit(self, amount: int) -> None:
+        """Ignore credit: only the current state is sent."""
 
     def send_state(self) -> None:
         """Send the state if it has changed, and end the stream after the last one."""
@@ -128,7 +155,7 @@ class TicketFollower(RecordFollower):
 class NewGrants:
     """A client's recent grants, whose end has to be reported to it.
 
-    Most grants are released within moments, so only those held for longer get a watch.
+    Most grants are released within moments, so only those held for longer get a stream.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -140,7 +167,8 @@ class NewGrants:
         """Reopen the stream of request ``id`` soon, unless the grant is released first."""
         key = queue.grant_key(request), request.session, request.owner
         if key in self._grants and self._grants[key][0] != token:
-            self.follow()  # The client did not release the previous grant: report its end.
+            # The client did not release the previous grant: report its end.
+            self._open_stream(*self._grants.pop(key))
         self._grants[key] = token, queue, id, request
         if not self._is_scheduled:
             self._is_scheduled = True
@@ -151,22 +179,37 @@ class NewGrants:
         self._grants.pop((queue.grant_key(claim), claim.session, claim.owner), None)
 
     def follow(self) -> None:
-        """Open the streams of all grants that have not been released."""
+        """Open the streams of the grants that have not been released, a few in each turn."""
+        self._follow_first(len(self._grants))
+
+    def _follow_first(self, count: int) -> None:
+        grants = self._grants
+        self._is_scheduled = False  # So that an exception does not stop later grants' streams.
+        for key in list(islice(grants, min(count, FOLLOWED_PER_TURN))):
+            if key in grants:
+                self._open_stream(*grants.pop(key))
+        if self._is_scheduled or not grants:
+            return
+        self._is_scheduled = True
+        if count > FOLLOWED_PER_TURN:
+            self._connection.node.turns.soon(partial(self._follow_first, count - FOLLOWED_PER_TURN))
+        else:
+            asyncio.get_running_loop().call_later(FOLLOW_AFTER_SECONDS, self.follow)
+
+    def _open_stream(self, token: int, queue: GrantQueue, id: int, request: Any) -> None:
         connection = self._connection
-        grants, self._grants, self._is_scheduled = self._grants, {}, False
         if connection.is_closed:
             return
-        for token, queue, id, request in grants.values():
-            follower = TicketFollower(connection, id, queue, request, GRANTED, token)
-            try:
-                authorize(connection.node, connection.caller, request)
-                connection.open_stream(id, follower, request)
-            except CoordinatorError as error:
-                connection.fail_answered(id, error)
-                continue
-            connection.mark_answered(id)
-            follower.open()
-            follower.send_state()
+        follower = TicketFollower(connection, id, queue, request, GRANTED, token)
+        try:
+            authorize(connection.node, connection.caller, request)
+            connection.open_stream(id, follower, request)
+        except CoordinatorError as error:
+            connection.fail_answered(id, error)
+            return
+        connection.mark_answered(id)
+        follower.open()
+        follower.send_state()
 
 
 class GrantApi:
@@ -274,9 +317,9 @@ class GrantApi:
             )
             connection.open_stream(id, follower, request, is_admitted=True)
             follower.open()
-            if follower.now().state != QUEUED:
-                # A retry gets the first attempt's outcome, but the ticket has left the queue since.
-                asyncio.get_running_loop().call_soon(follower.send_state)
+            if not follower.is_still_queued:
+                # It has left the queue later in its batch, or since a retry's first attempt.
+                connection.node.soon(follower.key_changed)
 
     def _released(self, connection: Connection, id: int, request: Any, result: object) -> None:
         """Open no stream for a grant that the client itself has released."""

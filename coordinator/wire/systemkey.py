@@ -35,16 +35,13 @@ def pack(*parts: Part) -> bytes:
         The key. Keys compare as their tuples do.
     """
     # Keys differ mostly in their last element, so the rest is cached.
-    return _join(parts[:-1]) + _element(parts[-1])
+    last = parts[-1]
+    return _join(parts[:-1]) + (_text(last) if type(last) is str else number(last))
 
 
 @lru_cache(maxsize=4096)
 def _join(parts: tuple[Part, ...]) -> bytes:
-    return b"".join([_element(part) for part in parts])
-
-
-def _element(part: Part) -> bytes:
-    return _text(part) if type(part) is str else number(part)
+    return b"".join([_text(part) if type(part) is str else number(part) for part in parts])
 
 
 @lru_cache(maxsize=4096)

@@ -80,6 +80,7 @@ class SmallNode:
         self.replica: Any = SimpleNamespace(wall_ms=self.clock_ms, standing=standing)
         self.turns = Turns()
         self.containment = Containment()
+        self.on_machine: list[Callable[[], None]] = []
         self.on_tick: list[Callable[[], None]] = []
         self.on_refusal: list[Callable[[CoordinatorError], None]] = []
         self.refusal: CoordinatorError | None = None
@@ -128,6 +129,9 @@ class SmallNode:
 
     def read(self, done: Callable[[CoordinatorError | None], None], **freshness: Any) -> None:
         done(self.refusal)
+
+    def soon(self, work: Callable[[], None]) -> None:
+        asyncio.get_running_loop().call_soon(work)
 
     def catch_up(self) -> None:
         while self.hub.is_lagging:

@@ -10,6 +10,9 @@ owner's session, and end with it:
 ``(ns, domain, owner, name, s, owner)`` marks that an owner of session ``s`` is waiting
 =====================================  =====================================================
 
+From `SHORT_QUEUE_FORMAT` on, a waiter that joins among the first `HEAD_WAITERS` of its queue has no
+owner record, unless it holds other grants meanwhile: reading the head of the queue finds it.
+
 A grant with several holders differs in these records:
 
 =========================================  ==================================================
@@ -42,6 +45,10 @@ if TYPE_CHECKING:
 
 SHARING_FORMAT = 3
 """The format that brought shared locks, lock sets, deadlock detection and explained timeouts."""
+SHORT_QUEUE_FORMAT = 6
+"""The format from which the waiters at the head of a queue need no owner record."""
+HEAD_WAITERS = 32
+"""How many waiters the head of a queue has. Replicated state: changing it needs a new format."""
 
 
 class Holder(Struct, array_like=True):
@@ -183,6 +190,12 @@ def waiter_fields(
         session.pid,
         value,
     )
+
+
+def has_waiter_of(waiters: list[KeyValue], session: int, owner: str) -> bool:
+    """Return whether one of these waiter records belongs to an owner, without decoding them."""
+    field = encode(owner)  # The first field, which follows the array's header of one byte.
+    return any(each.value.startswith(field, 1) for each in waiters if each.lease == session)
 
 
 def holder_of(waiter: Waiter, since_ms: int) -> Holder:

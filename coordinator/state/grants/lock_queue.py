@@ -106,11 +106,11 @@ class LockQueue(GrantQueue):
             is_holder = self._is_sharer(txn, request)
         else:
             is_holder = held is not None and held.lease == session and holder.owner == owner
-        owner_key = systemkey.pack(namespace, self.domain, "owner", name, session, owner)
-        if is_holder or txn.get(owner_key):
+        head = self.head(txn, namespace, name)
+        if is_holder or (head and self._is_waiting(txn, request, name, head)):
             raise waits_for_itself(owner, name)
         # `on_lease_end` may still be pending for the last holder: waiters come first.
-        if held is None:
+        if held is None and head:
             held = self._grant_next_waiter(txn, namespace, name)
         elif is_shared_now:
             held = self._grant_next_if_no_sharers(txn, namespace, name)
@@ -128,7 +128,7 @@ class LockQueue(GrantQueue):
             return self._not_waiting(txn, request)
         fields = waiter_fields(request, client, now_ms, reason)
         waiter = PermitWaiter(*fields, _SHARED) if request.shared else Waiter(*fields)
-        return self._enqueue(txn, request, waiter, ticket_key, owner_key, request.holds)
+        return self._enqueue(txn, request, waiter, ticket_key, request.holds)
 
     def share(self, txn: DomainTxn, request: Claim) -> TicketState:
         """Downgrade an exclusive lock to shared; its holder gets a new token.
@@ -309,7 +309,7 @@ class LockQueue(GrantQueue):
             txn.put(self.ticket_key(namespace, name, ticket), ticket_record, session)
         holds = note_holds(txn, wait, request, request.holds) if request.holds else b""
         for name in names:
-            owner_key = self._key("owner", namespace, name, session, request.owner)
+            owner_key = self.owner_key(namespace, name, session, request.owner)
             txn.put(owner_key, holds if name == request.name else b"", session)
         if waiter.timeout_ms is not None:
             txn.set_timer(self.waiter_key(namespace, request.name, order), waiter.timeout_ms)
@@ -341,7 +341,7 @@ class LockQueue(GrantQueue):
         namespace, owner = request.namespace, (request.session, request.owner)
         held = txn.get(self.holder_key(namespace, name))
         if (
-            txn.get(self._key("owner", namespace, name, *owner))
+            self._is_waiting(txn, request, name, self.head(txn, namespace, name))
             or txn.get(self._key("holder", namespace, name, *owner))
             or (held is not None and (held.lease, decode_holder(held.value).owner) == owner)
         ):
@@ -462,7 +462,8 @@ class LockQueue(GrantQueue):
         If the first waiter wants a lock set that is not free yet, return its waiter record instead:
         the lock is reserved for that set, so a newcomer must treat it as held.
         """
-        first = txn.scan(*self.waiters(namespace, name), limit=1)
+        start, end = self.waiters(namespace, name)
+        first = txn.scan(start, end, limit=1)
         if not first:
             return None
         waiter = decode_waiter(first[0].value)

@@ -106,23 +106,22 @@ class PermitQueue(GrantQueue):
         earlier = txn.get(ticket_key)
         if earlier is not None:
             return self._existing_ticket(txn, request, earlier.lease)
-        owner_key = self._key("owner", namespace, name, session, request.owner)
-        if txn.get(self.grant_key(request)) or txn.get(owner_key):
+        head = self.head(txn, namespace, name)
+        if txn.get(self.grant_key(request)) or self._is_waiting(txn, request, name, head):
             raise WouldDeadlock(
                 f"owner {request.owner!r} already holds or awaits permits of {name!r}", name=name
             )
         limit = require_limit(txn, request)
         fields = waiter_fields(request, client, txn.meta.clock_ms, reason)
         waiter = PermitWaiter(*fields, request.permits)
-        is_first = self._is_queue_empty(txn, namespace, name)
-        if is_first and limit.taken + waiter.permits <= limit.limit:
+        if not head and limit.taken + waiter.permits <= limit.limit:
             token = self._grant(txn, namespace, name, waiter, session, limit)
             self._store_limit(txn, namespace, name, limit)
             return TicketState(request.ticket, GRANTED, token=token)
         if waiter.timeout_ms is not None and waiter.timeout_ms <= 0:
             why = self._explain_wait(txn, namespace, name) or "not enough permits are free"
             return TicketState(request.ticket, EXPIRED, reason=why)
-        state = self._enqueue(txn, request, waiter, ticket_key, owner_key, holds)
+        state = self._enqueue(txn, request, waiter, ticket_key, holds)
         self._store_limit(txn, namespace, name, limit)
         return state
 

@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.state.grants.grant_records import (
+    HEAD_WAITERS,
     TicketRecord,
     decode_sole_holder,
     decode_waiter,
@@ -130,12 +131,14 @@ class HandOver:
     def _put_first(self, txn: DomainTxn, namespace: str, name: str, record: KeyValue) -> None:
         """Move a waiter to the head of its queue; its timeout restarts."""
         queue = self._queue
-        first = txn.scan(*queue.waiters(namespace, name), limit=1)[0]
-        if first.key == record.key:
+        head = queue.head(txn, namespace, name)
+        if head[0].key == record.key:
             return
-        order = order_of(first.key) - 1
+        order = order_of(head[0].key) - 1
         if order < 0:
             raise Conflict(f"the queue for {name!r} was changed too often", name=name)
+        if len(head) == HEAD_WAITERS and record.key > head[-1].key:
+            self._mark_waiting(txn, namespace, name, head[-1])
         waiter = decode_waiter(record.value)
         txn.delete(record.key)
         txn.cancel_timer(record.key)
@@ -145,3 +148,10 @@ class HandOver:
             txn.set_timer(key, waiter.timeout_ms)
         ticket = TicketRecord(QUEUED, order, "")
         txn.put(queue.ticket_key(namespace, name, waiter.ticket), encode(ticket), record.lease)
+
+    def _mark_waiting(self, txn: DomainTxn, namespace: str, name: str, record: KeyValue) -> None:
+        """Give an owner record to a waiter that is pushed out of the head of its queue."""
+        owner = decode_waiter(record.value).owner
+        key = self._queue.owner_key(namespace, name, record.lease, owner)
+        if txn.get(key) is None:
+            txn.put(key, b"", record.lease)

@@ -22,7 +22,8 @@ The invariants are:
   queue before it considers the newcomer.
 * The fencing token is the create revision of the holder record. Each grant creates that record
   anew, so tokens only grow, while updating the record keeps the token.
-* A waiter has three records (waiter, ticket and owner), which all end with its session.
+* A waiter has a waiter record, a ticket record and, unless it is at the head of its queue, an owner
+  record. All of them end with its session.
 * However long the queue is, granting reads only the holder and the waiters at its head.
 * The order of the writes within a command enters the hash chain. Changing it needs a new format.
 """
@@ -41,8 +42,10 @@ from coordinator.state.grants.deadlocks import (
 )
 from coordinator.state.grants.grant_records import (
     COUNTED_MAX,
+    HEAD_WAITERS,
     NOBODY,
     SHARING_FORMAT,
+    SHORT_QUEUE_FORMAT,
     Holder,
     PermitTicket,
     SetWaiter,
@@ -56,6 +59,7 @@ from coordinator.state.grants.grant_records import (
     describe_holders,
     encode,
     encode_sole_holder,
+    has_waiter_of,
     holder_key,
     holder_of,
     is_held_by,
@@ -160,6 +164,10 @@ class GrantQueue:
         """Return the key of a waiter's record."""
         return systemkey.pack(namespace, self.domain, "waiter", name, order)
 
+    def owner_key(self, namespace: str, name: str, session: int, owner: str) -> bytes:
+        """Return the key of the record that marks an owner as waiting."""
+        return systemkey.pack(namespace, self.domain, "owner", name, session, owner)
+
     def holders(self, namespace: str, name: str) -> tuple[bytes, bytes]:
         """Return the key range of all holder records of a grant."""
         return systemkey.children(namespace, self.domain, "holder", name)
@@ -182,8 +190,25 @@ class GrantQueue:
         self, records: Records | DomainTxn, namespace: str, name: str
     ) -> KeyValue | None:
         """Return the record at the head of a queue; None if the queue is empty."""
-        first = records.scan(*self.waiters(namespace, name), limit=1)
+        start, end = self.waiters(namespace, name)
+        first = records.scan(start, end, limit=1)
         return first[0] if first else None
+
+    def head(self, txn: DomainTxn, namespace: str, name: str) -> list[KeyValue]:
+        """Return the first waiters of a queue, among which are all that have no owner record."""
+        start, end = self.waiters(namespace, name)
+        return txn.scan(start, end, limit=HEAD_WAITERS)
+
+    def _is_waiting(
+        self, txn: DomainTxn, request: OwnerRequest, name: str, head: list[KeyValue]
+    ) -> bool:
+        """Return whether a request's owner waits for ``name``, whose queue begins with ``head``."""
+        if head and has_waiter_of(head, request.session, request.owner):
+            return True
+        if len(head) < HEAD_WAITERS:
+            return False
+        key = self.owner_key(request.namespace, name, request.session, request.owner)
+        return txn.get(key) is not None
 
     def ticket(self, records: Records, namespace: str, name: str, ticket: str) -> TicketState:
         """Return the state of a ticket."""
@@ -231,7 +256,6 @@ class GrantQueue:
         request: Acquire,
         waiter: Waiter,
         ticket_key: bytes,
-        owner_key: bytes,
         holds: Sequence[Guard],
     ) -> TicketState:
         """Append a waiter to its queue, and start the timer of its timeout.
@@ -250,10 +274,12 @@ class GrantQueue:
         if holds and txn.format >= SHARING_FORMAT:
             wait = Wait(self.domain, request.namespace, request.name, waiter.ticket)
             already_held = note_holds(txn, wait, request, holds)
-        txn.put(owner_key, already_held, session)
+        position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
+        if already_held or position > HEAD_WAITERS or txn.format < SHORT_QUEUE_FORMAT:
+            owner_key = self.owner_key(request.namespace, request.name, session, request.owner)
+            txn.put(owner_key, already_held, session)
         if waiter.timeout_ms is not None:
             txn.set_timer(waiter_key, waiter.timeout_ms)
-        position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
         return TicketState(waiter.ticket, QUEUED, position=position)
 
     def _not_waiting(self, txn: DomainTxn, request: Acquire) -> TicketState:
@@ -456,9 +482,7 @@ class GrantQueue:
         self, txn: DomainTxn, namespace: str, name: str, record: KeyValue, waiter: SetWaiter
     ) -> None:
         txn.delete(record.key)
-        owner = txn.delete(
-            systemkey.pack(namespace, self.domain, "owner", name, record.lease, waiter.owner)
-        )
+        owner = txn.delete(self.owner_key(namespace, name, record.lease, waiter.owner))
         if owner is not None and owner.value:
             wait = Wait(self.domain, namespace, name, waiter.ticket, tuple(waiter.also))
             forget_holds(txn, owner.value, wait)
@@ -519,9 +543,8 @@ class ExclusiveQueue(GrantQueue):
         earlier = txn.get(ticket_key) or (held if holder.ticket == request.ticket else None)
         if earlier is not None:
             return self._existing_ticket(txn, request, earlier.lease)
-        owner_key = self._key("owner", namespace, name, session, request.owner)
         is_holder = held is not None and held.lease == session and holder.owner == request.owner
-        if is_holder or txn.get(owner_key):
+        if is_holder or self._is_waiting(txn, request, name, self.head(txn, namespace, name)):
             raise waits_for_itself(request.owner, name)
         if held is None:
             # `on_lease_end` may still be pending for the last holder: waiters come first.
@@ -532,7 +555,7 @@ class ExclusiveQueue(GrantQueue):
             return TicketState(request.ticket, GRANTED, token=held.create_revision)
         if request.timeout_ms is not None and request.timeout_ms <= 0:
             return self._not_waiting(txn, request)
-        return self._enqueue(txn, request, waiter, ticket_key, owner_key, holds)
+        return self._enqueue(txn, request, waiter, ticket_key, holds)
 
     def proclaim(self, txn: DomainTxn, request: ElectionProclaim) -> Struct:
         """Change the value of a grant; the token, the holder's create revision, stays.

@@ -34,6 +34,7 @@ from coordinator_sdk.protocol.kv import (
 
 from . import refusals
 from .catchup import LaggingWatchers
+from .listeners import KeyListeners
 from .matching import Matcher, Span
 from .ranges import CHUNK_KEYS, Steps, drain
 from .records import DERIVED, FIRST_REVISION, USER
@@ -87,6 +88,8 @@ class WatchHub:
         compact_revision: Watches cannot start below it.
         derive: Returns, for the events of a revision, the events of derived keys, which are not
             stored. For watches of the space `DERIVED`.
+        listeners: Those who only need to know that a system key has changed. They are served like
+            watchers: when a revision is published, or else by `catch_up`.
         on_listener_error: Receives the exceptions of local watches; they are raised if it is None.
     """
 
@@ -95,6 +98,7 @@ class WatchHub:
         self.compact_revision = compact_revision
         self._log = log
         self.latest = log.last
+        self.listeners = KeyListeners()
         self._is_publishing = False
         self._matcher: Matcher[SpanAudience] = Matcher()
         self._audiences: dict[Span, SpanAudience] = {}
@@ -130,6 +134,9 @@ class WatchHub:
         self.revision = self.latest = revision
         if self._audiences:
             self._deliver_all(events)
+        if self.listeners.by_key:
+            self.listeners.mark(events)
+            self._call_listeners()
         if self._waiting:
             self._wake(self._waiting.pop(revision + 1, ()))
 
@@ -148,6 +155,15 @@ class WatchHub:
         self.revision = self.latest = first + len(changes) - 1
         if self._audiences:
             self._deliver_all([event for events in changes for event in events])
+        if self.listeners.by_key:
+            for events in changes:
+                self.listeners.mark(events)
+            self._call_listeners()
+
+    def _call_listeners(self) -> None:
+        """Call as many of the due listeners as this turn allows."""
+        if self.listeners.due:
+            self._deliveries += self.listeners.call_due(DELIVERIES_TO_FEW_MAX - self._deliveries)
 
     def _deliver_all(self, events: Events) -> None:
         """Deliver events to the synced watchers that match them."""
@@ -184,12 +200,16 @@ class WatchHub:
         for start in range(0, len(events), CHUNK_KEYS):
             if start:
                 yield
-            for number, (space, event) in enumerate(events[start : start + CHUNK_KEYS], start):
+            chunk = events[start : start + CHUNK_KEYS]
+            if self.listeners.by_key:
+                self.listeners.mark(chunk)
+            for number, (space, event) in enumerate(chunk, start):
                 if space in watched:
                     for audience in match(space, event.kv.key):
                         hits.setdefault(audience, []).append(number)
         self.revision = revision
         self._deliver([(audience, tuple(numbers)) for audience, numbers in hits.items()], events)
+        self._call_listeners()
         self._wake(self._waiting.pop(revision + 1, ()))
 
     def _with_derived(self, events: Events) -> Events:
@@ -453,7 +473,8 @@ class WatchHub:
         lagging = self._lagging
         if self._is_publishing:
             return False
-        return bool(lagging.deep and self._fetch is None) or lagging.has_ready
+        can_fetch = lagging.deep and self._fetch is None
+        return bool(can_fetch or self.listeners.due) or lagging.has_ready
 
     def catch_up(self, budget: int) -> list[Fetch]:
         """Feed lagging watchers from the tail of history.
@@ -468,6 +489,10 @@ class WatchHub:
             return []
         lagging, following = self._lagging, self._log.following
         lagging.wake_sinks()
+        # The listeners get at most half of the budget, so that they cannot starve the watchers.
+        called = self.listeners.call_due(max(1, budget // (2 * DELIVERY_EVENTS)))
+        self._deliveries += called
+        budget -= DELIVERY_EVENTS * called
         while budget > 0 and (watchers := lagging.take(self._log.first)):
             budget -= lagging.feed(watchers, self._tail_events, following, self.revision, budget)
             budget -= DELIVERY_EVENTS * len(watchers)
@@ -558,6 +583,7 @@ class WatchHub:
         for watcher in self._all():
             if watcher.state is WatcherState.SYNCED:
                 self._fall_behind(watcher, self.revision + 1)
+        self.listeners.mark_all()
         self._log = log
         self._fetch = None
         self.revision = self.latest = log.last
@@ -621,7 +647,7 @@ class WatchHub:
         return Lag(stream, watcher.span, watcher.state, watcher.next_revision, behind, sink)
 
     def __len__(self) -> int:
-        return sum(map(len, self._sinks.values()))
+        return sum(map(len, self._sinks.values())) + len(self.listeners)
 
     def _all(self) -> list[Watcher]:
         return [watcher for streams in self._sinks.values() for watcher in streams.values()]

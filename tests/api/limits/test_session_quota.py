@@ -29,7 +29,7 @@ OPEN = SessionOpen(60_000)
 @pytest.fixture
 async def house(tmp_path: Path) -> AsyncIterator[Guarded]:
     """Run a member in which little may be held."""
-    limits = few(leases=4, leases_per_user=2, leases_reserve=2, records_per_user=4)
+    limits = few(leases=4, leases_per_user=2, leases_reserve=2, records_per_user=3)
     domains = [LOCKS_API, SERVICES_API]
     async with guarded(tmp_path, limits=limits, domains=domains) as made:
         for user in ("hog", "other"):
@@ -90,7 +90,7 @@ async def test_tickets_and_instances_have_a_per_user_quota(house: Guarded) -> No
         mine = (await hog.call(OPEN, SessionOpenResult)).session
         theirs = (await other.call(OPEN, SessionOpenResult)).session
         assert await limit_of(other, LockAcquire("default", "held", theirs, "a")) == ""
-        # The record of the session, and three of a ticket that waits.
+        # The record of the session, and two of a ticket that waits.
         assert await limit_of(hog, LockAcquire("default", "held", mine, "a")) == ""
         assert (
             await limit_of(hog, LockAcquire("default", "free", mine, "a"))

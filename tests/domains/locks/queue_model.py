@@ -150,7 +150,8 @@ class Queue(RuleBasedStateMachine):
 
     @invariant()
     def nothing_is_left_behind(self) -> None:
-        kept = [key for key in self.machine.keys if b"\x02owner\x00" in key]
+        kept = [key for key in self.machine.keys if b"\x02waiter\x00" in key]
         assert len(kept) == max(0, len(self.queue) - 1)
+        assert sum(b"\x02owner\x00" in key for key in self.machine.keys) <= len(kept)
         for key in self.machine.timers:
             assert self.machine.get(key) is not None, "a timer outlives its record"

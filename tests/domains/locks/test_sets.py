@@ -495,8 +495,9 @@ class Queues(RuleBasedStateMachine):
     def nothing_is_left_behind(self) -> None:
         kinds = [systemkey.unpack(key)[2] for key in self.machine.keys]
         waiting = [asker.names for asker in self.asked if asker not in self.holding]
-        assert kinds.count("waiter") == kinds.count("owner") == sum(map(len, waiting))
-        assert kinds.count("set") == sum(len(names) for names in waiting if len(names) > 1)
+        assert kinds.count("waiter") == sum(map(len, waiting))
+        in_sets = sum(len(names) for names in waiting if len(names) > 1)
+        assert kinds.count("set") == kinds.count("owner") == in_sets
         assert not kinds.count("blocked")
         shared = {name for asker in self.holding if asker.shared for name in asker.names}
         held = sum(len(asker.names) for asker in self.holding)

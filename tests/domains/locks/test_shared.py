@@ -302,10 +302,10 @@ def test_all_holders_are_shown(machine):
 
 
 def test_an_exclusive_lock_needs_no_extra_records(machine):
-    """Sharing costs exclusive locks nothing: a holder is one record, a waiter three."""
+    """Sharing costs exclusive locks nothing: a holder is one record, a waiter two."""
     write(machine, 1)
     assert [len(events) for events in (machine.log[machine.published],)] == [1]
     write(machine, 2)
-    assert len(machine.log[machine.published]) == 3
+    assert len(machine.log[machine.published]) == 2
     (record,) = machine.scan(*model.LOCKS.waiters(NS, NAME))
     assert record.value[0] == 0x99, "nine fields, as in format 1"

@@ -230,7 +230,7 @@ def test_a_waiter_that_holds_nothing_needs_no_extra_record() -> None:
     world.ask(first, "locks", "a")
     keys = len(world.machine.live)
     world.ask(second, "locks", "a")
-    assert len(world.machine.live) == keys + 3
+    assert len(world.machine.live) == keys + 2
     world.ask(third, "locks", "b")
     keys = len(world.machine.live)
     world.ask(third, "locks", "a")
