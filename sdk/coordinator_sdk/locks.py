@@ -518,12 +518,12 @@ class Semaphore(_Acquirable):
 
     async def _acquire(self, timeout: Duration | None = None, caller: object = None) -> None:
         self._creation_site, self._cluster_limit = None, 0
-        held = [grant for grant in self._held_by(caller) if self._overlaps(grant)]
+        held = list(filter(self._overlaps, self._held_by(caller)))
         if self.permits > self.limit:  # Only a resize can allow this.
             with contextlib.suppress(PermissionDenied):
                 self._cluster_limit = await self._read_limit()
             check_permits(self._cluster_limit or self.limit, self.permits)
-        elif timeout is None and self._timeout is None and self._is_blocked_by(held):
+        elif held and timeout is None and self._timeout is None and self._is_blocked_by(held):
             # The semaphore may have been resized, so the declared limit proves no deadlock.
             try:
                 self._cluster_limit = await self._read_limit()

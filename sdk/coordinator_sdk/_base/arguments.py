@@ -12,6 +12,7 @@ from ..protocol.kv import FROM_KEY, Guard, prefix_end
 
 CLOCK_SKEW_SECONDS = 60
 """How far in the future ``since`` may be, as it may come from another host's clock."""
+_NUMBER = int | float
 _TEN_YEARS_SECONDS = 315_360_000
 
 Bytes = str | bytes | bytearray | memoryview
@@ -131,7 +132,7 @@ def to_milliseconds(seconds: Duration, name: str) -> int:
 
 def _bounded_seconds(value: Duration, name: str) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
-    if isinstance(seconds, bool) or not isinstance(seconds, int | float):
+    if isinstance(seconds, bool) or not isinstance(seconds, _NUMBER):
         raise InvalidRequest(f"{name}: expected seconds or a timedelta, got {value!r}", field=name)
     if not 0 <= seconds <= _TEN_YEARS_SECONDS:
         raise InvalidRequest(f"{name}: {value!r} is out of range", field=name)

@@ -174,7 +174,7 @@ class ClusterConnection(LoopBound):
         self, body: BaseRequest[T], limit: float | None = None
     ) -> asyncio.Future[T]:
         """Like `call`, but send the request even if the caller is cancelled first."""
-        future: asyncio.Future[T] = self.loop.create_future()
+        future: asyncio.Future[T] = self.create_future()
         answer, sink = body.decode_answer, UncancellableSink(future)
         self.submit(PendingCall(body, answer, body.is_change, sink, None, limit))
         return future
@@ -182,7 +182,7 @@ class ClusterConnection(LoopBound):
     def submit(self, call: PendingCall) -> None:
         """Send a prepared call."""
         here = self._here()
-        here.conversation.submit(call)
+        here.conversation.queue.append(call)
         here.wake()
 
     def send_and_forget(self, body: BaseRequest[Any], limit: float | None = None) -> None:
@@ -223,11 +223,12 @@ class ClusterConnection(LoopBound):
             self._set_timer(TICK_SECONDS)
         if self._demand is not None and conversation.queue and not self._demand.done():
             self._demand.set_result(None)
-        if socket is not None and not socket.can_send:
+        if (socket is not None and not socket.can_send) or not conversation.wants_flush():
             return
-        batch = conversation.take(now())
+        at = now()
+        batch = conversation.take(at)
         if batch is not None and socket is not None:
-            clock_ms = conversation.header.clock_after(int(1000 * (now() - self._heard_at)))
+            clock_ms = conversation.header.clock_after(int(1000 * (at - self._heard_at)))
             bytes_max = self._request_bytes_max
             if payload := frame(
                 *batch, clock_ms, bytes_max, conversation.refuse, conversation.put_back

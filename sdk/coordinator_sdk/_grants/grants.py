@@ -36,7 +36,7 @@ from ..protocol.cluster import GRANTS
 from ..protocol.kv import Guard
 from ..protocol.locks import LockTicket
 from ..protocol.tickets import GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
-from ..sessions import LOST, session_or_ttl
+from ..sessions import LOST, Session, session_or_ttl
 from .callers import waits_for
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     from .._base.health import HealthCheck
     from ..protocol.requests import BaseRequest, ChangeRequest, RepeatableRequest
-    from ..sessions import OpenSession, Session
+    from ..sessions import OpenSession
     from .handover import LeaveRequest
     from .queries import Grants
 
@@ -247,7 +247,8 @@ class Grant(Held, WarnsIfUnused):
             caller: The task or thread that wants it; the current task by default.
         """
         self._creation_site = None
-        timeout = check_timeout(self._timeout if timeout is None else timeout)
+        timeout = self._timeout if timeout is None else timeout
+        timeout = None if timeout is None else check_timeout(timeout)
         self._check_deadlock(timeout, caller)
         self._reset()
         deadline = None if timeout is None else now() + timeout
@@ -309,6 +310,8 @@ class Grant(Held, WarnsIfUnused):
 
     def _held_by(self, caller: object) -> list[Grant]:
         """Return the grants that cannot be released while this caller waits."""
+        if not self._sessions.bodies:
+            return []
         caller = caller or asyncio.current_task()
         taken = self._sessions.bodies.get(caller, ())
         return [grant for grant in taken if grant.held and waits_for(grant._caller, caller)]
@@ -388,8 +391,8 @@ class Grant(Held, WarnsIfUnused):
         """Join the queue with a live session, and wait for the outcome."""
         while True:
             session = self._session_or_ttl
-            if isinstance(session, int | float):
-                session = await self._sessions._borrow(session)
+            if not isinstance(session, Session):
+                session = self._sessions._live(session) or await self._sessions._borrow(session)
                 if self._kind not in HELD_KINDS:  # Its release may carry more than closing does.
                     session._keep()
             self._session = session
@@ -407,7 +410,7 @@ class Grant(Held, WarnsIfUnused):
                 session.id, None if left is None else to_milliseconds(left, "timeout")
             )
 
-        self._outcome = self._link.loop.create_future()
+        self._outcome = self._link.create_future()
         stream = self._stream = TicketStream(self, acquire)
         session.attach(self)
         try:
@@ -554,21 +557,19 @@ class Grant(Held, WarnsIfUnused):
             self._serial = next(_serial)
             return True
         self._state = _RELEASING
+        session._users += 1  # `Session._in_use`, without the cost of a context manager.
         try:
-            with session._in_use():
-                return await send_release(
-                    self._link, self._make_release(session), lambda: session.alive
-                )
+            return await send_release(
+                self._link, self._make_release(session), lambda: session.alive
+            )
         except NotHeld as error:
             if self._is_token_in_doubt:  # A cancel names the ticket, and needs no token.
-                with session._in_use():
-                    return await send_release(
-                        self._link, self._make_cancel(), lambda: session.alive
-                    )
+                return await send_release(self._link, self._make_cancel(), lambda: session.alive)
             self.reason_lost = self.reason_lost or str(error)
             self.lost.set()
             raise self._lost_error() from error
         finally:
+            session._users -= 1
             self._state = FREE
             self._token = 0
 

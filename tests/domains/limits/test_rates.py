@@ -53,6 +53,7 @@ class Link:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop, self.requests, self.is_old = loop, 0, False
+        self.create_future = loop.create_future
         self.leader = SmallLeader(Refills)
         self.leader.machine.format = FORMAT
         self._queued: dict[Any, Any] = {}
@@ -62,8 +63,8 @@ class Link:
     def budget(self, rate: int, burst: int, session: int = 1, per: float = 1) -> Budget:
         """Return the budget of a client of its own."""
         self.leader.open_session(session)
-        own = SimpleNamespace(id=session, alive=True, attach=id, detach=id)
-        sessions = SimpleNamespace(bodies={}, shared=lambda ttl: asyncio.sleep(0, own))
+        own = SimpleNamespace(id=session, alive=True, attach=id, detach=id, _keep=list, _users=0)
+        sessions = SimpleNamespace(bodies={}, _live=lambda ttl: own)
         parts: Any = self, sessions
         return RateLimits(parts[0], parts[1], "default").rate("api", rate, per=per, burst=burst)
 
