@@ -5,9 +5,9 @@ checks the caller's permission and the quota, and then runs the command. An entr
 revision if it changed a key, and none otherwise. A large entry is applied in slices of a few
 milliseconds. Nobody sees it half done, because reads in between are answered from history.
 
-Simple puts and publishes, which are most of what busy clients send, are applied in batches by
-`batches.apply_batch`, and watches get one item for the whole batch. A `DomainCommand` declares
-whether its command can be part of a batch.
+Puts, publishes, grants, releases and registrations, which are most of what busy clients send, are
+applied in batches by `batches.apply_batch`, in any mix of types and clients, and watches get one
+item for the whole batch. A `DomainCommand` declares whether its command can be part of a batch.
 
 **Expiry.** The state measures no time. The leader measures leases and timers with its monotonic
 clock (`coordinator.replica.expiry.deadlines`), and proposes an entry for what is due. A lease's

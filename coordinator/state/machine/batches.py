@@ -4,8 +4,7 @@ The commands of a batch may be of any of these types and from any clients. They 
 around a command: the accounts of the request table and of the quotas, the hash chain, and in the
 replica the delivery to watches and the answers. A command is applied in one of two ways:
 
-* A *plain* command writes one record without a lease, and may delete others. Most puts and
-  publishes are plain. A *run* of them, all of one type, is written without transactions.
+* Plain commands, which most puts and publishes are, form *runs*; see `runs`.
 * Any other command is applied by the same function, in the same transaction, as outside a batch.
 
 `apply_batch` leaves state, outcomes and hash chain exactly as `Machine.apply` would; tests compare
@@ -15,29 +14,24 @@ batch, and goes through `Machine.apply`.
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from itertools import chain, count, repeat
+from itertools import groupby
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from coordinator.state.keyspace.batches import write_batch
-from coordinator.state.keyspace.records import OVERHEAD_BYTES, rows_of
+from coordinator.state.keyspace.records import rows_of
 from coordinator.state.machine.applied import AppliedBatch
-from coordinator.state.machine.batch_outcomes import BatchOutcomes
-from coordinator.state.machine.hash_chain import link_header
 from coordinator.state.machine.namespaces import removal
 from coordinator.state.machine.requests import Outcome
-from coordinator.wire.command import Envelope, UnknownCommand
+from coordinator.state.machine.runs import Run
+from coordinator.wire.command import UnknownCommand
 from coordinator.wire.raft import Entry, EntryType
-from coordinator_sdk.protocol.kv import Put, PutResult
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator, Sequence
 
-    from coordinator.state.domain import PlainWrite, PlainWriter
     from coordinator.state.keyspace.records import Events
-    from coordinator.state.keyspace.space import Space
     from coordinator.state.machine.machine import Machine
-    from coordinator_sdk.protocol.kv import KeyValue
+    from coordinator.wire.command import Envelope
 
 BATCH_BYTES: Final = 262_144
 """Approximate limit on the bytes that one batch writes; watchers get a batch in one item."""
@@ -46,47 +40,7 @@ BATCH_EVENTS: Final = 256
 _TAG_END: Final = 512
 """How many bytes of an entry are searched for the command's tag; the sender's fields come first."""
 _NORMAL: Final = EntryType.NORMAL
-
-_Command = tuple[Entry, Envelope[Any]]
-
-
-class BeforeBatch:
-    """The records of one space as they are before a run; a `coordinator.state.domain.PlainView`.
-
-    Attributes:
-        life: The revision at which a restored cluster began; 0 if it was never restored.
-        format: The cluster's format.
-        clock_ms: The cluster's clock, the same for the whole batch.
-    """
-
-    __slots__ = ("_store", "clock_ms", "format", "get", "life")
-
-    def __init__(self, machine: Machine, store: Space) -> None:
-        self._store = store
-        self.get: Callable[[bytes], KeyValue | None] = store.live.get
-        self.life, self.format, self.clock_ms = machine.life, machine.format, machine.clock_ms
-
-    def scan(
-        self, start: bytes, end: bytes, limit: int = 1, reverse: bool = False
-    ) -> list[KeyValue]:
-        """Read up to ``limit`` records in (reverse) key order."""
-        store = self._store
-        return store.last(start, end, limit) if reverse else store.first(start, end, limit)
-
-
-def plain_puts(before: BeforeBatch) -> PlainWriter:
-    """Begin a run of puts."""
-    record_of = before.get
-
-    def write(put: Put, revision: int) -> PlainWrite | None:
-        if put.lease or put.guard or put.prev_kv or put.ignore_value or put.ignore_lease:
-            return None
-        old = record_of(put.key)
-        if old is not None and old.lease:
-            return None
-        return put.key, put.value, PutResult(revision), ()
-
-    return write
+_sender_and_time_of = attrgetter("client", "floor", "actor", "clock_ms")
 
 
 def apply_batch(
@@ -106,7 +60,7 @@ def apply_batch(
     first = entries[start]
     if first.type is not _NORMAL or not machine.batched_tags.search(first.data, 0, _TAG_END):
         return None
-    return _Batch(machine).apply(entries[start:end]) if _can_begin(machine) else None
+    return _Batch(machine, entries[start:end]).apply() if _can_begin(machine) else None
 
 
 def _can_begin(machine: Machine) -> bool:
@@ -123,187 +77,145 @@ def _can_begin(machine: Machine) -> bool:
     )
 
 
+def _commands_of(machine: Machine, entries: list[Entry]) -> Iterator[Envelope[Any]]:
+    """Decode the leading entries whose commands may be in a batch."""
+    decode, batched, is_removing = machine.codec.decode, machine.batched, bool(machine.removing)
+    for entry in entries:
+        if entry.type is not _NORMAL:
+            return
+        try:
+            envelope = decode(entry.data)
+        except UnknownCommand:
+            return
+        if type(envelope.body) not in batched:
+            return
+        if is_removing and removal.is_frozen(machine, envelope.body):
+            return
+        yield envelope
+
+
 class _Batch:
     """One batch, with the work that is put off until its end."""
 
-    __slots__ = (
-        "_changes",
-        "_event_count",
-        "_links",
-        "_machine",
-        "_outcomes",
-        "_requests",
-        "_uncharged",
-        "_written_bytes_max",
-    )
-
-    def __init__(self, machine: Machine) -> None:
-        self._machine = machine
-        self._requests = BatchOutcomes(machine.requests, machine.format)
+    def __init__(self, machine: Machine, entries: list[Entry]) -> None:
+        self._machine, self._entries = machine, entries
+        self._run: Run | None = None
         self._changes: list[Events] = []
         self._outcomes: list[Outcome] = []
         self._links: list[bytes] = []
         self._uncharged: Events = []
         self._event_count = 0
         self._written_bytes_max = machine.keyspace.written_bytes + BATCH_BYTES
+        self._is_full = False
 
-    def apply(self, entries: list[Entry]) -> AppliedBatch | None:
+    def apply(self) -> AppliedBatch | None:
         """Implement `apply_batch`."""
-        machine, keyspace, outcomes = self._machine, self._machine.keyspace, self._outcomes
-        commands = self._candidates(entries)
-        command, is_full = next(commands, None), False
-        while command is not None and not is_full and keyspace.bytes_used < machine.quota_bytes:
-            entry, envelope = command
-            if type(envelope.body) in machine.plain:
-                command = self._write_run(command, commands)
-            if machine.index < entry.index:
-                if machine.auth.enabled and machine.authorize(envelope) is not None:
-                    break
-                self._transact(entry, envelope)
-                command = next(commands, None)
-            is_full = (
-                self._event_count >= BATCH_EVENTS
-                or keyspace.written_bytes >= self._written_bytes_max
-            )
+        machine, entries, outcomes = self._machine, self._entries, self._outcomes
+        for _, of_one_sender in groupby(_commands_of(machine, entries), _sender_and_time_of):
+            commands, before = list(of_one_sender), len(outcomes)
+            self._apply_commands(self._admitted(commands))
+            count = len(outcomes) - before
+            if count and commands[0].client:
+                index = entries[before].index
+                machine.requests.record_all(
+                    commands[:count], outcomes[before:], index, machine.format
+                )
+            if count < len(commands):
+                break
         if not outcomes:
             return None
-        self._settle()
+        self._end_run()
         self._charge()
-        return AppliedBatch(self._changes, outcomes, is_full)
-
-    def _candidates(self, entries: list[Entry]) -> Iterator[_Command]:
-        """Yield the leading commands that may be in the batch; apply each before the next."""
-        machine, is_first_try = self._machine, self._requests.is_first_try
-        decode, batched, has_users = machine.codec.decode, machine.batched, machine.auth.enabled
-        for entry in entries:
-            try:
-                envelope = decode(entry.data)
-            except UnknownCommand:
-                return
-            if entry.type is not _NORMAL or type(envelope.body) not in batched:
-                return
-            if envelope.clock_ms != machine.clock_ms:
-                # An earlier timestamp sets the clock back or is ignored: `Machine.apply` does that.
-                if self._outcomes or envelope.clock_ms < machine.clock_ms:
-                    return
-                # This is harmless if `Machine.apply` gets the entry later.
-                machine.advance_clock(envelope.clock_ms)
-            if (
-                (not envelope.actor if has_users else envelope.actor)
-                or (envelope.client and not is_first_try(envelope))
-                or (machine.removing and removal.is_frozen(machine, envelope.body))
-            ):
-                return
-            yield entry, envelope
-
-    def _settle(self) -> None:
-        """Bring the request table and the hash chain up to date."""
-        machine = self._machine
-        machine.stamp_ms = machine.clock_ms
-        self._requests.settle()
+        machine.term, machine.stamp_ms = entries[len(outcomes) - 1].term, machine.clock_ms
         machine.hash_chain.extend(self._links)
-        self._links = []
+        return AppliedBatch(self._changes, outcomes, self._is_full)
 
-    def _charge(self) -> None:
-        """Bring the usage up to date; without quotas, no command depends on it."""
-        if self._uncharged:
-            usage, events, self._uncharged = self._machine.usage, self._uncharged, []
-            usage.charge(usage.ledger(), events, may_refuse=False)
+    def _admitted(self, commands: list[Envelope[Any]]) -> list[Envelope[Any]]:
+        """Return the leading commands of one sender that can join the batch."""
+        machine, first = self._machine, commands[0]
+        if bool(first.actor) != machine.auth.enabled:
+            return []
+        if first.clock_ms != machine.clock_ms:
+            # An earlier timestamp sets the clock back or is ignored: `Machine.apply` handles both.
+            if self._outcomes or first.clock_ms < machine.clock_ms:
+                return []
+            # This is harmless if `Machine.apply` gets the entry later.
+            machine.advance_clock(first.clock_ms)
+        return commands[: machine.requests.first_tries(commands)] if first.client else commands
 
-    def _transact(self, entry: Entry, envelope: Envelope[Any]) -> None:
+    def _apply_commands(self, commands: list[Envelope[Any]]) -> None:
+        """Apply commands until one is left to `Machine.apply` or to the next batch."""
+        machine, keyspace, position = self._machine, self._machine.keyspace, 0
+        while position < len(commands):
+            kind = type(commands[position].body)
+            if self._run is None and kind in machine.plain:
+                self._charge()
+                self._run = Run(machine, kind, self._written_bytes_max - keyspace.written_bytes)
+            if self._run is not None:
+                taken = self._run.take(commands[position:])
+                self._outcomes += taken
+                position += len(taken)
+                if position == len(commands):
+                    return
+                is_other_kind = type(commands[position].body) is not self._run.kind
+                self._end_run()
+                if is_other_kind:
+                    continue
+            envelope = commands[position]
+            if (
+                self._event_count >= BATCH_EVENTS
+                or keyspace.written_bytes >= self._written_bytes_max
+            ):
+                self._is_full = True
+                return
+            if keyspace.bytes_used >= machine.quota_bytes:
+                return
+            if machine.auth.enabled and machine.authorize(envelope) is not None:
+                return
+            self._transact(envelope)
+            position += 1
+
+    def _end_run(self) -> None:
+        if self._run is not None:
+            changes, links = self._run.write()
+            self._changes += changes
+            self._links += links
+            self._run = None
+
+    def _transact(self, envelope: Envelope[Any]) -> None:
         """Apply a command with its own function."""
-        machine, kind = self._machine, type(envelope.body)
+        machine, entry, kind = (
+            self._machine,
+            self._entries[len(self._outcomes)],
+            type(envelope.body),
+        )
         txn = machine.transaction(entry, envelope)
+        events = txn.keys.events
+        digests: Sequence[int] = ()
         try:
             result = machine.applies[kind](txn, envelope.body)
             if kind not in machine.exempt:
                 if machine.usage.has_quotas:
                     txn.charge(may_refuse=kind not in machine.essential)
                 else:
-                    self._uncharged += txn.keys.events
+                    self._uncharged += events
         except Exception as error:
-            self._settle()
-            refused = machine.fail(entry, envelope, txn, error)
-            assert refused.outcome is not None
-            self._changes.append(refused.events)
-            self._outcomes.append(refused.outcome)
-            return
-        commit = txn.commit()
-        machine.index, machine.term = entry.index, entry.term
-        outcome = Outcome(commit.revision, result)
-        if envelope.client:
-            self._requests.add(envelope, entry.index, outcome)
-        if events := commit.events:
+            outcome, events = machine.roll_back(txn, envelope, error), []
+        else:
+            commit = txn.commit()
+            outcome, digests = Outcome(commit.revision, result), commit.digests
+        machine.index = entry.index
+        if events:
             self._event_count += len(events)
             machine.changes.versions += rows_of(events)
             operation = machine.operations[kind]
-            machine.audit_log.note(commit.revision, envelope, operation, machine.clock_ms)
-        self._links.append(machine.link(outcome, commit.digests))
+            machine.audit_log.note(outcome.revision, envelope, operation, machine.clock_ms)
+        self._links.append(machine.link(outcome, digests))
         self._changes.append(events)
         self._outcomes.append(outcome)
 
-    def _write_run(self, first: _Command, rest: Iterator[_Command]) -> _Command | None:
-        """Apply the plain commands of one type from ``first`` on; return the next command."""
-        machine, keyspace = self._machine, self._machine.keyspace
-        kind = type(first[1].body)
-        space, begin = machine.plain[kind]
-        write = begin(BeforeBatch(machine, keyspace.stores[space]))
-        refusal_of = machine.authorize if machine.auth.enabled else None
-        store_outcome, note_author = self._requests.add, machine.audit_log.note
-        operation, clock_ms = machine.operations[kind], machine.clock_ms
-        room = budget = min(
-            machine.quota_bytes - keyspace.bytes_used,
-            self._written_bytes_max - keyspace.written_bytes,
-        )
-        quota_bounds, checked = machine.usage.bounds[space], set[int]()
-        revision, outcomes = keyspace.revision, self._outcomes
-        writes: list[PlainWrite] = []
-        following, last = None, first[0]
-        for entry, envelope in chain((first,), rest):
-            body = envelope.body
-            if (
-                type(body) is not kind
-                or room <= 0
-                or (refusal_of is not None and refusal_of(envelope) is not None)
-                or (written := write(body, revision + 1)) is None
-            ):
-                following = entry, envelope
-                break
-            key, value, result, deleted = written
-            if quota_bounds and bisect_right(quota_bounds, key) not in checked:
-                # The whole run stays below the tightest quota, so that none of it can be refused.
-                left, is_uniform = machine.usage.room_for(space, key)
-                if is_uniform:
-                    checked.add(bisect_right(quota_bounds, key))
-                if left < budget:
-                    room, budget = room - budget + left, left
-                    if room <= 0:
-                        following = entry, envelope
-                        break
-            revision += 1
-            outcome, last = Outcome(revision, result), entry
-            outcomes.append(outcome)
-            if envelope.client:
-                store_outcome(envelope, entry.index, outcome)
-            note_author(revision, envelope, operation, clock_ms)
-            room -= len(key) + len(value) + OVERHEAD_BYTES
-            for gone in deleted:
-                room -= len(gone) + OVERHEAD_BYTES
-            writes.append(written)
-        if writes:
-            self._commit_run(space, writes, last)
-        return following
-
-    def _commit_run(self, space: int, writes: list[PlainWrite], last: Entry) -> None:
-        """Write the records of a run that ends with the entry ``last``."""
-        machine = self._machine
-        indexes, revisions = count(machine.index + 1), count(machine.keyspace.revision + 1)
-        run = write_batch(machine.keyspace, space, writes, machine.clock_ms)
-        machine.index, machine.term = last.index, last.term
-        self._charge()
-        machine.usage.charge_batch(space, run.changes)
-        machine.changes.versions += run.rows
-        self._changes += run.changes
-        headers = map(link_header, indexes, revisions, run.digests, run.counts)
-        ends = repeat(machine.counts())
-        self._links += map(b"".join, zip(headers, run.row_digests, ends, strict=False))
+    def _charge(self) -> None:
+        """Bring the usage up to date; without quotas, no command depends on it."""
+        if self._uncharged:
+            usage, events, self._uncharged = self._machine.usage, self._uncharged, []
+            usage.charge(usage.ledger(), events, may_refuse=False)

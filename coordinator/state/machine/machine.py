@@ -26,13 +26,13 @@ from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
 from coordinator.state.machine import bounds, commands, formats, membership, restore
 from coordinator.state.machine.applied import Applied
-from coordinator.state.machine.batches import plain_puts
 from coordinator.state.machine.clock import ClockJump
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.hash_chain import HashChain, link_header
 from coordinator.state.machine.namespaces import removal
 from coordinator.state.machine.namespaces.commands import NAMESPACES
 from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
+from coordinator.state.machine.runs import plain_puts
 from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
 from coordinator.state.machine.timers import LeaseListener, TimerRecord, TimerTable
 from coordinator.state.permissions.audit_log import AuditLog
@@ -328,7 +328,7 @@ class Machine:
             elif kind not in self.exempt:
                 txn.charge(may_refuse=kind not in self.essential)
         except Exception as error:
-            return self.fail(entry, envelope, txn, error)
+            return self._finish(entry, envelope, self.roll_back(txn, envelope, error))
         commit = self._commit(txn, body) if is_at_quota else txn.commit()
         return self._finish(entry, envelope, self._outcome(txn, result), commit)
 
@@ -387,7 +387,7 @@ class Machine:
             result = yield from commands.apply_large(txn, envelope.body)
             txn.charge(may_refuse=type(envelope.body) not in self.essential)
         except Exception as error:
-            return self.fail(entry, envelope, txn, error)
+            return self._finish(entry, envelope, self.roll_back(txn, envelope, error))
         rows, digests = txn.keys.prepared_rows()
         commit = self._commit(txn, envelope.body)
         return self._finish(entry, envelope, self._outcome(txn, result), commit, rows, digests)
@@ -398,10 +398,8 @@ class Machine:
             return Outcome(self.keyspace.revision, result)
         return Outcome(self.keyspace.revision, result, None, keys.pending or None, True)
 
-    def fail(
-        self, entry: Entry, envelope: Envelope[Any], txn: EntryTxn, error: Exception
-    ) -> Applied:
-        """Roll an entry back that was refused, or whose command raised an unexpected error."""
+    def roll_back(self, txn: EntryTxn, envelope: Envelope[Any], error: Exception) -> Outcome:
+        """Undo a command that was refused or raised an unexpected error; return its outcome."""
         txn.rollback()
         if isinstance(error, (MemoryError, RecursionError)):
             raise error  # Not deterministic: other members may apply the entry.
@@ -413,7 +411,7 @@ class Machine:
             error = Internal("applying the command failed by a mistake of ours; nothing changed")
         if key and self.format >= SKIP_FORMAT and hasattr(envelope.body, "skip"):
             error.details[CULPRIT] = key
-        return self._finish(entry, envelope, self.refusal(error))
+        return self.refusal(error)
 
     def earlier_outcome(self, envelope: Envelope[Any]) -> Outcome | None:
         """Return the outcome of an earlier try, or a refusal; None for a first try."""

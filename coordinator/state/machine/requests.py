@@ -15,7 +15,7 @@ import zlib
 from dataclasses import dataclass, field
 from heapq import heapreplace
 from itertools import islice, takewhile
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -27,6 +27,8 @@ from coordinator_sdk.protocol.kv import PutResult
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
+
+    from coordinator.wire.command import Envelope
 
 RECORDS_PER_CLIENT = 256
 CLIENTS_MAX = 100_000
@@ -139,6 +141,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _decode_row = msgspec.msgpack.Decoder(ClientRow).decode
 _decode_error = msgspec.msgpack.Decoder(tuple[str, str, dict[str, Any]]).decode
 _NIL = _encode(None)
+_raw_of, _error_of = attrgetter("raw"), attrgetter("error")
 
 
 def digest_of(body: Any) -> int:
@@ -389,7 +392,7 @@ class RequestTable:
             error, raw = (error[0], _ERROR_NOT_KEPT, {}), _encode(error)
             if len(raw) > LARGE_RESULT_BYTES_MAX:
                 raw = b""
-        elif not is_tiny(result):
+        elif not _is_plain(result):
             result, raw = None, _encode(result)
             size_max = LARGE_RESULT_BYTES_MAX if format >= _TRACKING_FORMAT else RESULT_BYTES_MAX
             if len(raw) > size_max:
@@ -415,13 +418,71 @@ class RequestTable:
         outcomes.records.clear()
         self._changed[client] = None
 
-    def room(self) -> tuple[int, int]:
-        """Return how many outcomes, and how many bytes of results, fit into the table."""
-        return RECORDS_MAX - self._counts.total, TABLE_BYTES_MAX - self._bytes.total
-
     def outcomes_of(self, client: int) -> ClientOutcomes | None:
-        """Return a client's outcomes, to add to them directly; call `account` afterwards."""
+        """Return a client's outcomes; None if it is not known."""
         return self._clients.get(client)
+
+    def first_tries(self, requests: list[Envelope[Any]]) -> int:
+        """Return how many leading requests are certainly new, and may be applied.
+
+        The requests have the same client, floor and actor. Those that are counted fit into the
+        table, so that recording one drops nothing that the check of the next depends on.
+        """
+        first = requests[0]
+        outcomes = self.outcomes_of(first.client)
+        if outcomes is None or first.actor not in ("", outcomes.actor):
+            return 0
+        lowest = max(first.floor, outcomes.floor, outcomes.dropped_through + 1)
+        records = outcomes.records
+        room = min(RECORDS_PER_CLIENT - len(records), RECORDS_MAX - self._counts.total)
+        count = max(0, min(len(requests), room))
+        for position in range(count):
+            sequence = requests[position].sequence
+            if sequence < lowest or sequence in records:
+                return position
+            lowest = sequence + 1
+        return count
+
+    def record_all(
+        self, requests: list[Envelope[Any]], results: list[Outcome], index: int, format: int
+    ) -> None:
+        """Do what `record` does for `first_tries`, from the entry ``index`` on, in fewer steps."""
+        client, floor = requests[0].client, requests[0].floor
+        if len(requests) == 1:
+            only = requests[0]
+            self.record(client, only.sequence, floor, only.body, results[0], index, format)
+            return
+        stored = {
+            request.sequence: (
+                StoredOutcome(request.body, 0, "", each.revision, None, False, each.result)
+                if _is_plain(each.result)
+                else StoredOutcome(
+                    request.body, 0, "", each.revision, None, False, None, _encode(each.result)
+                )
+            )
+            for request, each in zip(requests, results, strict=True)
+        }
+        sizes = list(map(len, map(_raw_of, stored.values())))
+        size = sum(sizes)
+        if (
+            any(map(_error_of, results))
+            or max(sizes) > RESULT_BYTES_MAX
+            # All members must overflow at the same entry, however they have batched the log.
+            or self._bytes.total + size > TABLE_BYTES_MAX
+        ):
+            for at, (request, each) in enumerate(zip(requests, results, strict=True), index):
+                self.record(client, request.sequence, floor, request.body, each, at, format)
+            return
+        outcomes = self._clients[client]
+        self.used(client, outcomes, index + len(stored) - 1)
+        if floor > outcomes.floor:
+            self.raise_floor(client, outcomes, floor)
+        outcomes.records |= stored
+        self._counts.add(outcomes.actor, client, len(stored))
+        if size:
+            self._hold(client, outcomes, size)
+            if format >= _TRACKING_FORMAT:
+                self._make_room(client, outcomes, format)
 
     def raise_floor(self, client: int, outcomes: ClientOutcomes, floor: int) -> None:
         """Forget the outcomes that a client no longer asks for."""
@@ -429,28 +490,6 @@ class RequestTable:
         self._release(client, outcomes, _forget_below(outcomes.records, floor))
         if count:
             self._counts.add(outcomes.actor, client, len(outcomes.records) - count)
-
-    def account(
-        self, client: int, outcomes: ClientOutcomes, index: int, count: int, size: int, format: int
-    ) -> None:
-        """Account for outcomes within `room` that were added directly to a client's records.
-
-        Call this before the client's floor is raised again.
-
-        Args:
-            client: The client's id.
-            outcomes: Its outcomes.
-            index: The entry of the last one that was added.
-            count: How many were added.
-            size: The bytes of their results.
-            format: The cluster's format.
-        """
-        self.used(client, outcomes, index)
-        self._counts.add(outcomes.actor, client, count)
-        if size:
-            self._hold(client, outcomes, size)
-            if format >= _TRACKING_FORMAT:
-                self._make_room(client, outcomes, format)
 
     def _hold(self, client: int, outcomes: ClientOutcomes, size: int) -> None:
         self._clients_with_results[client] = None
@@ -519,7 +558,7 @@ class RequestTable:
                 raw = b""
             elif error is None and self._result_types.get(tag) is PutResult:
                 result = self._decoded(tag, raw)
-                result, raw = (result, b"") if is_tiny(result) else (None, raw)
+                result, raw = (result, b"") if _is_plain(result) else (None, raw)
             outcomes.records[sequence] = StoredOutcome(
                 None, digest, tag, revision, error, truncated, result, raw
             )
@@ -565,7 +604,7 @@ def _forget_below(records: dict[int, StoredOutcome], floor: int) -> int:
     return freed
 
 
-def is_tiny(result: Any) -> bool:
+def _is_plain(result: Any) -> bool:
     """Return whether a result is so small that it is kept as it is, outside the size limits."""
     return result is None or (type(result) is PutResult and result.prev_kv is None)
 
