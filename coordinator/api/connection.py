@@ -478,6 +478,9 @@ class Connection(Responder):
             stream.cancel()
         for task in list(self._tasks):
             task.cancel()
+        # Without cycles it is freed at once; the garbage collector seldom visits old objects.
+        self.watches.close()
+        self.grants = None
 
 
 class WatchSink:
@@ -486,16 +489,22 @@ class WatchSink:
     __slots__ = ("_connection",)
 
     def __init__(self, connection: Connection) -> None:
-        self._connection = connection
+        self._connection: Connection | None = connection
+
+    def close(self) -> None:
+        """Forget the connection, which has ended."""
+        self._connection = None
 
     @property
     def is_full(self) -> bool:
         """Whether the client reads too slowly."""
-        return self._connection.is_full
+        return self._connection is not None and self._connection.is_full
 
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
         """Send an item; it is encoded once for all connections with the same codec."""
         connection = self._connection
+        if connection is None:
+            return
         codec = connection.codec
         try:
             connection.deliver(ids, revision, batch.encoded(codec.name, codec.encode_value))

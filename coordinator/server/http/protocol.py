@@ -140,6 +140,12 @@ class HttpProtocol(HttpToolsProtocol):
             self._served.disconnected = True
             self._served.message_event.set()
         super().connection_lost(exc)
+        self._break_cycles()
+
+    def _break_cycles(self) -> None:
+        """Drop what refers back to this object, so that it is freed without garbage collection."""
+        self.parser = self.cycle = self._served = None  # type: ignore[assignment]
+        self.pipeline.clear()
 
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
         self._served = cycle
@@ -157,6 +163,7 @@ class HttpProtocol(HttpToolsProtocol):
         self._slot = None
         self.app_state["path"] = self.url.partition(b"?")[0].decode("latin-1")
         super().handle_websocket_upgrade()
+        self.parser = None  # type: ignore[assignment]  # It refers back to this object.
 
     def _handle_http2(self, data: bytes) -> None:
         """Hand the connection and its slot over to HTTP/2."""
@@ -167,6 +174,7 @@ class HttpProtocol(HttpToolsProtocol):
         self._clear_deadline()
         self._slot = None
         self.connections.discard(self)
+        self._break_cycles()
         protocol = make(self.connections, self.client, slot)
         self.transport.set_protocol(protocol)
         protocol.connection_made(self.transport)

@@ -40,6 +40,7 @@ from coordinator.server.websocket.greeting import Greeting, greet, record_depart
 from coordinator.server.websocket.handshake import (
     admit_upgrade,
     frame_head,
+    free_core,
     header_of,
     new_core,
     refusal_response,
@@ -105,8 +106,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self.named: NamedCodec | None = None
         self._awaits_greeting: tuple[Request[Any], int] | None = None
         """The request, with its send time, for which the client is being greeted implicitly."""
-        self.parts = Parts(self)
-        self._large = ConnectionLargeChanges(self, serving.large_change_budget)
+        self.parts = Parts()
+        self._large = ConnectionLargeChanges(serving.large_change_budget)
         self._first_byte = self._message_max = 0
         self._decode = serving.decoders[JSON.name].decode_timed
         self._buffer = bytearray()
@@ -145,8 +146,12 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._timer.cancel()
         for queued in (self._backlog, self._deferred, self._items):
             queued.clear()
-        self._large.end()
+        self._large.end(self)
         self.end()
+        free_core(self._core)
+        self.greeting = None
+        if self.named is not None:
+            self.named.close()
 
     def eof_received(self) -> bool:
         """Close the connection when the client closes its side."""
@@ -181,7 +186,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if not self.transport.is_closing():
             self._set_paused(False)
             if self._has_undecoded:  # The client's close frame may be among them.
-                self._loop.call_soon(self.data_received, b"")
+                self._loop.call_soon(self._decode_more)
             self._loop.call_later(CLOSE_GRACE_SECONDS, self.transport.abort)
 
     def _fail_core(self, code: int, reason: str) -> None:
@@ -475,7 +480,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self.fail(request.id, error)
 
     def _count_large(self, requests: Sequence[Request[Any]], size: int) -> None:
-        id = self._large.take(requests, size)
+        id = self._large.take(self, requests, size)
         if id is not None:
             self.opening.add(id)  # Answers check this one set, which is usually empty.
 
@@ -532,7 +537,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _decode_more(self) -> None:
         self._waits_to_decode = False
-        if not self.is_closed:
+        if not self.transport.is_closing():
             self.data_received(b"")
 
     def _serve(self, request: Request[Any]) -> None:
@@ -649,7 +654,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Queue an encoded item, to be sent at the end of this turn."""
         if self._is_closing or self.is_closed:
             return
-        if (len(item) > LARGE_BYTES or self.parts.waiting) and self.parts.take(item):
+        if (len(item) > LARGE_BYTES or self.parts.waiting) and self.parts.take(self, item):
             return
         items = self._items
         if not items:

@@ -37,6 +37,12 @@ def new_core(message_bytes: int) -> ServerProtocol:
     )
 
 
+def free_core(core: ServerProtocol) -> None:
+    """Break the reference cycles of a protocol object that receives no more data."""
+    core.parser.close()
+    vars(core).pop("select_subprotocol", None)
+
+
 def refusal_response(core: ServerProtocol, error: CoordinatorError) -> Response:
     """Build the HTTP response that refuses an upgrade."""
     answer = core.reject(error.http_status, f"{error.message}\n")

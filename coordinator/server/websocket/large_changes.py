@@ -16,12 +16,13 @@ if TYPE_CHECKING:
 class ConnectionLargeChanges:
     """Tracks one WebSocket's share of the `LargeChangeBudget`."""
 
-    def __init__(self, connection: LargeSender, budget: LargeChangeBudget) -> None:
-        self._connection = connection
+    def __init__(self, budget: LargeChangeBudget) -> None:
         self._budget = budget
         self._sizes: dict[int, int] = {}
 
-    def take(self, requests: Sequence[Request[Any]], size: int) -> int | None:
+    def take(
+        self, connection: LargeSender, requests: Sequence[Request[Any]], size: int
+    ) -> int | None:
         """Count a large message until the first change in it is answered; the others soon follow.
 
         Messages without one of `COUNTED_CHANGES` may wait for other clients; they do not count.
@@ -33,7 +34,7 @@ class ConnectionLargeChanges:
         if id is None or id in self._sizes:
             return None
         self._sizes[id] = size
-        self._budget.take(size, self._connection)
+        self._budget.take(size, connection)
         return id
 
     def answered(self, id: int) -> None:
@@ -41,8 +42,8 @@ class ConnectionLargeChanges:
         if size := self._sizes.pop(id, 0):
             self._budget.release(size)
 
-    def end(self) -> None:
+    def end(self, connection: LargeSender) -> None:
         """Release everything, as the client is gone."""
-        self._budget.waiting.pop(self._connection, None)
+        self._budget.waiting.pop(connection, None)
         sizes, self._sizes = self._sizes, {}
         self._budget.release(sum(sizes.values()))

@@ -128,6 +128,10 @@ class NamedCodec:
         self._unanswered: set[int] = set()
         """Unanswered changes, while the client has sent no floor; the lowest stands in for it."""
 
+    def close(self) -> None:
+        """Forget the connection, which has ended."""
+        self._put = lambda item: None
+
     def decode_timed(self, data: Any) -> DecodedFrame:
         """Decode the text of one message, as `RequestDecoder.decode_timed` does; never raises."""
         try:

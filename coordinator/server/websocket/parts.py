@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -39,35 +40,34 @@ class Parts:
         waiting: The items that are not completely sent yet.
     """
 
-    def __init__(self, connection: WebSocketConnection) -> None:
+    def __init__(self) -> None:
         self.waiting: deque[bytes] = deque()
-        self._connection = connection
         self._sent = 0
 
-    def take(self, item: bytes) -> bool:
+    def take(self, connection: WebSocketConnection, item: bytes) -> bool:
         """Queue an item if it has to be sent in parts; False if it may be sent at once."""
-        connection, waiting = self._connection, self.waiting
+        waiting = self.waiting
         tag = item[1]  # An item is a MessagePack array that begins with its tag.
         if not connection.codec.binary or tag == Part.__struct_config__.tag:
             return False
         if connection.greeting is None or PARTS not in connection.greeting.features:
-            return len(item) > MESSAGE_BYTES_MAX and self._refuse(item)
+            return len(item) > MESSAGE_BYTES_MAX and self._refuse(connection, item)
         if len(item) <= LARGE_BYTES and (not waiting or tag == Result.__struct_config__.tag):
             return False
         waiting.append(item)
         if len(waiting) == 1:
-            self._send_part()
+            self._send_part(connection)
         elif sum(map(len, waiting)) - len(waiting[0]) - len(item) > connection.limits.output_bytes:
             waiting.clear()
             connection.cut_off()
         return True
 
-    def _send_part(self) -> None:
+    def _send_part(self, connection: WebSocketConnection) -> None:
         """Send the next part, once the client has read the previous one."""
-        connection, waiting = self._connection, self.waiting
+        waiting, schedule = self.waiting, partial(self._schedule_part, connection)
         if connection.is_closed:
             waiting.clear()
-        if not waiting or connection.defer(self._schedule_part):
+        if not waiting or connection.defer(schedule):
             return
         item, start = waiting[0], self._sent
         self._sent = end = min(start + PART_BYTES, len(item))
@@ -75,13 +75,13 @@ class Parts:
             waiting.popleft()
             self._sent = 0
         connection.put(_encode(Part(end == len(item), item[start:end])))
-        if waiting and not connection.defer(self._schedule_part):
-            self._schedule_part()
+        if waiting and not connection.defer(schedule):
+            schedule()
 
-    def _schedule_part(self) -> None:
-        asyncio.get_running_loop().call_later(PAUSE_SECONDS, self._send_part)
+    def _schedule_part(self, connection: WebSocketConnection) -> None:
+        asyncio.get_running_loop().call_later(PAUSE_SECONDS, self._send_part, connection)
 
-    def _refuse(self, item: bytes) -> bool:
+    def _refuse(self, connection: WebSocketConnection, item: bytes) -> bool:
         """Replace an item that is too large for an old client by an error."""
         error = Internal(
             f"the answer has {len(item)} bytes, a message to this client at most "
@@ -91,8 +91,8 @@ class Parts:
         )
         decoded = _decode(item)
         if isinstance(decoded, Result):
-            self._connection.put(self._connection.codec.encode_failure(decoded.id, error))
+            connection.put(connection.codec.encode_failure(decoded.id, error))
         elif isinstance(decoded, Stream):
             for id in decoded.ids:
-                self._connection.fail(id, error)
+                connection.fail(id, error)
         return True
