@@ -81,7 +81,7 @@ def test_garbage_collections_stay_small_as_the_heap_grows() -> None:
     finally:
         gc.callbacks.remove(note)
         gc.set_threshold(*former)
-    assert len(kept) / 20 < max(looked_at) < len(kept) / 4
+    assert len(kept) / 100 < max(looked_at) < len(kept) / 25
 
 
 def test_abbreviated_flags_are_rejected(capsys: pytest.CaptureFixture[str]) -> None:
