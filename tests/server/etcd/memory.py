@@ -44,6 +44,7 @@ class MemoryNode:
             leader_watch=SimpleNamespace(on_lost=[], on_found=[], leaderless_ms=0)
         )
         self.hub = SimpleNamespace(is_lagging=False, revision=100, remove=lambda sink: None)
+        self.shares = SimpleNamespace(allowance=lambda in_flight: 1 << 30)
         self.proposed: list[Callable[[Outcome], None]] = []
         self.work: list[Callable[[], None]] = []
 

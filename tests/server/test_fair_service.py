@@ -1,0 +1,226 @@
+"""A burst of requests waits in its own connection, in order, and only renewals overtake it."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+import pytest_asyncio
+from websockets.frames import Frame, Opcode
+
+from coordinator.net.grpc import frames
+from coordinator.net.grpc.classes import METHODS
+from coordinator.node.clients.shares import AT_ONCE_MAX, FEW, READ_AHEAD_BYTES, SHARE, FairShares
+from coordinator.server.websocket.backlog import CHEAP_PER_REQUEST, Backlog, Message
+from coordinator.server.websocket.connection import DECODED_PER_TURN, WebSocketConnection
+from coordinator_sdk.protocol.auth import Reauthenticate
+from coordinator_sdk.protocol.codec import JSON, MSGPACK, Codec, Request
+from coordinator_sdk.protocol.frames import Result
+from coordinator_sdk.protocol.kv import LeaseGrant, LeaseKeepAlive, Put, Range, RangeResult
+from tests.server.etcd.client import connected
+from tests.support.member import Running, running
+from tests.support.named import named_socket
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
+both = pytest.mark.parametrize("codec", [MSGPACK, JSON], ids=["msgpack", "json"])
+
+PUT, KEEPALIVE = "/etcdserverpb.KV/Put", "/etcdserverpb.Lease/LeaseKeepAlive"
+BURST = 200
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def member(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Running]:
+    """A member."""
+    async with running(tmp_path_factory.mktemp("fair")) as made:
+        yield made
+
+
+class Shares:
+    """Takes the place of a member's shares, so that the test gives them."""
+
+    def __init__(self) -> None:
+        self.queue: list[Callable[[], None]] = []
+
+    def give(self) -> None:
+        """Give the next connection its share."""
+        self.queue.pop(0)()
+
+    async def give_until(self, done: asyncio.Future[Any]) -> Any:
+        """Give shares until a future is done, and return its result."""
+        while not done.done():
+            await until(lambda: self.queue or done.done())
+            while self.queue:
+                self.give()
+        return done.result()
+
+
+@pytest.fixture
+def shares(member: Running, monkeypatch: pytest.MonkeyPatch) -> Shares:
+    """The member gives no share by itself, and starts only `FEW` requests without one."""
+    made = Shares()
+    monkeypatch.setattr(member.node.shares, "wait", made.queue.append)
+    monkeypatch.setattr(member.node.shares, "allowance", lambda in_flight: FEW - in_flight)
+    return made
+
+
+def _served(member: Running, tag: str) -> int:
+    return member.serving.dispatcher.served[tag]
+
+
+def _newest(member: Running) -> WebSocketConnection:
+    return list(member.serving.websockets)[-1]
+
+
+@both
+async def test_a_burst_delays_only_its_sender(
+    member: Running, shares: Shares, codec: Codec
+) -> None:
+    """Other clients and renewals go first; the rest starts a share at a time, in order."""
+    async with member.web_socket(codec) as busy, member.web_socket() as other:
+        before = _served(member, "leases.grant")
+        grants = await busy.send(*[LeaseGrant(60_000)] * (2 * SHARE))
+        puts = await busy.send(*[Put(b"order")] * (BURST - 2 * SHARE))
+        puts += await busy.send(Put(b"order", b"last"))
+        assert await busy.call(LeaseKeepAlive([7])) is None
+        assert await other.call(Put(b"order")) is None
+        assert _served(member, "leases.grant") == before
+        for number in (1, 2):
+            shares.give()
+            assert _served(member, "leases.grant") == before + number * SHARE
+        before = _served(member, "kv.put")
+        shares.give()
+        assert _served(member, "kv.put") == before + SHARE * CHEAP_PER_REQUEST
+        answers = await shares.give_until(asyncio.ensure_future(busy.answers(grants + puts)))
+    assert list(answers) == grants + puts
+    assert all(type(answer) is Result for answer in answers.values())
+
+
+async def test_many_named_messages_are_a_burst(member: Running, shares: Shares) -> None:
+    """Requests in messages of their own are decoded and started a few at a time, in order."""
+    async with named_socket(member.port) as socket:
+        await socket.call("ping")
+        ids, before = list(range(1000, 1000 + BURST)), _served(member, "leases.grant")
+        requests = [{"id": id, "op": "leases.grant", "params": {"ttl_ms": 60_000}} for id in ids]
+        requests.append({"id": 2000, "op": "leases.keepalive", "params": {"leases": []}})
+        messages = [Frame(Opcode.TEXT, json.dumps(each).encode()) for each in requests]
+        connection = _newest(member)
+        connection.data_received(b"".join(each.serialize(mask=True) for each in messages))
+        assert connection._backlog.count == DECODED_PER_TURN - FEW
+        assert _served(member, "leases.grant") == before + FEW
+
+        async def receive(count: int) -> list[int]:
+            return [json.loads(await socket.inner.recv())["id"] for _ in range(count)]
+
+        assert sorted(await receive(FEW + 1)) == [*ids[:FEW], 2000]
+        assert await shares.give_until(asyncio.ensure_future(receive(BURST - FEW))) == ids[FEW:]
+
+
+async def test_grpc_calls_are_a_burst(member: Running, shares: Shares) -> None:
+    """Calls start a share at a time and in order, while a stream of renewals is served."""
+    async with connected(member.port) as busy, connected(member.port) as other:
+        renewals = busy.talk(KEEPALIVE)
+        renewals.say(ID=7)
+        await renewals.hear()
+        before, streams, data = member.node.revision, range(3, 3 + 2 * BURST, 2), b""
+        message = METHODS[PUT].request(key=b"order").SerializeToString()
+        for stream in streams:
+            data += frames.frame(frames.HEADERS, frames.END_HEADERS, stream, busy.headers(PUT))
+            body = len(message).to_bytes(5, "big") + message
+            data += frames.frame(frames.DATA, frames.END_STREAM, stream, body)
+        busy.writer.write(data)
+        renewals.say(ID=7)
+        await renewals.hear()
+        assert (await other.call(PUT, key=b"other")).header.revision <= before + FEW + 1
+        pending = member.node.cluster.pending_commands()
+        shares.give()
+        assert member.node.cluster.pending_commands() == pending + SHARE
+        answering = asyncio.gather(*[busy.answer(stream, PUT) for stream in streams])
+        revisions = [answer.header.revision for answer in await shares.give_until(answering)]
+    assert revisions == sorted(set(revisions))
+
+
+async def test_waiting_requests_keep_their_floor_and_time(
+    member: Running, shares: Shares, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A later message's floor and send time do not apply to the requests that wait before it."""
+    started: list[tuple[int, int]] = []
+
+    def note(connection: WebSocketConnection, id: int, body: Any) -> None:
+        started.append((connection.floor, connection.sent_ms))
+        connection.answer(id, 0, None)
+
+    monkeypatch.setitem(member.serving.dispatcher.table, Range, note)
+    async with member.web_socket() as socket:
+        ids = list(range(10, 10 + BURST))
+        for floor, sent_ms, some in (10, 1, ids[:-1]), (ids[-1], 2, ids[-1:]):
+            requests = [(id, Range(b"key")) for id in some]
+            await socket.inner.send(MSGPACK.encode_requests(floor, requests, sent_ms))
+        await socket.call(LeaseKeepAlive([7]))
+        await shares.give_until(asyncio.ensure_future(socket.answers(ids)))
+    assert started == [(10, 1)] * (BURST - 1) + [(ids[-1], 2)]
+
+
+async def test_waiting_requests_are_bounded_in_bytes(member: Running, shares: Shares) -> None:
+    """Reading pauses while the backlog is full, and resumes as it drains."""
+    async with member.web_socket() as socket:
+        connection = _newest(member)
+        ids = await socket.send(*[Put(b"full", bytes(READ_AHEAD_BYTES // BURST))] * BURST)
+        await until(lambda: connection._backlog.count)
+        assert not connection.transport.is_reading()
+        await shares.give_until(asyncio.ensure_future(socket.answers(ids)))
+        assert connection.transport.is_reading()
+
+
+async def test_a_close_does_not_overtake(member: Running, shares: Shares) -> None:
+    """Changes that were sent before a close frame are still made."""
+    async with member.web_socket() as socket:
+        connection = _newest(member)
+        await socket.send(*[Put(b"closing")] * BURST)
+        closing = asyncio.ensure_future(socket.inner.close())
+        await until(lambda: connection._has_undecoded)
+        shares.give()
+        shares.give()
+        await asyncio.gather(closing, socket.closed())
+    async with member.web_socket() as socket:
+        await socket.call(Put(b"closing"))
+        assert (await socket.call(Range(b"closing"), RangeResult)).kvs[0].version == BURST + 1
+
+
+async def test_a_renewal_waits_for_an_earlier_credential() -> None:
+    """The renewal may need that credential."""
+    backlog = Backlog()
+    for id, body in enumerate((Put(b"key"), Reauthenticate("token"), LeaseKeepAlive([7]))):
+        backlog.add(Message([Request(id, body)], 0, 0), may_overtake=True)
+    assert [backlog.take(1).requests[0].id for _ in range(3)] == [0, 1, 2]
+
+
+async def test_shares_go_round_as_the_log_is_applied() -> None:
+    """The next share waits until the last is applied, or until there is nothing to apply."""
+    replica: Any = SimpleNamespace(machine=SimpleNamespace(index=0), has_committed=True)
+    given: list[str] = []
+    shares = FairShares(replica, lambda: SHARE * len(given) - replica.machine.index)
+    assert shares.allowance(0) == AT_ONCE_MAX
+
+    def take(name: str) -> None:
+        given.append(name)
+        if Counter(given)[name] < 3:
+            shares.wait(lambda: take(name))
+
+    shares.wait(lambda: take("a"))
+    shares.wait(lambda: take("b"))
+    assert shares.allowance(1) == FEW - 1
+    for count in (1, 2, 3):
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert len(given) == count
+        replica.machine.index += SHARE
+        shares.advance()
+    replica.has_committed = False
+    await until(lambda: len(given) == 6)
+    assert given == ["a", "b"] * 3
