@@ -178,7 +178,12 @@ async def test_an_answer_is_encoded_once_for_each_state_of_the_service(
 ) -> None:
     """Every change of the service shows at once, and other changes only advance the revision."""
     encoded = list[Any]()
-    monkeypatch.setattr(list_reads, "to_json", lambda one: encoded.append(one) or to_json(one))
+
+    def noting(result: Any) -> dict[str, Any]:
+        encoded.append(result)
+        return to_json(result)
+
+    monkeypatch.setattr(list_reads, "to_json", noting)
     target = "/v1/services/moving/instances"
     instance = PERMANENT | {"instance": "a", "port": 1}
     changes: list[tuple[str, str, Any, list[int]]] = [
