@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
 from coordinator.domains import apis
@@ -28,7 +29,7 @@ async def test_a_grant_takes_two_requests_with_or_without_waiting(tmp_path: Path
                 with counted_calls() as calls:
                     await holder.acquire()
                     waiting = asyncio.ensure_future(waiter.acquire())
-                    await until(lambda waiter=waiter: waiter.position == 1)
+                    await until(partial(getattr, waiter, "position"))
                     await holder.release()
                     await (await waiting).release()
                 costs = {

@@ -21,7 +21,7 @@ from tests.domains.fake_txn import FakeMachine
 Request = Callable[[int, str, str], Any]
 REQUESTS: dict[str, Request] = {
     "lock": lambda *who: LockAcquire("n", "a", *who),
-    "set": lambda *who: LockAcquire("n", "b", *who, also=["a"]),
+    "set": lambda session, owner, ticket: LockAcquire("n", "b", session, owner, ticket, also=["a"]),
     "permit": lambda session, owner, ticket: SemaphoreAcquire(
         "n", "a", session, owner, 1, ticket=ticket
     ),
