@@ -18,7 +18,9 @@ from coordinator.net.grpc.classes import METHODS
 from coordinator.node.clients.shares import AT_ONCE_MAX, FEW, READ_AHEAD_BYTES, SHARE, FairShares
 from coordinator.server.websocket.backlog import CHEAP_PER_REQUEST, Backlog, Message
 from coordinator.server.websocket.connection import DECODED_PER_TURN, WebSocketConnection
+from coordinator.server.websocket.pieces import PIECE_REQUESTS, WHOLE_REQUESTS, split
 from coordinator_sdk.protocol.auth import Reauthenticate
+from coordinator_sdk.protocol.cluster import Ping
 from coordinator_sdk.protocol.codec import JSON, MSGPACK, Codec, Request
 from coordinator_sdk.protocol.frames import Result
 from coordinator_sdk.protocol.kv import LeaseGrant, LeaseKeepAlive, Put, Range, RangeResult
@@ -119,6 +121,32 @@ async def test_many_named_messages_are_a_burst(member: Running, shares: Shares) 
 
         assert sorted(await receive(FEW + 1)) == [*ids[:FEW], 2000]
         assert await shares.give_until(asyncio.ensure_future(receive(BURST - FEW))) == ids[FEW:]
+
+
+@both
+async def test_a_long_message_is_decoded_in_pieces(
+    member: Running, shares: Shares, codec: Codec
+) -> None:
+    """One piece is decoded in a turn, and the next message follows the last piece."""
+    async with member.web_socket(codec) as socket:
+        ids, connection = list(range(10, 10 + 2 * WHOLE_REQUESTS)), _newest(member)
+        opcode = Opcode.BINARY if codec.binary else Opcode.TEXT
+        data = b""
+        for some in ids[:-1], ids[-1:]:
+            message = codec.encode_requests(0, [(id, Ping()) for id in some], 5)
+            data += Frame(opcode, message).serialize(mask=True)
+        connection.data_received(data)
+        assert connection._backlog.count == PIECE_REQUESTS
+        assert list(await shares.give_until(asyncio.ensure_future(socket.answers(ids)))) == ids
+
+
+async def test_pieces_mean_the_same_as_their_message() -> None:
+    """They have all its requests, and its floor and send time."""
+    requests = [{"id": id} for id in range(WHOLE_REQUESTS + 1)]
+    pieces = split(json.dumps(requests).encode(), is_binary=False, is_named=True)
+    assert [request for piece in pieces for request in json.loads(piece)] == requests
+    pieces = split(json.dumps([3, requests, 5]).encode(), is_binary=False, is_named=False)
+    assert {tuple(json.loads(piece)[::2]) for piece in pieces} == {(3, 5)}
 
 
 async def test_grpc_calls_are_a_burst(member: Running, shares: Shares) -> None:

@@ -9,6 +9,7 @@ share is given when the previous one has been applied.
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
@@ -25,8 +26,10 @@ AT_ONCE_MAX: Final = 80
 """While no connection is queued, requests start at once until this many commands are pending."""
 READ_AHEAD_BYTES: Final = 256 << 10
 """A connection is read, to find its renewals, until this many bytes of its requests wait."""
-IDLE_SECONDS: Final = 0.002
-"""The next share waits no longer than this while the member only waits for disk or network."""
+COST_SECONDS_MAX: Final = 0.02
+"""The most processor time that is attributed to one share."""
+COST_SAMPLES: Final = 16
+"""The cost of a share is averaged over about this many."""
 
 
 class FairShares:
@@ -46,6 +49,9 @@ class FairShares:
         self._timer: asyncio.TimerHandle | None = None
         self._awaited_index = 0
         """The applied index at which the previous share counts as applied."""
+        self._cost_s = COST_SECONDS_MAX / 4
+        """The processor time that passes between two shares, on average."""
+        self._given_at_s = time.thread_time()
 
     def allowance(self, in_flight: int) -> int:
         """Return how many requests a connection with so many in flight may start at once."""
@@ -66,10 +72,14 @@ class FairShares:
             self._is_scheduled = True
             self._loop.call_soon(self._give_share)
         elif self._timer is None:
-            self._timer = self._loop.call_later(IDLE_SECONDS, self._stop_idling)
+            self._timer = self._loop.call_later(self._cost_s, self._stop_idling)
 
     def _stop_idling(self) -> None:
-        """Give a share early if there is nothing to apply, so that latency limits no throughput."""
+        """Give a share early if the member only waits for its disk or network.
+
+        Their latency then does not limit throughput. Shares are given no faster than they can be
+        applied, so they do not pile up in the log.
+        """
         self._timer = None
         if not self._replica.has_committed:
             self._awaited_index = 0
@@ -79,6 +89,9 @@ class FairShares:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+        before_s, self._given_at_s = self._given_at_s, time.thread_time()
+        cost_s = min(self._given_at_s - before_s, COST_SECONDS_MAX)
+        self._cost_s += (cost_s - self._cost_s) / COST_SAMPLES
         try:
             self._queue.popleft()()
         finally:

@@ -48,6 +48,7 @@ from coordinator.server.websocket.handshake import (
 from coordinator.server.websocket.large_changes import ConnectionLargeChanges
 from coordinator.server.websocket.named import NamedCodec
 from coordinator.server.websocket.parts import LARGE_BYTES, Parts
+from coordinator.server.websocket.pieces import WHOLE_BYTES, split
 from coordinator_sdk.errors import (
     CoordinatorError,
     Exhausted,
@@ -121,6 +122,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._waits_for_share = self._waits_to_decode = False
         self._has_undecoded = False
         """Whether the buffer holds whole frames that were left for later."""
+        self._pieces: list[bytes] = []
+        """The undecoded rest of a message of very many requests, last piece first."""
         self._decoded = 0
         """The number of requests decoded in this turn."""
         self._is_paused = self._has_partial_message = self._is_held = False
@@ -144,7 +147,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._drop_partial_message()
         if self._timer is not None:
             self._timer.cancel()
-        for queued in (self._backlog, self._deferred, self._items):
+        for queued in (self._backlog, self._pieces, self._deferred, self._items):
             queued.clear()
         self._large.end(self)
         self.end()
@@ -309,7 +312,11 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._buffer += data
             chunk = self._buffer
         self._decoded, had_undecoded, self._has_undecoded = 0, self._has_undecoded, False
+        if self._pieces:
+            self._serve_message(self._pieces.pop())
         used = self._take_frames(chunk)
+        if self._pieces:
+            self._has_undecoded = True
         if chunk is self._buffer:
             del self._buffer[:used]
         elif used < len(data):
@@ -362,7 +369,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             stop = body + length
             if stop > end:
                 break
-            if self._decoded >= DECODED_PER_TURN or (first_byte == _CLOSE and self._backlog.count):
+            is_turn_over = self._decoded >= DECODED_PER_TURN or self._pieces
+            if is_turn_over or (first_byte == _CLOSE and self._backlog.count):
                 self._has_undecoded = True
                 return at
             if first_byte == whole_message and self._fragments is None:
@@ -412,7 +420,16 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._fail_core(CloseCode.POLICY_VIOLATION, "too many fragments")
 
     def _message(self, payload: bytes | bytearray) -> None:
-        """Serve one message: a batch of requests."""
+        """Serve one message or, if it has very many requests, its first piece."""
+        if len(payload) > WHOLE_BYTES:
+            pieces = split(payload, is_binary=self.codec.binary, is_named=self.named is not None)
+            if pieces:
+                self._pieces = pieces[::-1]
+                payload = self._pieces.pop()
+        self._serve_message(payload)
+
+    def _serve_message(self, payload: bytes | bytearray) -> None:
+        """Decode a batch of requests, and start them or add them to the backlog."""
         try:
             data: Any = payload if self.codec.binary else payload.decode()
             floor, requests, failures, sent_ms = self._decode(data)
