@@ -136,7 +136,11 @@ class ListRead(Connection):
     def _fail(self, id: int, error: CoordinatorError) -> None:
         if self.clocks:
             stop(self.clocks, id)
-        self._done(error)
+        self._finish(error)
+
+    def _finish(self, outcome: ListResponse | CoordinatorError) -> None:
+        self.end()
+        self._done(outcome)
 
     async def _encode_in_turns(self, revision: int, result: Struct) -> None:
         self._encode(revision, await to_json_in_turns(self.node, result))
@@ -157,12 +161,12 @@ class ListRead(Connection):
         headers["etag"] = answer.etag
         headers["cache-control"] = "no-cache"
         if _has_etag(self._headers, answer.etag):
-            self._done(ListResponse(b"", 304, headers))
+            self._finish(ListResponse(b"", 304, headers))
             return
         body = answer.body(list_revision)
         headers["content-length"] = str(len(body))
         headers["content-type"] = JSON_TYPE
-        self._done(ListResponse(body, 200, headers))
+        self._finish(ListResponse(body, 200, headers))
 
 
 def _has_etag(headers: Headers, etag: str) -> bool:

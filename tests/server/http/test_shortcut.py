@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import gc
 import logging
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
@@ -18,9 +20,10 @@ from coordinator.api.http import list_reads
 from coordinator.api.http.conversion import to_json
 from coordinator.api.limits.connection_slots import ConnectionSlot
 from coordinator.api.login.caller import Caller
+from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.domains.services.api import API
 from coordinator_sdk.errors import Exhausted
-from coordinator_sdk.protocol.services import ServiceDiscover, ServiceList
+from coordinator_sdk.protocol.services import ServiceDiscover, ServiceList, ServiceRegister
 from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.raw_clients import Answer
@@ -204,17 +207,34 @@ async def test_an_answer_is_encoded_once_for_each_state_of_the_service(
         assert len(encoded) == count
 
 
-async def test_a_long_list_is_cached_too(
-    open_member: Running, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A list that is encoded in turns has the same bytes and the same ETag."""
-    whole = await compared(open_member, ORDERS)
-    answers = open_member.app.state.list_cache.answers
-    answers.clear()
-    monkeypatch.setattr(list_reads, "long_list_of", lambda result: "instances")
-    again = await open_member.ask("GET", ORDERS)
-    assert (again.body, again.headers["etag"]) == (whole.body, whole.headers["etag"])
-    assert answers.size
+async def test_a_read_is_freed_without_garbage_collection(open_member: Running) -> None:
+    """A finished read is in no reference cycle."""
+    await compared(open_member, ORDERS)
+    gc.disable()
+    try:
+        before = sum(type(one) is list_reads.ListRead for one in gc.get_objects(0))
+        await open_member.ask("GET", ORDERS)
+        assert sum(type(one) is list_reads.ListRead for one in gc.get_objects(0)) <= before
+    finally:
+        gc.enable()
+
+
+async def test_a_list_of_many_instances(tmp_path: Path) -> None:
+    """A list that is read and encoded in turns is whole, is cached, and follows a change."""
+    async with running(tmp_path, domains=[API]) as member:
+        call, count = member.serving.dispatcher.call, ITEMS_PER_TURN + 1
+        await register(member, "orders", "first")
+        changes = [
+            ServiceRegister("default", "orders", 0, instance=f"i{number}", permanent=True)
+            for number in range(count)
+        ]
+        await asyncio.gather(*(call(change, Caller()) for change in changes))
+        assert len((await compared(member, ORDERS)).json["instances"]) == count + 1
+        assert member.app.state.list_cache.answers.size
+        await member.ask("DELETE", f"{ORDERS}/first")
+        first = await member.ask("GET", ORDERS)
+        assert len(first.json["instances"]) == count
+        assert (await compared(member, ORDERS)).body == first.body
 
 
 async def test_if_none_match(open_member: Running) -> None:
