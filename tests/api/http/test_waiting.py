@@ -212,7 +212,8 @@ async def test_the_least_privileged_user(tmp_path: Path) -> None:
         await contest.until_waiting(0)
         task = await queued()
         await house.ask("DELETE", "/v1/users/ann/roles/ann")
-        assert (await task).error["details"]["cause"] == "permission_denied"
+        assert (await task).error["code"] == "permission_denied"
+        await contest.until_waiting(0)  # Cancelling an own ticket needs no permission.
 
 
 async def test_a_service_does_not_end_its_maintenance(tmp_path: Path) -> None:
