@@ -10,6 +10,7 @@ from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi, Titles, titles_of
 from coordinator.api.field_rules import invalid
 from coordinator.api.listing import id_of
+from coordinator.api.login.authorization import redacted
 from coordinator.api.login.caller import Caller
 from coordinator.api.reading import View, joined, lease_times, read_long
 from coordinator.api.registry import Change, ListQuery, Live, Operation, chosen_id
@@ -94,7 +95,7 @@ async def _get(titles: Titles, connection: Connection, id: int, op: SessionGet) 
     (info.remaining_ms,) = await lease_times(node, [op.session])
     lease = node.keyspace.leases.get(op.session)
     info.has_keys = lease is not None and bool(lease.keys[USER])
-    connection.answer(id, node.revision, info)
+    connection.answer(id, node.revision, redacted(node, connection.caller, op, info))
 
 
 def _items(titles: Titles, view: View, op: SessionList) -> Iterator[list[SessionInfo]]:
