@@ -172,7 +172,7 @@ bench: $(DEV_STAMP) ## Measure: NAME=toolbox ARGS= CHECK=1 (exit 1 below a floor
 	@$(BIN)/python -m tests.bench$(if $(NAME),.$(NAME)) $(if $(CHECK),--check) $(ARGS)
 
 .PHONY: bench-peers
-bench-peers: $(DEV_STAMP) ## Measure etcd, Redis and ZooKeeper beside this: ARGS= CHECK=1 (exit 1 if a goal is missed)
+bench-peers: $(DEV_STAMP) ## Compare with etcd, Consul, Redis and ZooKeeper: ARGS= CHECK=1 (exit 1 unless all goals are met)
 	@sh tools/bench_peers.sh .data/bench-peers
 	@$(BIN)/python -m tests.bench.peers $(if $(CHECK),--check) $(ARGS)
 

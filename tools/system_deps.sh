@@ -3,7 +3,7 @@
 #   chromium-headless-shell, or chromium where there is none: the browser pass of the dashboard
 #   chromium     the drill of the dashboard
 #   etcd-client  etcdctl, for the compatibility sample
-#   nghttp2-client h2load, a load of HTTP/2 for the gRPC port
+#   nghttp2-client h2load, a load of HTTP/2 for the gRPC port, and the native loads of `make bench-peers`
 #   golang-cfssl cfssl and cfssljson, whose certificates must work too
 #   curl, jq     the shell scripts of the manual
 #   postgresql   servers for tests; none is started

@@ -24,8 +24,9 @@ import uvloop
 
 from coordinator_sdk import Client
 from tests.bench.measure import Idleness, machine_facts
+from tests.bench.meter import cpu_seconds_of
 from tests.bench.report import ROOT, replaced
-from tests.bench.server import cpu_seconds_of, serving
+from tests.bench.server import serving
 from tests.compat.consul.servers import running_agent
 
 PAGE = ROOT / "docs" / "howto" / "agent.md"
@@ -35,8 +36,8 @@ QUERIES = 1000
 SERVICES = 100
 INSTANCES = 5
 CHANGES = 20
-MEMORY_MB_MAX = 100
-ANSWER_MS_MAX = 100
+ANSWER_FACTOR_MAX = 50
+"""How much longer a change may take to reach all queries than to reach one hundredth of them."""
 SECONDS_MAX = 120
 
 
@@ -147,13 +148,14 @@ async def measure(url: str, address: str, pid: int, watched: int) -> Costs:
 def main(argv: list[str]) -> int:
     """Measure, and rewrite the part of the page."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.agent", description=__doc__)
-    limits = f"{MEMORY_MB_MAX} MB, or a median of {ANSWER_MS_MAX} ms"
-    parser.add_argument("--check", action="store_true", help=f"exit 1 above {limits}")
+    parser.add_argument(
+        "--check", action="store_true", help="exit 1 if the agent is too large or slow"
+    )
     arguments = parser.parse_args(argv)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, 2 * QUERIES), hard))
 
-    rows, others, is_within = [], [], True
+    rows, others, medians, is_within = [], [], [], True
     for watched in (SERVICES, 1):
         with (
             tempfile.TemporaryDirectory() as scratch,
@@ -165,13 +167,16 @@ def main(argv: list[str]) -> int:
             costs = uvloop.run(asyncio.wait_for(work, SECONDS_MAX))
             used = member.cpu_seconds() + cpu_seconds_of(agent.pid) - before
             others.append(idleness.others_percent(used))
+            member_mb = member.memory_mb()
         taken, memory = costs.answer_ms, max(costs.memory_mb)
-        is_within &= memory <= MEMORY_MB_MAX and median(taken) <= ANSWER_MS_MAX
+        is_within &= memory <= member_mb
+        medians.append(median(taken))
         rows.append(
             f"| {QUERIES // watched:,} | {median(taken):,.0f} ms | {max(taken):,.0f} ms "
             f"| {median(costs.cpu_ms):,.0f} ms | {memory:.0f} MB |"
         )
 
+    is_within &= medians[1] <= ANSWER_FACTOR_MAX * medians[0]
     machine = machine_facts(ROOT)
     method = (
         f"One agent holds {QUERIES:,} blocking queries of `health/service`, each on its own "

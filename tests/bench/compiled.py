@@ -1,4 +1,4 @@
-"""``python -m tests.bench.compiled``: what compiling gives, written to docs/performance.md.
+"""``python -m tests.bench.compiled``: what compiling gives, written to tests/bench/README.md.
 
 Compiles the modules that a request passes through, by mypyc, in a copy of the checkout. Then what
 `tests.bench.cpu` measures of a member's own thread is measured with and without them, in turns.

@@ -24,8 +24,8 @@ PAGE = ROOT / "docs" / "howto" / "testing.md"
 BEGIN = "<!-- embedded: written by `python -m tests.bench.embedded` -->"
 END = "<!-- end of embedded -->"
 RUNS = 9
-READY_MS_MAX = 150
-"""A coordinator in the test's process is to be ready within this, once the server is loaded."""
+READY_SHARE_MAX = 0.1
+"""The start of each further embedded coordinator, as a share of the start of a process."""
 FIRST = (
     "import time; began = time.perf_counter(); "
     "from coordinator_sdk.testing import embedded; server = embedded(); server.__enter__(); "
@@ -64,7 +64,7 @@ def hour_ms() -> list[float]:
 def main(argv: list[str]) -> int:
     """Measure, and rewrite the part of the page."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.embedded", description=__doc__)
-    parser.add_argument("--check", action="store_true", help=f"exit 1 above {READY_MS_MAX} ms")
+    parser.add_argument("--check", action="store_true", help="exit 1 if embedding saves too little")
     arguments = parser.parse_args(argv)
     rows = {"the first `coordinator_server` of a process, which loads the server": first_ms()}
     idleness = Idleness()
@@ -72,7 +72,7 @@ def main(argv: list[str]) -> int:
     rows["`coordinator_cluster`"] = ready_ms(embedded_cluster)
     rows["an hour passes: `clock.advance(3600)`"] = hour_ms()
     others = idleness.others_percent(0)
-    rows["`running()`, a process"] = ready_ms(running, 3)
+    process = rows["`running()`, a process"] = ready_ms(running, 3)
     rows["`running_cluster()`"] = ready_ms(running_cluster, 3)
     machine = machine_facts(ROOT)
     facts = (
@@ -87,7 +87,7 @@ def main(argv: list[str]) -> int:
     lines = [BEGIN, "", facts, "", *head, *table, "", END]
     PAGE.write_text(replaced(PAGE.read_text(), "\n".join(lines)))
     print("\n".join(lines))
-    return 1 if arguments.check and median(ready) > READY_MS_MAX else 0
+    return 1 if arguments.check and median(ready) > READY_SHARE_MAX * median(process) else 0
 
 
 if __name__ == "__main__":

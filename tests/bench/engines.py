@@ -1,7 +1,7 @@
 """``python -m tests.bench.engines``: own Raft, etcd and PostgreSQL as the log, side by side.
 
 All run at once on this machine, and are loaded in turns, so that the others' share is the same for
-each. The table goes into docs/performance.md, with its heading.
+each. The table goes into tests/bench/README.md, with its heading.
 """
 
 from __future__ import annotations
@@ -57,9 +57,9 @@ KILLED = "no write acknowledged after `kill -9` of who served the writer, median
 INTRO = """\
 ## On a shared log
 
-Own Raft beside replicas on [an etcd or a PostgreSQL](howto/shared-log.md), all at once on the same
-cores and disk, and loaded in turns: compare the columns with each other, and not with the figures
-above.
+Own Raft beside replicas on [an etcd or a PostgreSQL](../../docs/howto/shared-log.md), all at once
+on the same cores and disk, and loaded in turns: compare the columns with each other, and not with
+the figures above.
 """
 
 Members = list[CoordinatorProcess]

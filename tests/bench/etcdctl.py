@@ -1,4 +1,4 @@
-"""``python -m tests.bench.etcdctl``: loads made for etcd, on members, into docs/performance.md.
+"""``python -m tests.bench.etcdctl``: loads made for etcd, on members, into tests/bench/README.md.
 
 `etcdctl check perf` writes for a minute at a rate that it wants to be kept, and judges. h2load
 makes as many puts as it can. Both are the programs of the system: `make system-deps` gets them.
@@ -18,7 +18,7 @@ from pathlib import Path
 from coordinator.net.grpc.classes import METHODS
 from tests.bench.__main__ import RESULTS
 from tests.bench.measure import Idleness, machine_facts
-from tests.bench.peers.__main__ import children_seconds
+from tests.bench.meter import children_seconds
 from tests.bench.report import PAGE, number, replaced
 from tests.bench.server import Cluster, Server
 

@@ -1,4 +1,4 @@
-"""``python -m tests.bench.limits``: what a workload spends its time on, for docs/performance.md.
+"""``python -m tests.bench.limits``: what a workload spends its time on, for tests/bench/README.md.
 
 Of each second: for how long the thread of the member that serves works, in its own code and in
 system calls, for how long the log is synced, and for how long all others work meanwhile.
@@ -30,21 +30,19 @@ from tests.bench.workloads import WORKLOADS
 BEGIN = "<!-- limits: written by `python -m tests.bench.limits` -->"
 END = "<!-- end of limits -->"
 NAMES = (
-    *("put_c1", "put_c64", "lock_uncontended", "lock_unawaited", "lock_handover", "pubsub"),
+    *("put_c1", "put_c64", "lock_uncontended", "lock_handover", "pubsub"),
     *("fanout", "list_1000", "put_c1_on_three", "put_c64_on_three"),
 )
-"""What `tests/bench/peers/goals.toml` has goals for."""
 SYNCS = re.compile(r"^etcd_disk_wal_fsync_duration_seconds_sum (\S+)$", re.MULTILINE)
 TEXT = """\
-### What limits it
+### Limiting resources
 
-What takes up the time of a workload: the thread of the member that serves it, or leads, in its
-own code and in system calls; syncs of the log; all else that members do; the client, which is one
-thread. A thread that is busy all the time is the limit. Where none is, each call waits for the disk
-and for one process to wake the other. The last column says how long a call of a single caller
-takes, and how long it would take if the member's own code cost nothing. `make bench NAME=limits`
-measures."""
-ALONE = ("put_c1", "lock_uncontended", "lock_unawaited", "lock_handover", "put_c1_on_three")
+Where the time of a workload goes: the thread of the serving or leading member, in its own code and
+in system calls; syncs of the log; everything else that members do; and the client, which is one
+thread. A thread that is always busy is the limit. If none is, each call waits for the disk and for
+one process to wake the other. The last column shows how long a single caller's call takes, and how
+long it would take if the member's own code cost nothing. `make bench NAME=limits` measures it."""
+ALONE = ("put_c1", "lock_uncontended", "lock_handover", "put_c1_on_three")
 """Where one call follows the other."""
 
 

@@ -13,9 +13,11 @@ from typing import Any, Protocol
 
 import psutil
 
+from tests.bench.meter import METER
+
 Figures = dict[str, float]
 
-WARM_SECONDS = 0.5
+WARM_SECONDS = 0.25
 SYNCS = 400
 SYNC_BYTES = 2300
 
@@ -66,7 +68,9 @@ async def closed_loop(
                 taken.append(done - now)
             now = done
 
+    METER.start()
     await asyncio.gather(*(caller() for _ in range(callers)))
+    METER.stop(counter)
     return len(taken) / (clock() - warm_until), taken
 
 
@@ -99,6 +103,21 @@ async def taking_turns(locks: Sequence[Lock], seconds: float) -> Figures:
 
     rate, _ = await closed_loop(turn, callers=len(locks), seconds=seconds)
     return {"grants_per_s": rate, **latencies(waited)}
+
+
+async def separate_locks(make: Callable[[str], Lock], callers: int, seconds: float) -> Figures:
+    """Let each caller acquire and release a lock that nobody else wants."""
+    names = [f"bench-{number}" for number in range(callers)]
+
+    async def pair(number: int) -> None:
+        name = names.pop()
+        lock = make(name)
+        await lock.acquire()
+        await lock.release()
+        names.append(name)
+
+    rate, taken = await closed_loop(pair, callers=callers, seconds=seconds)
+    return {"pairs_per_s": rate, **latencies(taken)}
 
 
 def disk_sync(directory: Path) -> Figures:

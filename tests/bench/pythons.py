@@ -1,4 +1,4 @@
-"""``python -m tests.bench.pythons``: which Python is the quickest, written to docs/performance.md.
+"""``python -m tests.bench.pythons``: which Python is the quickest, for tests/bench/README.md.
 
 What `tests.bench.cpu` measures of a member's own thread, on each Python that ``make pythons`` gets.
 """

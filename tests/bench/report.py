@@ -1,25 +1,20 @@
-"""``python -m tests.bench.report [FILE]``: put the figures of a run into docs/performance.md.
+"""``python -m tests.bench.report [FILE]``: put the figures of a run into tests/bench/README.md.
 
-A few of them go into the README as well. The text of both pages is written by hand; what stands
-between the marks is not.
+What stands between the marks is generated; the rest of the page is written by hand.
 """
 
 from __future__ import annotations
 
 import json
 import sys
-import tomllib
 from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-PAGE = ROOT / "docs" / "performance.md"
+PAGE = HERE / "README.md"
 BEGIN = "<!-- figures: written by `python -m tests.bench.report` -->"
 END = "<!-- end of figures -->"
-README = ROOT / "README.md"
-HEADLINE_BEGIN = "<!-- headline figures: written by `python -m tests.bench.report` -->"
-HEADLINE_END = "<!-- end of headline figures -->"
 
 ROWS: dict[str, tuple[str, tuple[tuple[str, str], ...]]] = {
     "put_c1": ("put, one caller", (("p50_ms", "ms p50"), ("puts_per_s", "/s"))),
@@ -32,6 +27,10 @@ ROWS: dict[str, tuple[str, tuple[tuple[str, str], ...]]] = {
     ),
     "lock_unawaited": (
         "lock acquire and `release(wait=False)`, one caller",
+        (("pairs_per_s", "pairs/s"), ("p50_ms", "ms p50")),
+    ),
+    "locks_c64": (
+        "lock acquire and release, 64 callers on 64 locks",
         (("pairs_per_s", "pairs/s"), ("p50_ms", "ms p50")),
     ),
     "lock_handover": (
@@ -100,9 +99,6 @@ ROWS |= {
 }
 """On three members, all of them on the machine that one has for itself otherwise."""
 
-HEADLINE = ("put_c1", "put_c64", "get_c64", "lock_handover")
-"""The workloads whose first figure the README shows, for one member and for three."""
-
 
 def number(value: float) -> str:
     """Write a number with about three digits that count."""
@@ -113,10 +109,9 @@ def number(value: float) -> str:
 
 def table(report: dict[str, Any]) -> list[str]:
     """Give the figures as a table."""
-    floors = tomllib.loads((HERE / "floors.toml").read_text())
     lines = [
-        "| what | median | range of the first figure | floor | others' CPU |",
-        "| --- | --- | --- | --- | --- |",
+        "| what | median | range of the first figure | others' CPU |",
+        "| --- | --- | --- | --- |",
     ]
     for name, (title, figures) in ROWS.items():
         result = report["workloads"].get(name)
@@ -125,15 +120,10 @@ def table(report: dict[str, Any]) -> list[str]:
         median, runs = result["median"], result["runs"]
         shown = ", ".join(f"{number(median[key])} {unit}" for key, unit in figures)
         first = [run[figures[0][0]] for run in runs]
-        limits = [
-            f"{'≥' if 'min' in limit else '≤'} {next(iter(limit.values())):,} "
-            f"{dict(figures).get(key, key)}"
-            for key, limit in floors.get(name, {}).items()
-        ]
         others = median.get("other_cpu_percent")
         lines.append(
             f"| {title} | {shown} | {number(min(first))} … {number(max(first))} "
-            f"| {', '.join(limits) or '–'} | {'–' if others is None else f'{others:.0f} %'} |"
+            f"| {'–' if others is None else f'{others:.0f} %'} |"
         )
     return lines
 
@@ -153,19 +143,6 @@ def page_part(report: dict[str, Any]) -> str:
     return "\n".join([BEGIN, "", facts, "", *table(report), "", END])
 
 
-def headline_part(page: str) -> str:
-    """Give the generated part of the README, out of the figures of the performance page."""
-    figures = page.partition(BEGIN)[2].partition(END)[0]
-    rows = (line.split(" | ") for line in figures.splitlines() if line.startswith("| "))
-    medians = {cells[0].removeprefix("| "): cells[1].partition(", ")[0] for cells in rows}
-    lines = ["| | one member | three members |", "| --- | --- | --- |"]
-    for name in HEADLINE:
-        title = ROWS[name][0]
-        on_three = medians[ROWS[f"{name}_on_three"][0]]
-        lines.append(f"| {title} | {medians[title]} | {on_three} |")
-    return "\n".join([HEADLINE_BEGIN, "", *lines, "", HEADLINE_END])
-
-
 def replaced(text: str, part: str) -> str:
     """Put a generated part, which begins and ends with its marks, in the place of the last one."""
     begin, end = part.split("\n", 1)[0], part.rsplit("\n", 1)[1]
@@ -174,12 +151,11 @@ def replaced(text: str, part: str) -> str:
 
 
 def main(argv: list[str]) -> int:
-    """Rewrite both pages."""
+    """Rewrite the table."""
     source = Path(argv[0]) if argv else ROOT / "bench-results" / "bench.json"
     page = replaced(PAGE.read_text(), page_part(json.loads(source.read_text())))
     PAGE.write_text(page)
-    README.write_text(replaced(README.read_text(), headline_part(page)))
-    print(f"{PAGE} and {README} have the figures of {source}")
+    print(f"{PAGE} has the figures of {source}")
     return 0
 
 

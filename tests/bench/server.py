@@ -13,11 +13,11 @@ import time
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import psutil
 
 from coordinator_sdk.testing import free_port
+from tests.bench.meter import cpu_seconds_of
 
 START_SECONDS = 60.0
 """After which a server that does not serve counts as broken."""
@@ -147,15 +147,6 @@ class Server:
     def cpu_seconds(self) -> float:
         """Give the CPU time used so far."""
         return cpu_seconds_of(self.pid)
-
-
-def cpu_seconds_of(pid: int) -> float:
-    """Give the CPU time that a process has used so far."""
-    if sys.platform == "linux":
-        # The clock of another process, which Python has no name for: psutil's moves by 10 ms.
-        return time.clock_gettime(~pid << 3 | 2)
-    times: Any = psutil.Process(pid).cpu_times()
-    return float(times.user + times.system)
 
 
 @contextlib.contextmanager

@@ -7,8 +7,9 @@ from xml.etree import ElementTree
 
 import pytest
 
+from tests.bench.growth import __main__ as growth
 from tests.bench.growth.__main__ import BEGIN, END, PICTURE, Outcome, tables
-from tests.bench.growth.curves import CPU_US_MIN, NOTHING, PUT_MS_MAX, Curve, complaints
+from tests.bench.growth.curves import CPU_US_MIN, NOTHING, PUT_FACTOR_MAX, Curve, complaints
 from tests.bench.growth.pages import page_complaints, page_table
 from tests.bench.growth.picture import sheet, slowest
 from tests.bench.report import PAGE, replaced
@@ -40,21 +41,30 @@ def test_a_call_that_scales_badly_is_reported(cpu_us: list[float], bends: bool) 
 def test_a_request_that_blocks_others_is_reported() -> None:
     """A request is reported if a concurrent put takes too long, unless the machine is busy
     anyway."""
-    slow = curve("list", [200.0] * 3, PUT_MS_MAX + 1)
+    slow = curve("list", [200.0] * 3, PUT_FACTOR_MAX + 1)
     (found,) = complaints([curve(NOTHING, [0.0] * 3), slow])
     assert found == "list: a put beside it took 51 ms, the limit is 50"
-    (found,) = complaints([curve(NOTHING, [0.0] * 3, PUT_MS_MAX), slow])
+    (found,) = complaints([Curve(NOTHING, "Coordinator", SIZES, [], [1.0, 1.0, 30.0]), slow])
     assert found.startswith("the machine is busy")
+    assert complaints([curve(NOTHING, [0.0] * 3, 2.0), slow]) == []
 
 
-def test_a_repeated_measurement_keeps_the_lower_figures() -> None:
-    """A brief disk stall causes no complaint about a request."""
-    calm, slow = curve("list", [200.0, 210.0, 230.0]), curve("list", [200.0, 190.0, 900.0], 90.0)
-    first, again = (Outcome("today", 1.0, [each], {"keys": 2.0}) for each in (slow, calm))
-    assert len(first.complaints()) == 3
-    lower = first.lower(again)
-    assert lower.curves[0].cpu_us == [200.0, 190.0, 230.0]
-    assert lower.complaints() == again.complaints() != []
+def test_a_bad_result_stands_and_a_partial_run_writes_no_page(monkeypatch, tmp_path) -> None:
+    """A subject is measured once, whatever its result."""
+    measured = []
+
+    def measure(name: str, part: int, scratch: object) -> Outcome:
+        measured.append(name)
+        return Outcome("today", 1.0, [curve("list", [200.0, 190.0, 900.0])])
+
+    monkeypatch.setattr(growth, "measure", measure)
+    monkeypatch.setattr(growth, "RESULTS", tmp_path)
+    monkeypatch.setattr(growth, "PICTURE", tmp_path / "picture")
+    monkeypatch.setattr(growth, "PAGE", tmp_path / "page")
+    for name in growth.NAMES:
+        assert growth.main([name, "--check"]) == 1
+    assert measured == growth.NAMES
+    assert not (tmp_path / "picture").exists()
 
 
 def test_the_picture_has_every_call() -> None:
@@ -79,10 +89,10 @@ def test_the_page_has_the_picture_and_the_tables() -> None:
         "| topics | 1.50 % |",
         "| keys | 0.20 % |",
     ]
-    assert len(page_complaints({"keys": 0.2, "topics": 1.5})) == 1
+    assert len(page_complaints({"keys": 0.1, "locks": 0.1, "topics": 1.5})) == 1
     page = PAGE.read_text()
     assert page.count(BEGIN) == page.count(END) == 1
     written = "\n".join(tables([Outcome("today", 3.0, [curve("put", [10.0] * 3)], {"keys": 0.2})]))
-    assert f"(img/{PICTURE.name})" in written
-    assert replaced(replaced(page, written), written).count("## Beside ever more") == 1
-    assert PICTURE.is_file() == (f"(img/{PICTURE.name})" in page)
+    assert f"(../../docs/img/{PICTURE.name})" in written
+    assert replaced(replaced(page, written), written).count("## Scaling with data size") == 1
+    assert PICTURE.is_file() == (f"(../../docs/img/{PICTURE.name})" in page)

@@ -14,7 +14,16 @@ from typing import Any
 from coordinator_sdk import Client, Question, ReceivedMessage
 from coordinator_sdk.schedules import ScheduledRun
 from tests.bench.load import CALLERS, SECONDS, VALUE, key
-from tests.bench.measure import Figures, closed_loop, latencies, percentile, taking_turns
+from tests.bench.measure import (
+    WARM_SECONDS,
+    Figures,
+    closed_loop,
+    latencies,
+    percentile,
+    separate_locks,
+    taking_turns,
+)
+from tests.bench.meter import METER
 
 Workload = Callable[[str], Awaitable[Figures]]
 
@@ -50,8 +59,7 @@ async def get_c1(url: str) -> Figures:
 async def get_c64(url: str) -> Figures:
     """64 callers read, linearizably."""
     async with Client(url) as client:
-        for number in range(1000):
-            await client.kv.put(key(number), VALUE)
+        await asyncio.gather(*(client.kv.put(key(number), VALUE) for number in range(1000)))
         rate, taken = await closed_loop(
             lambda number: client.kv.get(key(number % 1000)), callers=CALLERS, seconds=SECONDS
         )
@@ -76,7 +84,13 @@ async def lock_unawaited(url: str) -> Figures:
     return await lock_uncontended(url, waits=False)
 
 
-async def lock_handover(url: str, waiters: int = 10, rounds: int = 40) -> Figures:
+async def locks_c64(url: str) -> Figures:
+    """64 callers acquire and release 64 locks."""
+    async with Client(url) as client:
+        return await separate_locks(client.locks.lock, CALLERS, SECONDS)
+
+
+async def lock_handover(url: str, waiters: int = 10, rounds: int = 20) -> Figures:
     """A standing queue of waiters: from one's call of release to the next one's return."""
     gaps: list[float] = []
     released_at = 0.0
@@ -103,9 +117,11 @@ async def lock_handover(url: str, waiters: int = 10, rounds: int = 40) -> Figure
     async with AsyncExitStack() as stack:
         clients = [await stack.enter_async_context(Client(url)) for _ in range(waiters)]
         ready = asyncio.Event()
+        METER.start()
         await asyncio.gather(
             *(waiter(client, number, ready) for number, client in enumerate(clients))
         )
+        METER.stop(waiters * rounds)
     gaps = gaps[waiters:]
     return {"handovers": float(len(gaps)), **latencies(gaps)}
 
@@ -116,7 +132,7 @@ async def lock_closed(url: str, clients: int = 10) -> Figures:
     handovers = 0
     last = -1
     measuring = False
-    end = time.perf_counter() + 0.5 + SECONDS
+    end = time.perf_counter() + WARM_SECONDS + SECONDS
 
     async def loop(client: Client, number: int) -> None:
         nonlocal handovers, last
@@ -132,11 +148,13 @@ async def lock_closed(url: str, clients: int = 10) -> Figures:
     async with AsyncExitStack() as stack:
         opened = [await stack.enter_async_context(Client(url)) for _ in range(clients)]
         tasks = [asyncio.ensure_future(loop(client, n)) for n, client in enumerate(opened)]
-        await asyncio.sleep(0.5)
+        await asyncio.sleep(WARM_SECONDS)
         measuring = True
+        METER.start()
         began = time.perf_counter()
         await asyncio.gather(*tasks)
         elapsed = time.perf_counter() - began
+        METER.stop(handovers)
     return {
         "handovers_per_s": handovers / elapsed,
         "acquisitions_per_s": sum(counts) / elapsed,
@@ -163,7 +181,7 @@ async def shared_closed(url: str, readers: int = 9) -> Figures:
     return {"reads_per_s": others["grants_per_s"], **writer}
 
 
-async def schedules_due(url: str, number: int = 100, ahead: float = 4) -> Figures:
+async def schedules_due(url: str, number: int = 100, ahead: float = 2) -> Figures:
     """Schedules come due in the same second; the times are from then to the begin of each run."""
     client = Client(url)
     late: list[float] = []
@@ -180,7 +198,9 @@ async def schedules_due(url: str, number: int = 100, ahead: float = 4) -> Figure
     async with client:
         await client.schedules.ready()
         assert not late, "the machine is too slow: they came due before all were defined"
+        METER.start()
         await have_all_run.wait()
+        METER.stop(number)
     return {"runs_per_s": number / max(late), **latencies(late)}
 
 
@@ -227,7 +247,7 @@ async def _sent_to_one(
     delays: list[float] = []
     received = sent = 0
     clock, done = time.perf_counter, asyncio.Event()
-    end = clock() + 0.5 + SECONDS
+    end = clock() + WARM_SECONDS + SECONDS
 
     async def call() -> None:
         nonlocal sent
@@ -244,12 +264,14 @@ async def _sent_to_one(
                 return
 
     reading = asyncio.ensure_future(read())
+    METER.start()
     began = clock()
     await asyncio.gather(*(call() for _ in range(callers)))
     done.set()
     if received < sent:
         await asyncio.wait_for(reading, 30)
     elapsed = clock() - began
+    METER.stop(received)
     reading.cancel()
     await asyncio.wait([reading])
     return {"messages_per_s": received / elapsed, **latencies(delays)}
@@ -300,14 +322,16 @@ def sharing(workers: int) -> Workload:
             consumer = member.topics.consume("bench", group="bench")
             async with consumer:  # whose end waits for what is being acknowledged
                 handling = asyncio.ensure_future(consumer.handle(handle, workers=workers))
+                METER.start()
                 began = clock()
-                end = began + 0.5 + SECONDS
+                end = began + WARM_SECONDS + SECONDS
                 await asyncio.gather(*(publish() for _ in range(CALLERS)))
                 is_published = True
                 if len(delays) < published:
                     await asyncio.wait_for(are_handled.wait(), 30)
                 handling.cancel()
             elapsed = clock() - began
+            METER.stop(published)
             group = await member.consumers.get("bench")
             assert group.under_way + group.waiting == 0, group
         return {"messages_per_s": published / elapsed, **latencies(delays)}
@@ -315,7 +339,7 @@ def sharing(workers: int) -> Workload:
     return measured
 
 
-async def fanout(url: str, connections: int = 10, watches: int = 100, writes: int = 100) -> Figures:
+async def fanout(url: str, connections: int = 10, watches: int = 100, writes: int = 50) -> Figures:
     """1,000 watchers over 10 connections see every write to one key."""
     total = connections * watches
     delays: list[float] = []
@@ -347,11 +371,13 @@ async def fanout(url: str, connections: int = 10, watches: int = 100, writes: in
         ]
         for _ in range(total):
             await ready.acquire()
+        METER.start()
         began = time.perf_counter()
         for _ in range(writes):
             await writer.kv.put(b"bench/fan", repr(time.perf_counter()).encode())
         await asyncio.wait_for(finished.wait(), 60)
         elapsed = time.perf_counter() - began
+        METER.stop(seen)
         await asyncio.gather(*tasks)
     return {"deliveries_per_s": seen / elapsed, **latencies(delays)}
 
@@ -405,6 +431,7 @@ WORKLOADS: dict[str, Workload] = {
     "get_c64": get_c64,
     "lock_uncontended": lock_uncontended,
     "lock_unawaited": lock_unawaited,
+    "locks_c64": locks_c64,
     "lock_handover": lock_handover,
     "lock_closed": lock_closed,
     "watch_latency": watch_latency,

@@ -18,6 +18,7 @@ HOME_HEAD: Final = "---\ntitle: Manual\n---\n"
 """Gives the home page its own title; the site's name is appended to every title."""
 LANGUAGES: Final = {".py": "python", ".yaml": "yaml", ".json": "json", ".toml": "toml"}
 _FENCE: Final = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
+PICTURES: Final = (".png", ".svg")
 _LINK: Final = re.compile(r"(?<=\]\()[^()\s]+(?=\))")
 
 
@@ -66,7 +67,7 @@ def linked(text: str, source: Path) -> list[Path]:
     """Return the link targets of a page that need a page themselves."""
     links = _LINK.findall(_FENCE.sub("", text))
     targets = [target for link in links if (target := target_of(link, source))]
-    return [target for target in targets if target.suffix != ".png"]
+    return [target for target in targets if target.suffix not in PICTURES]
 
 
 def _rewritten(text: str, source: Path) -> str:
@@ -74,7 +75,7 @@ def _rewritten(text: str, source: Path) -> str:
 
     def change(match: re.Match[str]) -> str:
         target = target_of(match[0], source)
-        if target is None or target.suffix == ".png":
+        if target is None or target.suffix in PICTURES:
             return match[0]
         address, _, anchor = match[0].partition("#")
         new_name = page_of(target.relative_to(ROOT)).name

@@ -2,8 +2,8 @@
 
 Ever more keys, watches, sessions, topics and so on, each on a fresh member, and beside etcd where
 it has the same: what a call costs the member's processor, and how long a put of another client
-takes at most meanwhile. What is not measured anew stays as it was in ``bench-results/growth``; the
-picture goes into docs/img, the tables into docs/performance.md.
+takes at most meanwhile. Only a complete run redraws the picture and rewrites the tables of
+tests/bench/README.md.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from tests.bench.growth.curves import Curve, complaints, find_etcd, lower_of, measure_both
+from tests.bench.growth.curves import Curve, complaints, find_etcd, measure_both
 from tests.bench.growth.pages import measure_pages, page_complaints, page_table
 from tests.bench.growth.picture import sheet, slowest
 from tests.bench.growth.subjects import ALONE, BESIDE_ETCD
@@ -28,20 +28,20 @@ from tests.bench.report import PAGE, ROOT, replaced
 BEGIN = "<!-- growth: written by `python -m tests.bench.growth` -->"
 END = "<!-- end of growth -->"
 TEXT = """\
-## Beside ever more
+## Scaling with data size
 
-CPU time that one call costs a member, in microseconds, against the number of keys, watches,
-sessions and so on that there are; of lists, what each item costs. Both axes are logarithmic: a
-level line means that the number does not matter.
+The CPU time that one call costs a member, in microseconds, against the number of keys, watches,
+sessions and so on. For lists it is the cost per item. Both axes are logarithmic, so a level line
+means that the number does not matter. etcd is measured with the same client and calls.
 
-![What a call costs, against the number of things there are](img/growth.svg)
+![What a call costs, against the number of things there are](../../docs/img/growth.svg)
 
-`make bench NAME=growth` measures; with `CHECK=1` it fails where a call costs over twice as much
-beside the most as beside fewer, where a put of another client takes over 50 ms beside any one
-request, and where an open tab of the dashboard, or Prometheus, costs a member 1 % of a core. What
-seems to be too much is measured once more, and the lower figures count: the disk and other programs
-only add to them. What is written behind the deletion of very many keys waits for it, as the log has
-an order. etcd is measured with the same client and calls."""
+`make bench NAME=growth` measures each subject once. With `CHECK=1` it fails if a call costs over
+twice as much at the largest size as at the smaller ones, if another client's slowest put takes over
+50 times as long as on an idle member, or if a dashboard page or Prometheus costs over ten times as
+much as the median page. A write that follows the deletion of very many keys waits for it, because
+the log is ordered and each key has its place in history. A dash means that no put overlapped the
+calls."""
 PICTURE = ROOT / "docs" / "img" / "growth.svg"
 RESULTS = ROOT / "bench-results" / "growth"
 PEERS = ROOT / ".data" / "bench-peers"
@@ -68,15 +68,6 @@ class Outcome(Struct):
     def complaints(self) -> list[str]:
         """Name what costs or takes too much."""
         return complaints(self.curves) + page_complaints(self.pages)
-
-    def lower(self, other: Outcome) -> Outcome:
-        """Give the lower figures of both."""
-        return Outcome(
-            other.taken,
-            max(self.others_percent, other.others_percent),
-            lower_of(self.curves, other.curves),
-            {page: min(percent, other.pages[page]) for page, percent in self.pages.items()},
-        )
 
 
 def measure(name: str, part: int, scratch: Path) -> Outcome:
@@ -120,22 +111,17 @@ def main(argv: list[str]) -> int:
         print(f"measured without etcd, which `make bench-peers` gets: {missing}")
     RESULTS.mkdir(parents=True, exist_ok=True)
     found: list[str] = []
+    outcomes: list[Outcome] = []
     for name in arguments.names or NAMES:
         began = time.monotonic()
         with tempfile.TemporaryDirectory(dir=RESULTS, prefix="run-") as scratch:
             outcome = measure(name, arguments.part, Path(scratch))
-            if outcome.complaints():
-                again = Path(scratch) / "again"
-                again.mkdir()
-                outcome = outcome.lower(measure(name, arguments.part, again))
         title = f"{name}, measured in {time.monotonic() - began:.0f} s:"
         print("\n".join([title, *slowest(outcome.curves)[2:]]), flush=True)
         found += outcome.complaints()
-        if arguments.part == 1:
-            (RESULTS / f"{name}.json").write_bytes(msgspec.json.encode(outcome))
-    kept = [RESULTS / f"{name}.json" for name in NAMES]
-    if arguments.part == 1 and all(path.is_file() for path in kept):
-        outcomes = [msgspec.json.decode(path.read_bytes(), type=Outcome) for path in kept]
+        outcomes.append(outcome)
+        (RESULTS / f"{name}.json").write_bytes(msgspec.json.encode(outcome))
+    if arguments.part == 1 and not arguments.names:
         PICTURE.write_text(sheet([curve for outcome in outcomes for curve in outcome.curves]))
         PAGE.write_text(replaced(PAGE.read_text(), "\n".join(tables(outcomes))))
         print(f"{PICTURE} and {PAGE} have these figures")

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import math
 import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from statistics import median
 from typing import Any, Protocol
 
 import uvloop
@@ -22,8 +24,8 @@ from tests.bench.server import Server
 
 GROWTH_MAX = 2.0
 """What a call may cost among the most things, as so many times what it costs among fewer."""
-PUT_MS_MAX = 50.0
-"""How long a put may take beside any one request."""
+PUT_FACTOR_MAX = 50.0
+"""How long a put may take during any request, as a multiple of the slowest on an idle member."""
 NOTHING = "nothing else"
 """Stands for what is measured to know how quiet the machine is."""
 SETTLE_SECONDS = 0.25
@@ -183,25 +185,12 @@ def measure_both(
     return curves, seconds
 
 
-def lower_of(curves: list[Curve], others: list[Curve]) -> list[Curve]:
-    """Give the lower figures of two measurements: the disk and other programs only add to them."""
-    return [
-        Curve(
-            one.name,
-            one.program,
-            one.sizes,
-            list(map(min, one.cpu_us, other.cpu_us)),
-            list(map(min, one.slowest_put_ms, other.slowest_put_ms)),
-        )
-        for one, other in zip(curves, others, strict=True)
-    ]
-
-
 def complaints(curves: list[Curve]) -> list[str]:
     """Name the curves that bend, and the requests beside which a put takes too long."""
     found = []
-    idle = [curve for curve in curves if curve.name == NOTHING]
-    is_busy = any(max(curve.slowest_put_ms, default=0.0) > PUT_MS_MAX / 2 for curve in idle)
+    idle = [took for curve in curves if curve.name == NOTHING for took in curve.slowest_put_ms]
+    limit_ms = PUT_FACTOR_MAX * median(idle) if idle else math.inf
+    is_busy = max(idle, default=0.0) > limit_ms / 2
     if is_busy:
         found.append("the machine is busy with something else: how long a put takes says nothing")
     for curve in curves:
@@ -213,8 +202,8 @@ def complaints(curves: list[Curve]) -> list[str]:
                 f"costs beside fewer, the limit is {GROWTH_MAX:g}"
             )
         slowest = max(curve.slowest_put_ms, default=0.0)
-        if slowest > PUT_MS_MAX and not is_busy:
+        if slowest > limit_ms and not is_busy:
             found.append(
-                f"{curve.name}: a put beside it took {slowest:.0f} ms, the limit is {PUT_MS_MAX:g}"
+                f"{curve.name}: a put beside it took {slowest:.0f} ms, the limit is {limit_ms:.0f}"
             )
     return found

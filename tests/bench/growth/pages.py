@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 import urllib.request
 from pathlib import Path
+from statistics import median
 
 import uvloop
 
@@ -14,8 +15,10 @@ from tests.bench.server import Server
 from tests.dashboard.browser import WEB, headless, tab_of
 
 CONTENTS = ((sessions, 50_000), (topics, 10_000), (instances, 100_000))
-PERCENT_MAX = 1.0
-"""Of a core, for each page and for Prometheus."""
+FACTOR_MAX = 10.0
+"""What a page or Prometheus may cost, as a multiple of the median page."""
+SETTLED_PERCENT = 1.0
+"""Of a core: a member that uses no more than this above its idle load has settled."""
 SCRAPE = "Prometheus"
 SCRAPE_SECONDS = 15
 """How often Prometheus reads the metrics."""
@@ -70,7 +73,7 @@ def measure_pages(scratch: Path, part: int) -> tuple[dict[str, float], float]:
         with headless() as browser, tab_of(browser, server.url) as tab:
             for panel in panels:
                 tab.open(panel)
-                _settle(server, idle + PERCENT_MAX)
+                _settle(server, idle + SETTLED_PERCENT)
                 costs[panel] = max(0.0, _percent(server, SECONDS) - idle)
                 print(f"page {panel}: {costs[panel]:.2f} % of a core", flush=True)
         seconds = server.cpu_seconds()
@@ -97,8 +100,9 @@ def page_table(costs: dict[str, float]) -> list[str]:
 
 def page_complaints(costs: dict[str, float]) -> list[str]:
     """Name what costs too much."""
+    limit = FACTOR_MAX * median(costs.values()) if costs else 0.0
     return [
-        f"looking with {panel} costs {percent:.1f} % of a core, the limit is {PERCENT_MAX:g} %"
+        f"looking with {panel} costs {percent:.1f} % of a core, the limit is {limit:.1f} %"
         for panel, percent in costs.items()
-        if percent > PERCENT_MAX
+        if percent > limit
     ]

@@ -96,7 +96,7 @@ def slowest(curves: list[Curve]) -> list[str]:
     for sizes, group in groupby(own, lambda curve: curve.sizes):
         shown = " · ".join(f"{size:,}" for size in sizes)
         for curve in group:
-            took = " · ".join(map(number, curve.slowest_put_ms))
+            took = " · ".join(number(ms) if ms else "–" for ms in curve.slowest_put_ms)
             lines.append(f"| {curve.name}: {shown} | {took} ms |")
     if nothing:
         lines.insert(2, f"| {NOTHING} | {number(min(nothing))} … {number(max(nothing))} ms |")

@@ -1,32 +1,45 @@
-"""Which workload is compared with whom and by which figure; what is left out, and why."""
+"""Which workload is compared with which systems, and by which figure."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 TITLES = {
-    "etcd": "etcd, aetcd",
-    "etcd/own": "etcd, aetcd's own `Lock`",
-    "redis": "Redis, redis-py",
-    "redis/pipelined": "Redis, redis-py, pipelined by hand",
-    "redis/impatient": "Redis, redis-py, asking every 10 ms",
-    "redis/streams": "Redis streams, redis-py",
-    "redis/one-by-one": "Redis streams, redis-py, an `XACK` for each message",
-    "redis/batches": "Redis streams, redis-py, an `XACK` for each `XREADGROUP`",
-    "redis/list": "Redis, redis-py, `BLPOP` by hand",
-    "redis/sorted": "Redis, redis-py, sorted set by hand, asking every 10 ms",
-    "zookeeper": "ZooKeeper, kazoo",
-    "zookeeper/synced": "ZooKeeper, kazoo, `sync` before each read",
-    "apscheduler": "APScheduler, SQLite",
+    "ours": "Coordinator",
+    "etcd": "etcd",
+    "consul": "Consul",
+    "redis": "Redis",
+    "redis/pipelined": "Redis pipelined",
+    "redis/impatient": "Redis polled every 10 ms",
+    "redis/streams": "Redis streams",
+    "redis/one-by-one": "Redis streams",
+    "redis/batches": "Redis streams with batched `XACK`",
+    "redis/list": "Redis `BLPOP`",
+    "redis/sorted": "Redis sorted set",
+    "redis-everysec": "Redis `everysec` (less durable)",
+    "redis-everysec/pipelined": "Redis pipelined, `everysec` (less durable)",
+    "zookeeper": "ZooKeeper",
+    "zookeeper/synced": "ZooKeeper with `sync`",
+    "apscheduler": "APScheduler",
 }
-"""A server with a client, and after a slash a special way of using them."""
+"""A system, and after a slash a special way of using it."""
 
 
 @dataclass(frozen=True)
 class Compared:
-    """One workload: the figure that counts, and against whom.
+    """One row: a workload, the figure that counts, and the contestants besides ours.
 
-    Workloads that differ in nothing but the figure are measured once.
+    Rows that differ only in title and figure are measured once.
+
+    Attributes:
+        title: What the pages call it.
+        figure: The key of the figure; one that ends in ``_ms`` is a time, any other a rate.
+        unit: What the pages write after the figure.
+        against: Keys of `TITLES`.
+        workload: Its name in the client programs.
+        members: The size of the cluster.
+        client: The program that loads every system; by default each has its own.
+        is_fresh: Whether each round needs new servers, because the workload leaves state behind.
     """
 
     title: str
@@ -35,105 +48,94 @@ class Compared:
     against: tuple[str, ...]
     workload: str
     members: int = 1
+    client: str = ""
+    is_fresh: bool = False
+
+    @property
+    def is_time(self) -> bool:
+        """Whether a lower figure is better."""
+        return self.figure.endswith("_ms")
+
+    def program(self, contestant: str) -> tuple[str, str]:
+        """Return the client module of a contestant, and the workload's name in it."""
+        system, _, way = contestant.partition("/")
+        if self.client:
+            return self.client, f"{self.workload}/{system}"
+        return system.partition("-")[0], f"{self.workload}/{way}" if way else self.workload
 
 
-COMPARED: dict[str, Compared] = {
+def _native(title: str, peer: str, workload: str) -> Compared:
+    return Compared(title, "requests_per_s", "/s", (peer,), workload, client="native")
+
+
+def _on_three(name: str, *against: str) -> Compared:
+    alone = ON_ONE[name]
+    return replace(alone, title=f"{alone.title}; three members", against=against, members=3)
+
+
+SYNCED = ("etcd", "redis", "zookeeper")
+POLLING = (*SYNCED, "redis/impatient")
+SEMAPHORES = ("redis/list", "redis/sorted", "zookeeper")
+
+ON_ONE: dict[str, Compared] = {
     "put_c1": Compared(
-        "put, one caller", "p50_ms", "ms p50", ("etcd", "redis", "zookeeper"), "put_c1"
+        "put, one caller", "p50_ms", "ms p50", (*SYNCED, "redis-everysec"), "put_c1"
     ),
     "put_c64": Compared(
         "put, 64 callers",
         "puts_per_s",
         "/s",
-        ("etcd", "redis", "redis/pipelined", "zookeeper"),
+        (*SYNCED, "redis/pipelined", "redis-everysec/pipelined"),
         "put_c64",
     ),
     "get_c64": Compared(
-        "linearizable get, 64 callers",
-        "gets_per_s",
-        "/s",
-        ("etcd", "redis", "redis/pipelined", "zookeeper"),
-        "get_c64",
+        "linearizable get, 64 callers", "gets_per_s", "/s", (*SYNCED, "redis/pipelined"), "get_c64"
     ),
     "lock_uncontended": Compared(
-        "lock acquire and release, one caller",
+        "lock and unlock, one caller",
         "pairs_per_s",
         "pairs/s",
-        ("etcd", "etcd/own", "redis", "zookeeper"),
+        (*SYNCED, "redis-everysec"),
         "lock_uncontended",
     ),
-    "lock_unawaited": Compared(
-        "lock acquire and release, one caller; ours with `release(wait=False)`",
+    "locks_c64": Compared(
+        "lock and unlock, 64 callers on 64 locks",
         "pairs_per_s",
         "pairs/s",
-        ("redis",),
-        "lock_unawaited",
+        ("etcd", "redis", "redis-everysec"),
+        "locks_c64",
     ),
     "lock_handover": Compared(
-        "lock hand-over to the next of 10 waiters",
-        "p50_ms",
-        "ms p50",
-        ("etcd", "etcd/own", "redis", "redis/impatient", "zookeeper"),
-        "lock_handover",
+        "lock hand-over to the next of 10 waiters", "p50_ms", "ms p50", POLLING, "lock_handover"
     ),
     "lock_closed": Compared(
         "10 clients looping on one lock",
         "handovers_per_s",
         "hand-overs/s",
-        ("etcd", "etcd/own", "redis", "redis/impatient", "zookeeper"),
+        ("etcd", "zookeeper", "redis/impatient"),
         "lock_closed",
     ),
     "semaphore_closed": Compared(
-        "20 clients looping on a semaphore of 4",
-        "grants_per_s",
-        "grants/s",
-        ("redis/list", "redis/sorted", "zookeeper"),
-        "semaphore_closed",
+        "20 clients on a semaphore of 4", "grants_per_s", "grants/s", SEMAPHORES, "semaphore_closed"
     ),
     "semaphore_wait": Compared(
-        "wait of each of 20 clients looping on a semaphore of 4",
-        "p99_ms",
-        "ms p99",
-        ("redis/list", "redis/sorted", "zookeeper"),
-        "semaphore_closed",
+        "wait for a permit of that semaphore", "p99_ms", "ms p99", SEMAPHORES, "semaphore_closed"
     ),
     "shared_closed": Compared(
-        "9 readers and a writer looping on one lock",
+        "9 readers and a writer on one lock",
         "reads_per_s",
         "reads/s",
         ("zookeeper",),
         "shared_closed",
     ),
     "shared_wait": Compared(
-        "wait of a writer that loops on one lock beside 9 readers",
-        "p50_ms",
-        "ms p50",
-        ("zookeeper",),
-        "shared_closed",
-    ),
-    "schedules_due": Compared(
-        "100 schedules due in the same second",
-        "runs_per_s",
-        "runs/s",
-        ("apscheduler",),
-        "schedules_due",
-    ),
-    "schedules_wait": Compared(
-        "delay until a run begins, 100 schedules due in the same second",
-        "p50_ms",
-        "ms p50",
-        ("apscheduler",),
-        "schedules_due",
-    ),
-    "fanout": Compared(
-        "event to 1,000 watchers over 10 connections",
-        "deliveries_per_s",
-        "deliveries/s",
-        ("etcd",),
-        "fanout",
+        "wait of that writer", "p50_ms", "ms p50", ("zookeeper",), "shared_closed"
     ),
     "list_1000": Compared(
-        "list 1,000 instances", "lists_per_s", "/s", ("etcd", "redis", "zookeeper"), "list_1000"
+        "list 1,000 unchanged instances", "lists_per_s", "/s", ("etcd", "redis"), "list_1000"
+    ),
+    "fanout": Compared(
+        "event to 1,000 watchers", "deliveries_per_s", "deliveries/s", ("etcd",), "fanout"
     ),
     "pubsub": Compared(
         "publish to subscriber, 64 publishers",
@@ -141,61 +143,69 @@ COMPARED: dict[str, Compared] = {
         "messages/s",
         ("etcd", "redis", "redis/pipelined", "redis/streams"),
         "pubsub",
+        is_fresh=True,
     ),
     **{
         f"workers_{workers}": Compared(
-            f"publish, handle and acknowledge, 64 publishers and {workers} workers",
+            f"consumer group of {workers}, 64 publishers",
             "messages_per_s",
             "messages/s",
             ("redis/one-by-one", "redis/batches"),
             f"workers_{workers}",
+            is_fresh=True,
         )
         for workers in (1, 10, 100)
     },
-    "put_c1_on_three": Compared(
-        "put, one caller; three members", "p50_ms", "ms p50", ("etcd", "zookeeper"), "put_c1", 3
+    "schedules_due": Compared(
+        "100 schedules due in the same second",
+        "runs_per_s",
+        "runs/s",
+        ("apscheduler",),
+        "schedules_due",
+        is_fresh=True,
     ),
-    "put_c64_on_three": Compared(
-        "put, 64 callers; three members", "puts_per_s", "/s", ("etcd", "zookeeper"), "put_c64", 3
-    ),
-    "get_c64_on_three": Compared(
-        "linearizable get, 64 callers; three members",
-        "gets_per_s",
-        "/s",
-        ("etcd", "zookeeper/synced"),
-        "get_c64",
-        3,
+    "schedules_wait": Compared(
+        "delay of those runs", "p50_ms", "ms p50", ("apscheduler",), "schedules_due", is_fresh=True
     ),
 }
-
-LEFT_OUT = (
-    ("Consul", "all", "no package registry that is used here has its server"),
-    ("etcd", "semaphores, shared locks, schedules", "aetcd has none"),
-    ("Redis", "shared locks, schedules", "redis-py has none"),
-    ("ZooKeeper", "schedules", "it has none"),
-    (
-        "Redis",
-        "event to 1,000 watchers",
-        "a connection has one subscription to a channel, so 10 connections get 10 messages",
-    ),
-    ("Redis", "three members", "its replicas do not agree on a write before it is answered"),
-    (
-        "ZooKeeper",
-        "event to 1,000 watchers",
-        "a watch fires once and the client reads again, so values are skipped",
-    ),
-    ("ZooKeeper", "publish to subscriber", "it has no messages, and its watches skip values"),
-)
-"""What is not measured, whoever runs it: the peer, the workload, and why."""
-
-
-def ratio(ours: float, theirs: float) -> float:
-    """Give how many times theirs our figure is."""
-    if theirs <= 0:
-        raise ValueError(f"a figure of a peer must be above 0, not {theirs}")
-    return ours / theirs
-
-
-def missed(value: float, goal: dict[str, float]) -> bool:
-    """Tell whether a ratio misses its goal, `min` for rates and `max` for times."""
-    return value < goal.get("min", value) or value > goal.get("max", value)
+ON_THREE = {
+    "put_c1_on_three": _on_three("put_c1", "etcd", "zookeeper"),
+    "put_c64_on_three": _on_three("put_c64", "etcd", "zookeeper"),
+    "get_c64_on_three": _on_three("get_c64", "etcd", "zookeeper/synced"),
+    "lock_handover_on_three": _on_three("lock_handover", "etcd"),
+}
+NATIVE = {
+    **{
+        f"discovery{suffix}_c{connections}": _native(
+            f"HTTP discovery{words}, {shown}", "consul", f"discovery{suffix}_c{connections}"
+        )
+        for suffix, words in (("", ""), ("_changing", " while instances change"))
+        for connections, shown in ((1, "1 connection"), (50, "50 connections"))
+    },
+    **{
+        f"grpc_{call}_{connections}x{streams}": _native(
+            f"gRPC {call}, {connections} × {streams}",
+            "etcd",
+            f"grpc_{call}_{connections}x{streams}",
+        )
+        for call in ("put", "get")
+        for connections, streams in ((1, 1), (10, 10), (200, 1))
+    },
+}
+FAIRNESS = {
+    name: Compared(title, "slowest_ms", "ms", (), name, is_fresh=True)
+    for name, title in (
+        ("slowest_lock", "slowest lock and unlock while another client asks for 10,000 locks"),
+        ("slowest_put", "slowest put while 10,000 callers queue for a semaphore"),
+    )
+}
+FAILOVER = {
+    f"failover_{how}": Compared(
+        title, f"{how}_ms", "ms", ("etcd",), "failover", 3, "failover", is_fresh=True
+    )
+    for how, title in (
+        ("killed", "the leader is killed (`SIGKILL`)"),
+        ("frozen", "the leader stops responding (`SIGSTOP`)"),
+    )
+}
+COMPARED = ON_ONE | ON_THREE | NATIVE | FAIRNESS | FAILOVER

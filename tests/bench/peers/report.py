@@ -1,120 +1,203 @@
-"""``python -m tests.bench.peers.report [FILE]``: put a comparison into docs/performance.md.
+"""``python -m tests.bench.peers.report [FILE]``: write the pages from one complete run.
 
-The page's text is written by hand; what stands between the two marks is not.
+These are docs/performance.md, the README's headline figures, and the detailed tables beside this
+file. The text between the marks is generated; the rest contains no measured figure.
 """
 
 from __future__ import annotations
 
-import json
 import sys
-import tomllib
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
+from statistics import median
 
-from tests.bench.peers.plan import COMPARED, LEFT_OUT, TITLES, missed
-from tests.bench.report import number
+from tests.bench.peers.plan import COMPARED, FAILOVER, FAIRNESS, NATIVE, ON_ONE, ON_THREE, TITLES
+from tests.bench.peers.results import Goals, Run, missed, read_goals
+from tests.bench.peers.servers import OURS
+from tests.bench.report import ROOT, number, replaced
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
+SAVED = ROOT / "bench-results" / "peers.json"
 PAGE = ROOT / "docs" / "performance.md"
-BEGIN = "<!-- beside others: written by `python -m tests.bench.peers.report` -->"
-END = "<!-- end of beside others -->"
+README = ROOT / "README.md"
+DETAILS = Path(__file__).resolve().with_name("README.md")
+ABSENT = "not measured"
+HEADLINE = ("put_c1", "put_c64", "get_c64", "lock_handover", "locks_c64", "pubsub")
+BUSY_PERCENT = 25
+"""If other programs typically took more of one core, the page says that the machine was busy."""
 
 
-def goal_text(value: float, goal: dict[str, float] | None) -> str:
-    """Write a goal, and whether it is missed."""
+def marks(name: str) -> tuple[str, str]:
+    """Return the comments that enclose a generated part."""
+    return f"<!-- {name}: written by `make bench-peers` -->", f"<!-- end of {name} -->"
+
+
+def table(head: list[str], rows: Iterable[list[str]]) -> str:
+    """Format a table."""
+    return "\n".join(f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
+
+
+def figure(run: Run, name: str, contestant: str = OURS) -> str:
+    """Format a median with its unit."""
+    if not run.has(name, contestant):
+        return ABSENT
+    return f"{number(run.median(name, contestant))} {COMPARED[name].unit}"
+
+
+def cpu(run: Run, name: str, contestant: str, side: str = "server") -> str:
+    """Format the CPU time of one operation."""
+    if not run.has(name, contestant):
+        return ABSENT
+    return number(run.median(name, contestant, f"{side}_cpu_us"))
+
+
+def ratio(run: Run, name: str, contestant: str) -> str:
+    """Format ours / theirs."""
+    return number(run.ratio(name, contestant)) if run.has(name, contestant) else ABSENT
+
+
+def goal_text(run: Run, goals: Goals, name: str, contestant: str) -> str:
+    """Format a goal, and mark it unless it is met."""
+    goal = goals.get(name, {}).get(contestant)
     if not goal:
         return "–"
     wanted = ", ".join(f"{'≥' if end == 'min' else '≤'} {at:g}" for end, at in goal.items())
-    return f"{wanted}, **missed**" if missed(value, goal) else wanted
+    wanted += " ms" if contestant == OURS else ""
+    is_met = run.has(name, contestant) and not missed(run.judged(name, contestant), goal)
+    return wanted if is_met else f"{wanted}, **missed**"
 
 
-def table(report: dict[str, Any], goals: dict[str, Any]) -> list[str]:
-    """Give the figures as a table."""
-    lines = [
-        "| what | beside | ours | theirs | ours / theirs | in each round | goal |",
-        "| --- | --- | --- | --- | --- | --- | --- |",
-    ]
-    for name, compared in COMPARED.items():
-        result = report["workloads"].get(name)
-        if result is None:
-            continue
-        ours = result["medians"]["ours"][compared.figure]
-        for contestant, found in result["ratios"].items():
-            theirs = result["medians"][contestant][compared.figure]
-            rounds = " … ".join(number(end) for end in (min(found["rounds"]), max(found["rounds"])))
-            goal = goal_text(found["median"], goals.get(name, {}).get(contestant))
-            lines.append(
-                f"| {compared.title} | {TITLES[contestant]} | {number(ours)} {compared.unit} "
-                f"| {number(theirs)} {compared.unit} | {number(found['median'])} | {rounds} "
-                f"| {goal} |"
+def headline(run: Run) -> str:
+    """Our own figures, for one member and for three."""
+    rows = []
+    for name in HEADLINE:
+        three = f"{name}_on_three"
+        on_three = figure(run, three) if three in COMPARED else "–"
+        rows.append([COMPARED[name].title, figure(run, name), on_three])
+    return table(["workload", "one member", "three members"], rows)
+
+
+def failover(run: Run) -> str:
+    """The longest gap between writes."""
+    rows = (
+        [row.title, figure(run, name), figure(run, name, "etcd")] for name, row in FAILOVER.items()
+    )
+    return table(["failure", "Coordinator", "etcd"], rows)
+
+
+def fairness(run: Run, goals: Goals) -> str:
+    """The slowest call during another client's burst."""
+    rows = (
+        [row.title, figure(run, name), goal_text(run, goals, name, OURS)]
+        for name, row in FAIRNESS.items()
+    )
+    return table(["workload", "time", "goal"], rows)
+
+
+def servers(run: Run, goals: Goals) -> str:
+    """The rows with the same native load on both systems."""
+    rows = []
+    for name, row in NATIVE.items():
+        (peer,) = row.against
+        costs = f"{cpu(run, name, OURS)} / {cpu(run, name, peer)}"
+        goal = goal_text(run, goals, name, peer)
+        rows.append(
+            [row.title, TITLES[peer], figure(run, name), ratio(run, name, peer), goal, costs]
+        )
+    head = ["load", "peer", "Coordinator", "ratio", "goal", "server CPU in µs, ours / theirs"]
+    return table(head, rows)
+
+
+def clients(run: Run, goals: Goals) -> str:
+    """The ratios through Python clients, divided into wins and losses."""
+    rows = []
+    for name, row in (ON_ONE | ON_THREE).items():
+        ahead: list[str] = []
+        behind: list[str] = []
+        for peer in row.against:
+            text, goal = (
+                f"{TITLES[peer]} {ratio(run, name, peer)}",
+                goal_text(run, goals, name, peer),
             )
-    return lines
+            if "missed" in goal:
+                text += f" (goal {goal})"
+            is_ahead = run.has(name, peer) and (run.ratio(name, peer) < 1) == row.is_time
+            (ahead if is_ahead else behind).append(text)
+        kind = "time" if row.is_time else "rate"
+        rows.append([row.title, kind, "; ".join(ahead) or "–", "; ".join(behind) or "–"])
+    return table(["workload", "ratio of", "ahead of", "behind"], rows)
 
 
-def behind(report: dict[str, Any]) -> str:
-    """Name in one sentence where ours is slower."""
-    found = [
-        f"{compared.title} ({TITLES[contestant]})"
-        for name, compared in COMPARED.items()
-        for contestant, result in report["workloads"].get(name, {"ratios": {}})["ratios"].items()
-        if (result["median"] > 1) == compared.figure.endswith("_ms")
-    ]
-    return f"Ours is behind in: {'; '.join(found)}." if found else "Ours is behind in nothing."
-
-
-def left_out(report: dict[str, Any]) -> list[str]:
-    """Tell what was not measured, and why."""
-    rows = [
-        (TITLES[peer], "all", facts["missing"])
-        for peer, facts in report["peers"].items()
-        if facts["missing"]
-    ]
-    rows += LEFT_OUT
-    return ["| not measured | which | why |", "| --- | --- | --- |"] + [
-        f"| {' | '.join(row)} |" for row in rows
-    ]
-
-
-def page_part(report: dict[str, Any], goals: dict[str, Any]) -> str:
-    """Give the generated part of the page."""
-    machine, workloads = report["machine"], report["workloads"].values()
-    times = sorted(result["taken_at"] for result in workloads)
-    rounds = sorted({len(result["runs"]["ours"]) for result in workloads})
-    seconds = sorted({result["seconds"] for result in workloads})
-    spans = " to ".join(f"{one:g}" for one in dict.fromkeys((seconds[0], seconds[-1])))
-    syncs = sorted(result["disk"]["p50_ms"] for result in workloads)
-    others = max(
-        figures["other_cpu_percent"]
-        for result in workloads
-        for figures in result["medians"].values()
+def conditions(run: Run) -> str:
+    """Hardware, disk, versions and the length of the run."""
+    machine = run.machine
+    others = median(
+        one["other_cpu_percent"]
+        for row in run.rows.values()
+        for rounds in row.values()
+        for one in rounds
     )
-    versions = ", ".join(
-        f"{TITLES[peer].partition(',')[0]} {facts['version']}"
-        for peer, facts in report["peers"].items()
-        if facts["version"]
+    busy = " **The machine was busy, so these figures are unreliable.**" * (others > BUSY_PERCENT)
+    versions = (f"{TITLES[name]} {at}" for name, at in run.versions.items() if "-" not in name)
+    return (
+        f"- **Machine:** {machine['cores']} cores of {machine['cpu']}, {machine['memory_gb']} GB, "
+        f"{machine['system']}, {machine['filesystem']}, {machine['python']}.\n"
+        f"- **Disk:** a small write with `fdatasync` took {min(run.sync_ms):.2f} to "
+        f"{max(run.sync_ms):.2f} ms (the median before each workload).\n"
+        f"- **Versions:** {', '.join(versions)}.\n"
+        f"- **Run:** {run.taken_at}; {run.rounds} round{'s' * (run.rounds > 1)}, with each rate "
+        f"measured for at least {run.seconds:g} s. Other programs typically took {others:.0f} % "
+        f"of one core.{busy}"
     )
-    facts = (
-        f"Taken {times[0]} to {times[-1]} on {machine['cores']} cores of {machine['cpu']}, "
-        f"{machine['memory_gb']} GB, {machine['system']}, {machine['filesystem']}, "
-        f"{machine['python']}; {' to '.join(map(str, rounds))} rounds of ours and each peer in "
-        f"turn, medians, rates over {spans} s. A write of 2.3 kB with fdatasync took "
-        f"{syncs[0]:.2f} to {syncs[-1]:.2f} ms (p50) before each workload; "
-        f"other programs took {others:.0f} % of one core at most. "
-        f"{versions}. A ratio above 1 is good for rates, below 1 for times."
-    )
-    lines = [facts, "", *table(report, goals), "", behind(report), "", *left_out(report)]
-    return "\n".join([BEGIN, "", *lines, "", END])
+
+
+def details(run: Run, goals: Goals) -> str:
+    """Every contestant of every row, with its CPU times."""
+    rows = []
+    for name, row in COMPARED.items():
+        for one in (OURS, *row.against):
+            compared = ["–", "–"]
+            if one != OURS and run.has(name, one):
+                rounds = run.round_ratios(name, one)
+                compared = [ratio(run, name, one), f"{number(min(rounds))} … {number(max(rounds))}"]
+            title = f"{row.title} (`{name}`)" if one == OURS else ""
+            costs = [cpu(run, name, one, side) for side in ("server", "client")]
+            goal = goal_text(run, goals, name, one)
+            rows.append([title, TITLES[one], figure(run, name, one), *costs, *compared, goal])
+    head = ["workload", "system", "median", "server CPU, µs", "client CPU, µs", "ours / theirs"]
+    return table([*head, "range over the rounds", "goal"], rows)
+
+
+def parts(run: Run, goals: Goals) -> dict[Path, dict[str, str]]:
+    """Return the generated parts of each page, by name."""
+    disk = f"The disk of this run syncs in {median(run.sync_ms):.2f} ms; a slower one slows writes."
+    return {
+        PAGE: {
+            "headline figures": headline(run),
+            "failover": failover(run),
+            "fairness": fairness(run, goals),
+            "servers": servers(run, goals),
+            "clients": clients(run, goals),
+            "conditions": conditions(run),
+        },
+        README: {"headline figures": f"{headline(run)}\n\n{disk}"},
+        DETAILS: {"results": f"{conditions(run)}\n\n{details(run, goals)}"},
+    }
 
 
 def main(argv: list[str]) -> int:
-    """Rewrite the page."""
-    source = Path(argv[0]) if argv else ROOT / "bench-results" / "peers.json"
-    goals = tomllib.loads((HERE / "goals.toml").read_text())
-    head, _, rest = PAGE.read_text().partition(BEGIN)
-    _, _, tail = rest.partition(END)
-    PAGE.write_text(head + page_part(json.loads(source.read_text()), goals) + tail)
-    print(f"{PAGE} has the figures of {source}")
+    """Rewrite the pages, unless the run is incomplete."""
+    source = Path(argv[0]) if argv else SAVED
+    run = Run.load(source)
+    if absent := [name for name in COMPARED if name not in run.rows]:
+        print(f"{source} is not a complete run; it lacks {', '.join(absent)}")
+        return 1
+    for path, named in parts(run, read_goals()).items():
+        text = path.read_text(encoding="utf-8")
+        for name, content in named.items():
+            begin, end = marks(name)
+            text = replaced(text, f"{begin}\n\n{content}\n\n{end}")
+        path.write_text(text, encoding="utf-8")
+        print(f"{path} has the figures of {source}")
     return 0
 
 

@@ -1,46 +1,40 @@
-"""Benchmarks against other systems: ratios, goals and the table, without any server."""
+"""The comparison with other systems: goals, rounds and pages, without any server."""
 
 from __future__ import annotations
 
 import ast
-import tomllib
-from typing import Any
+from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from tests.bench import meter
 from tests.bench.peers import __main__ as running
 from tests.bench.peers import report
-from tests.bench.peers.plan import COMPARED, TITLES, missed, ratio
+from tests.bench.peers.clients import bursts, failover, native
+from tests.bench.peers.h2load import LoadFailed, parse
+from tests.bench.peers.plan import COMPARED, TITLES
+from tests.bench.peers.results import Run, missed, read_goals
+from tests.bench.peers.servers import OURS, PEERS, Program
 from tests.bench.workloads import WORKLOADS
 
-CLIENTS = running.HERE / "clients"
+MACHINE = dict.fromkeys(("cores", "cpu", "memory_gb", "system", "filesystem", "python"), "x")
+H2LOAD = """\
+finished in 1.00s, 100.00 req/s, 2.10MB/s
+requests: 100 total, 101 started, 100 done, 100 succeeded, 0 failed, 0 errored, 0 timeout
+status codes: 100 2xx, 0 3xx, 0 4xx, 0 5xx
+traffic: 31KB (32000) total, 1KB (1000) headers (space savings 0.00%), 29KB (30000) data
+"""
 
 
-def goals() -> dict[str, Any]:
-    return tomllib.loads((running.HERE / "goals.toml").read_text())
-
-
-def result(name: str, ours: float, theirs: float, contestant: str) -> dict[str, Any]:
-    figure = COMPARED[name].figure
-    figures = {
-        one: {figure: value, "other_cpu_percent": 1.0}
-        for one, value in (("ours", ours), (contestant, theirs))
-    }
-    return {
-        "taken_at": "2026-01-01T00:00:00Z",
-        "disk": {"p50_ms": 0.1},
-        "seconds": 2.0,
-        "medians": figures,
-        "runs": {one: [values] for one, values in figures.items()},
-        "ratios": {contestant: {"median": ours / theirs, "rounds": [1.5, ours / theirs]}},
-    }
-
-
-def test_a_ratio_is_ours_divided_by_theirs() -> None:
-    """A ratio is our figure divided by the peer's; a peer that did nothing has no ratio."""
-    assert ratio(6.0, 2.0) == 3.0
-    with pytest.raises(ValueError, match="above 0"):
-        ratio(6.0, 0.0)
+def run_of(**rows: dict[str, float]) -> Run:
+    """Make a run of one round, in which the rows that are not given were not measured."""
+    run = Run("2026-01-01", MACHINE, {"etcd": "3.5.1"}, 1, 1.0, [0.1])
+    costs = {"server_cpu_us": 11.0, "client_cpu_us": 22.0, "other_cpu_percent": 1.0}
+    for name, compared in COMPARED.items():
+        row = rows.get(name, {})
+        run.rows[name] = {one: [{compared.figure: value, **costs}] for one, value in row.items()}
+    return run
 
 
 def test_goals_for_rates_and_for_times() -> None:
@@ -49,79 +43,122 @@ def test_goals_for_rates_and_for_times() -> None:
     assert [missed(value, {"max": 0.5}) for value in (0.4, 0.5, 0.6)] == [False, False, True]
 
 
-def test_only_missed_goals_are_reported() -> None:
-    """Only measured results that miss their goal are reported."""
-    measured = {
-        "list_1000": result("list_1000", 300, 200, "redis"),
-        "lock_handover": result("lock_handover", 0.5, 2.0, "etcd"),
+def test_a_goal_that_was_not_measured_is_not_met() -> None:
+    """Ratios and the absolute goal are judged, and an absent peer or row is no success."""
+    run = run_of(put_c64={OURS: 300, "etcd": 200, "redis": 400}, slowest_put={OURS: 26})
+    del run.rows["fanout"]
+    goals = {
+        "put_c64": {peer: {"min": 1.0} for peer in ("etcd", "redis", "zookeeper")},
+        "slowest_put": {OURS: {"max": 25.0}},
+        "fanout": {"etcd": {"min": 1.0}},
     }
-    assert running.missed_goals(measured) == [
-        "list_1000 against redis: 1.50 times, the goal is {'min': 2}"
+    assert run.unmet(goals) == [
+        "GOAL MISSED: put_c64, redis: 0.75, goal {'min': 1.0}",
+        "NOT MEASURED: put_c64, zookeeper",
+        "GOAL MISSED: slowest_put, ours: 26.00, goal {'max': 25.0}",
+        "NOT MEASURED: fanout, etcd",
     ]
 
 
-def test_every_goal_is_measured() -> None:
-    """Each goal belongs to a comparison that is made, each comparison to a workload of ours."""
-    for name, wanted in goals().items():
-        assert set(wanted) <= set(COMPARED[name].against), name
-    for name, compared in COMPARED.items():
-        assert compared.workload in WORKLOADS, name
-        assert set(compared.against) <= set(TITLES), name
+def test_every_goal_belongs_to_a_row() -> None:
+    """It points the right way, and is absolute only where there is no peer."""
+    for name, wanted in read_goals().items():
+        compared = COMPARED[name]
+        assert set(wanted) <= set(compared.against or [OURS]), name
+        assert {end for goal in wanted.values() for end in goal} == {
+            "max" if compared.is_time else "min"
+        }
 
 
 def test_every_comparison_has_its_client() -> None:
-    """Each peer's client has the workload that is asked of it, under that name."""
-    for compared in COMPARED.values():
-        for contestant in compared.against:
-            peer, _, way = contestant.partition("/")
-            tree = ast.parse((CLIENTS / f"{peer}.py").read_text())
-            names = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant)}
-            wanted = f"{compared.workload}/{way}" if way else compared.workload
-            assert wanted in names, contestant
-
-
-def test_the_page_lists_measured_and_absent_peers() -> None:
-    """The page has a row for each peer measured, marks a missed goal and names the absent."""
-    made = report.page_part(
-        {
-            "machine": {
-                "cores": 2,
-                "cpu": "a processor",
-                "memory_gb": 4.0,
-                "system": "Linux",
-                "filesystem": "ext4",
-                "python": "CPython 3.11",
-            },
-            "peers": {
-                "etcd": {"missing": None, "version": "3.5.1"},
-                "zookeeper": {"missing": "there is no Java", "version": None},
-            },
-            "workloads": {"put_c64_on_three": result("put_c64_on_three", 20_000, 10_000, "etcd")},
-        },
-        goals(),
-    )
-    row = "| put, 64 callers; three members | etcd, aetcd | 20,000 /s | 10,000 /s | 2.00 | 1.50 "
-    assert f"{row}… 2.00 | ≥ 5, **missed** |" in made.splitlines()
-    assert "| ZooKeeper, kazoo | all | there is no Java |" in made.splitlines()
-    assert "etcd 3.5.1" in made
-
-
-def test_the_page_names_where_we_are_slower() -> None:
-    """One sentence lists where we are slower: a lower rate, or a longer time."""
-    measured = {
-        "put_c64": result("put_c64", 5_000, 10_000, "redis"),
-        "get_c64": result("get_c64", 10_000, 5_000, "redis"),
-        "lock_handover": result("lock_handover", 2.0, 1.0, "etcd"),
-        "put_c1": result("put_c1", 1.0, 2.0, "etcd"),
+    """Each client has the workload that is asked of it, under that name."""
+    names = {
+        OURS: {*WORKLOADS, *bursts.BESIDE_BURSTS},
+        "native": set(native.MEASURED),
+        "failover": set(failover.MEASURED),
     }
-    assert report.behind({"workloads": measured}) == (
-        "Ours is behind in: put, 64 callers (Redis, redis-py); "
-        "lock hand-over to the next of 10 waiters (etcd, aetcd)."
+    for compared in COMPARED.values():
+        for contestant in (OURS, *compared.against):
+            module, workload = compared.program(contestant)
+            if module not in names:  # Its library is not in this environment.
+                tree = ast.parse((Path(__file__).parent / "clients" / f"{module}.py").read_text())
+                names[module] = {
+                    str(node.value) for node in ast.walk(tree) if isinstance(node, ast.Constant)
+                }
+            assert workload in names[module], contestant
+            assert contestant in TITLES
+
+
+def test_systems_alternate_and_nothing_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A contestant that fails once has no result, not that of its other rounds."""
+    turns = []
+
+    def measure_once(contestant: str, *rest: object) -> dict[str, float]:
+        turns.append(contestant)
+        if turns.count("redis") == 2 and contestant == "redis":
+            raise RuntimeError
+        return {}
+
+    monkeypatch.setattr(running, "measure_once", measure_once)
+    programs = dict.fromkeys(PEERS, Program((), {}, None))
+    runs = running.measure(COMPARED["list_1000"], programs, Mock(), running.parse([]))
+    assert turns == [OURS, "etcd", "redis"] * 2 + [OURS, "etcd"]
+    assert runs == {OURS: [{}] * 3, "etcd": [{}] * 3}
+
+
+@pytest.mark.parametrize("count", ["0 failed", "0 errored", "0 timeout", "0 3xx", "0 4xx", "0 5xx"])
+def test_a_load_with_one_failure_is_refused(count: str) -> None:
+    """Errors are often quicker than answers."""
+    assert parse(H2LOAD).rate == 100
+    with pytest.raises(LoadFailed):
+        parse(H2LOAD.replace(count, count.replace("0", "1")))
+
+
+def test_errors_with_status_200_are_refused() -> None:
+    """A failed gRPC call has no body, and makes no revision."""
+    load = parse(H2LOAD)
+    load.require_size(300)
+    load.require_applied(100)
+    with pytest.raises(LoadFailed):
+        load.require_size(320)
+    with pytest.raises(LoadFailed):
+        load.require_applied(99)
+
+
+def test_cpu_time_is_divided_among_the_operations_of_all_loops(monkeypatch) -> None:
+    """What the server spent before the first loop does not count."""
+    monkeypatch.setattr(meter, "cpu_seconds_of", Mock(side_effect=[5.0, 5.5, 6.0]))
+    counting = meter.Meter()
+    counting.servers[1] = 1
+    counting.start()
+    counting.start()
+    counting.stop(400)
+    counting.stop(600)
+    assert counting.figures()["server_cpu_us"] == 1000
+
+
+def test_the_pages_show_wins_losses_and_missed_goals() -> None:
+    """A lower rate and a longer time are losses; the details have both CPU times."""
+    run = run_of(
+        put_c64_on_three={OURS: 200, "etcd": 400, "zookeeper": 100},
+        put_c1_on_three={OURS: 2, "etcd": 4, "zookeeper": 1},
     )
+    parts = report.parts(run, {"put_c64_on_three": {"etcd": {"min": 1}}})
+    lines = parts[report.PAGE]["clients"].splitlines()
+    assert "| put, one caller; three members | time | etcd 0.50 | ZooKeeper 2.00 |" in lines
+    behind = "etcd 0.50 (goal ≥ 1, **missed**)"
+    assert f"| put, 64 callers; three members | rate | ZooKeeper 2.00 | {behind} |" in lines
+    assert "| etcd | 400 /s | 11.0 | 22.0 | 0.50 |" in parts[report.DETAILS]["results"]
+    for path, named in parts.items():
+        text = path.read_text(encoding="utf-8")
+        assert all(text.count(mark) == 1 for name in named for mark in report.marks(name))
 
 
-def test_the_page_has_the_marks() -> None:
-    """The page that is written to has both marks, once each and in order."""
-    text = report.PAGE.read_text()
-    assert text.count(report.BEGIN) == text.count(report.END) == 1
-    assert text.index(report.BEGIN) < text.index(report.END)
+def test_an_incomplete_run_writes_no_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The pages never combine runs, and a partial run does not replace the last complete one."""
+    monkeypatch.setattr(report, "parts", Mock(side_effect=AssertionError))
+    run = run_of()
+    del run.rows["fanout"]
+    run.save(tmp_path / "run.json")
+    assert report.main([str(tmp_path / "run.json")]) == 1
+    assert running.parse(["fanout"]).json != running.parse([]).json == report.SAVED

@@ -63,8 +63,8 @@ def byte_codes(other_quotas: int, *, is_batched: bool) -> float:
     ("row", "is_batched"), [("put, alone in its turn", False), ("put, one of 64 in a frame", True)]
 )
 def test_accounting_is_at_most_a_twentieth_of_a_put(repository: Path, row: str, is_batched: bool):
-    """The whole put is as docs/performance.md has measured it."""
-    page = (repository / "docs" / "performance.md").read_text(encoding="utf-8")
+    """The whole put is as tests/bench/README.md has measured it."""
+    page = (repository / "tests" / "bench" / "README.md").read_text(encoding="utf-8")
     (whole,) = re.findall(rf"^\| {row} \| [^|]+ \| \d+ \| ([\d,]+) \|", page, re.MULTILINE)
     cost = byte_codes(0, is_batched=is_batched)
     assert 0 < cost <= int(whole.replace(",", "")) / 20

@@ -14,10 +14,11 @@ from apscheduler.triggers.date import DateTrigger
 from sqlalchemy.ext.asyncio import create_async_engine
 
 from tests.bench.measure import Figures, latencies
+from tests.bench.meter import METER
 from tests.bench.peers.clients.running import run
 
 SCHEDULES = 100
-SECONDS_AHEAD = 10
+SECONDS_AHEAD = 4
 """How long it takes to define them, at most."""
 
 late: list[float] = []
@@ -45,7 +46,9 @@ async def schedules_due(port: int, seconds: float) -> Figures:
                 trigger = DateTrigger(datetime.fromtimestamp(due_at, UTC))
                 await scheduler.add_schedule(begin, trigger, id=f"{number}", args=[due_at])
             assert not late, "they came due before all were defined"
+            METER.start()
             await have_all_run.wait()
+            METER.stop(SCHEDULES)
             await scheduler.stop()
         await engine.dispose()
     return {"runs_per_s": SCHEDULES / max(late), **latencies(late)}

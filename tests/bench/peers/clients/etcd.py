@@ -1,8 +1,4 @@
-"""etcd through aetcd. Locks are those of etcd's lock service: queued, fair, fenced by a revision.
-
-`Own` has aetcd's own `Lock`: its waiters all wake up at every release and are served in no order,
-and each attempt leaves a lease behind.
-"""
+"""etcd through aetcd. Locks are those of etcd's lock service: queued, fair and fenced."""
 
 from __future__ import annotations
 
@@ -17,6 +13,7 @@ from typing import Any
 import aetcd
 
 from tests.bench.measure import Figures, latencies
+from tests.bench.meter import METER
 from tests.bench.peers.clients import loops
 from tests.bench.peers.clients.running import run
 
@@ -55,11 +52,11 @@ def _fields(raw: bytes) -> Iterator[tuple[int, bytes]]:
 class ServerLock:
     """The calls `Lock` and `Unlock` of etcd's lock service; aetcd has no methods for them."""
 
-    def __init__(self, channel: Any, lease: int) -> None:
+    def __init__(self, channel: Any, lease: int, name: str) -> None:
         plain = {"request_serializer": _plain, "response_deserializer": _plain}
         self._lock = channel.unary_unary("/v3lockpb.Lock/Lock", **plain)
         self._unlock = channel.unary_unary("/v3lockpb.Lock/Unlock", **plain)
-        self._asking = _field(1, b"bench") + b"\x10" + _varint(lease)
+        self._asking = _field(1, name.encode()) + b"\x10" + _varint(lease)
         self._key = b""
 
     async def acquire(self) -> None:
@@ -81,7 +78,7 @@ class Client:
     async def __aenter__(self) -> Client:
         await self._client.connect()
         self._lease = await self._client.lease(60)
-        self._held = ServerLock(self._client.channel, self._lease.id)
+        self._locks: dict[str, ServerLock] = {}
         return self
 
     async def __aexit__(self, *failure: object) -> None:
@@ -89,8 +86,10 @@ class Client:
             task.cancel()
         await self._client.close()
 
-    def lock(self) -> ServerLock:
-        return self._held
+    def lock(self, name: str = "bench") -> ServerLock:
+        if name not in self._locks:
+            self._locks[name] = ServerLock(self._client.channel, self._lease.id, name)
+        return self._locks[name]
 
     async def publish(self, payload: bytes) -> None:
         await self._client.put(b"bench/topic", payload)
@@ -116,26 +115,8 @@ class Client:
         return json.loads(b"[" + b",".join([each.value for each in found]) + b"]")
 
 
-class OwnLock:
-    """aetcd's lock, without a limit to waiting."""
-
-    def __init__(self, client: aetcd.Client) -> None:
-        self._lock = client.lock(b"bench/own")
-        self.release = self._lock.release
-
-    async def acquire(self) -> None:
-        await self._lock.acquire(timeout=None)
-
-
-class Own(Client):
-    """Locks as aetcd offers them by itself."""
-
-    def lock(self) -> OwnLock:
-        return OwnLock(self._client)
-
-
 async def fanout(
-    port: int, seconds: float, connections: int = 10, watches: int = 100, writes: int = 100
+    port: int, seconds: float, connections: int = 10, watches: int = 100, writes: int = 50
 ) -> Figures:
     """1,000 watchers over 10 connections see every write to one key."""
     delays: list[float] = []
@@ -154,11 +135,13 @@ async def fanout(
         for client in clients:
             for _ in range(watches):
                 await client.follow(b"bench/fan", seen)
+        METER.start()
         began = clock()
         for _ in range(writes):
             await writer.put(b"bench/fan", repr(clock()).encode())
         await asyncio.wait_for(finished.wait(), 60)
         elapsed = clock() - began
+        METER.stop(total)
     return {"deliveries_per_s": len(delays) / elapsed, **latencies(delays)}
 
 
@@ -169,9 +152,7 @@ MEASURED = {
     "lock_uncontended": loops.lock_uncontended(Client),
     "lock_handover": loops.lock_handover(Client),
     "lock_closed": loops.lock_closed(Client),
-    "lock_uncontended/own": loops.lock_uncontended(Own),
-    "lock_handover/own": loops.lock_handover(Own),
-    "lock_closed/own": loops.lock_closed(Own),
+    "locks_c64": loops.locks_c64(Client),
     "fanout": fanout,
     "list_1000": loops.list_1000(Client),
     "pubsub": loops.pubsub(Client),

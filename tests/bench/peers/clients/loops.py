@@ -12,7 +12,16 @@ from contextlib import AsyncExitStack
 from typing import Any, Protocol
 
 from tests.bench.load import CALLERS, VALUE, key
-from tests.bench.measure import Figures, Lock, closed_loop, latencies, taking_turns
+from tests.bench.measure import (
+    WARM_SECONDS,
+    Figures,
+    Lock,
+    closed_loop,
+    latencies,
+    separate_locks,
+    taking_turns,
+)
+from tests.bench.meter import METER
 
 clock = time.perf_counter
 
@@ -32,8 +41,8 @@ class Asked(Protocol):
     async def get(self, at: bytes) -> Any:
         """Read a key."""
 
-    def lock(self) -> Lock:
-        """Give a lock of the one name that all share."""
+    def lock(self, name: str = "bench") -> Lock:
+        """Return a lock; by default, the one that all clients share."""
 
     def semaphore(self) -> Lock:
         """Give a permit of the one semaphore that all share."""
@@ -75,8 +84,8 @@ def get(opening: Opening, callers: int) -> Callable[[int, float], Awaitable[Figu
 
     async def measured(port: int, seconds: float) -> Figures:
         async with opening(port) as client:
-            for number in range(1000):
-                await client.put(key(number), VALUE)
+            for first in range(0, 1000, 50):
+                await asyncio.gather(*(client.put(key(first + n), VALUE) for n in range(50)))
             rate, taken = await closed_loop(
                 lambda number: client.get(key(number % 1000)), callers=callers, seconds=seconds
             )
@@ -102,8 +111,18 @@ def lock_uncontended(opening: Opening) -> Callable[[int, float], Awaitable[Figur
     return measured
 
 
+def locks_c64(opening: Opening) -> Callable[[int, float], Awaitable[Figures]]:
+    """64 callers acquire and release 64 locks."""
+
+    async def measured(port: int, seconds: float) -> Figures:
+        async with opening(port) as client:
+            return await separate_locks(client.lock, CALLERS, seconds)
+
+    return measured
+
+
 def lock_handover(
-    opening: Opening, waiters: int = 10, rounds: int = 40
+    opening: Opening, waiters: int = 10, rounds: int = 20
 ) -> Callable[[int, float], Awaitable[Figures]]:
     """A standing queue of waiters: from one's call of release to the next one's return."""
 
@@ -136,7 +155,9 @@ def lock_handover(
 
         async with AsyncExitStack() as stack:
             clients = [await stack.enter_async_context(opening(port)) for _ in range(waiters)]
+            METER.start()
             await asyncio.gather(*(waiter(client) for client in clients))
+            METER.stop(waiters * rounds)
         # As with ours: the first ones came while the queue was being made.
         return {"handovers": float(len(gaps[waiters:])), **latencies(gaps[waiters:])}
 
@@ -164,12 +185,14 @@ def lock_closed(opening: Opening, clients: int = 10) -> Callable[[int, float], A
 
         async with AsyncExitStack() as stack:
             opened = [await stack.enter_async_context(opening(port)) for _ in range(clients)]
-            end = clock() + 0.5 + seconds
+            end = clock() + WARM_SECONDS + seconds
             tasks = [asyncio.ensure_future(loop(client, n)) for n, client in enumerate(opened)]
-            await asyncio.sleep(0.5)
+            await asyncio.sleep(WARM_SECONDS)
+            METER.start()
             measuring, began = True, clock()
             await asyncio.gather(*tasks)
             elapsed = clock() - began
+            METER.stop(handovers)
         return {
             "handovers_per_s": handovers / elapsed,
             "acquisitions_per_s": sum(counts) / elapsed,
@@ -220,13 +243,15 @@ def pubsub(
                 await reader.share(workers, received)
             else:
                 await reader.subscribe(received)
+            METER.start()
             began = clock()
-            end = began + 0.5 + seconds
+            end = began + WARM_SECONDS + seconds
             await asyncio.gather(*(publish(publisher) for _ in range(callers)))
             done = True
             if len(delays) < published:
                 await asyncio.wait_for(everything.wait(), 30)
             elapsed = clock() - began
+            METER.stop(len(delays))
         return {"messages_per_s": len(delays) / elapsed, **latencies(delays)}
 
     return measured

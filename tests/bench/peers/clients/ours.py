@@ -7,6 +7,7 @@ import sys
 
 from tests.bench import workloads
 from tests.bench.measure import Figures
+from tests.bench.peers.clients.bursts import BESIDE_BURSTS
 from tests.bench.peers.clients.running import run
 
 
@@ -17,4 +18,5 @@ async def measure(name: str, port: int, seconds: float) -> Figures:
 
 
 if __name__ == "__main__":
-    run({name: functools.partial(measure, name) for name in workloads.WORKLOADS}, sys.argv[1:])
+    shared = {name: functools.partial(measure, name) for name in workloads.WORKLOADS}
+    run(shared | BESIDE_BURSTS, sys.argv[1:])

@@ -53,8 +53,8 @@ class Client:
             self._reading.cancel()
         await self._redis.aclose()
 
-    def lock(self) -> Lock:
-        return Lock(self._redis, "bench", timeout=60, sleep=self.poll_seconds)
+    def lock(self, name: str = "bench") -> Lock:
+        return Lock(self._redis, name, timeout=60, sleep=self.poll_seconds)
 
     async def publish(self, payload: bytes) -> None:
         await self._redis.publish("bench", payload)
@@ -141,8 +141,8 @@ class Spread(Lock):
 class Standing(Client):
     """Stands in line, as far as Redis has one."""
 
-    def lock(self) -> Lock:
-        return Spread(self._redis, "bench", timeout=60, sleep=self.poll_seconds)
+    def lock(self, name: str = "bench") -> Lock:
+        return Spread(self._redis, name, timeout=60, sleep=self.poll_seconds)
 
 
 class StandingImpatient(Standing):
@@ -242,7 +242,7 @@ MEASURED = {
     "get_c64": loops.get(Client, 64),
     "get_c64/pipelined": loops.get(Pipelined, 64),
     "lock_uncontended": loops.lock_uncontended(Client),
-    "lock_unawaited": loops.lock_uncontended(Client),
+    "locks_c64": loops.locks_c64(Client),
     "lock_handover": loops.lock_handover(Standing),
     "lock_handover/impatient": loops.lock_handover(StandingImpatient),
     "lock_closed": loops.lock_closed(Client),

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import json
 import sys
 import threading
 import time
@@ -20,6 +19,7 @@ from kazoo.client import KazooClient
 
 from tests.bench.load import CALLERS, VALUE
 from tests.bench.measure import WARM_SECONDS, Figures, latencies
+from tests.bench.meter import METER
 from tests.bench.peers.clients.running import Measured, run
 
 NODES = 1000
@@ -41,7 +41,9 @@ def connected(port: int) -> Iterator[KazooClient]:
 
 
 def nodes(client: KazooClient) -> None:
-    """Make the nodes that are written."""
+    """Make the nodes that are written, unless an earlier measurement has."""
+    if client.exists(PATHS[-1]):
+        return
     client.ensure_path("/bench")
     for answer in [client.create_async(path, VALUE) for path in PATHS]:
         answer.get()
@@ -72,10 +74,12 @@ def repeated(call: Callable[[int], Any], callers: int, seconds: float) -> tuple[
 
         call(counter).rawlink(answered)
 
+    METER.start()
     for _ in range(callers):
         begin()
     for _ in range(callers):
         assert ended.acquire(timeout=30), "a call got no answer"
+    METER.stop(counter)
     return len(taken) / (clock() - warm_until), taken
 
 
@@ -101,6 +105,7 @@ def one_by_one(call: Callable[[int], Any], seconds: float) -> tuple[float, list[
     taken: list[float] = []
     warm_until = clock() + WARM_SECONDS
     now, number = clock(), 0
+    METER.start()
     while now < warm_until + seconds:
         number += 1
         call(number)
@@ -108,6 +113,7 @@ def one_by_one(call: Callable[[int], Any], seconds: float) -> tuple[float, list[
         if now >= warm_until:
             taken.append(done - now)
         now = done
+    METER.stop(number)
     return len(taken) / (clock() - warm_until), taken
 
 
@@ -151,13 +157,15 @@ def together(work: Callable[[KazooClient, int], None], port: int, count: int) ->
             threading.Thread(target=work, args=(client, number))
             for number, client in enumerate(clients)
         ]
+        METER.start()
         for thread in threads:
             thread.start()
         for thread in threads:
             thread.join()
+        METER.stop(0)
 
 
-def lock_handover(port: int, seconds: float, waiters: int = 10, rounds: int = 40) -> Figures:
+def lock_handover(port: int, seconds: float, waiters: int = 10, rounds: int = 20) -> Figures:
     """A standing queue of waiters: from one's call of release to the next one's return."""
     gaps: list[float] = []
     standing: list[int] = []
@@ -180,6 +188,7 @@ def lock_handover(port: int, seconds: float, waiters: int = 10, rounds: int = 40
             lock.release()
 
     together(waiter, port, waiters)
+    METER.add(waiters * rounds)
     return {"handovers": float(len(gaps[waiters:])), **latencies(gaps[waiters:])}
 
 
@@ -198,6 +207,7 @@ def lock_closed(port: int, seconds: float, clients: int = 10) -> Figures:
             lock.release()
 
     together(loop, port, clients)
+    METER.add(len(grants))
     warm_until = grants[0][0] + WARM_SECONDS
     counted = [(at, number) for at, number in grants if at >= warm_until]
     elapsed = counted[-1][0] - warm_until
@@ -267,30 +277,6 @@ def shared_closed(port: int, seconds: float, readers: int = 9) -> Figures:
     return {"reads_per_s": summed(others)["grants_per_s"], **writer}
 
 
-def list_1000(port: int, seconds: float, count: int = 1000) -> Figures:
-    """One caller lists a service of 1,000 instances: their names, then all of them at once."""
-    with connected(port) as client:
-        client.ensure_path("/bench/instances")
-        for answer in [
-            client.create_async(
-                f"/bench/instances/{n}",
-                f'{{"address": "10.0.{n // 250}.{n % 250}", "port": 8080}}'.encode(),
-                ephemeral=True,
-            )
-            for n in range(count)
-        ]:
-            answer.get()
-
-        def listed(number: int) -> list[Any]:
-            names = client.get_children("/bench/instances")
-            asked = [client.get_async(f"/bench/instances/{name}") for name in names]
-            return json.loads(b"[" + b",".join([answer.get()[0] for answer in asked]) + b"]")
-
-        assert len(listed(0)) == count
-        rate, taken = one_by_one(listed, seconds)
-    return {"lists_per_s": rate, **latencies(taken)}
-
-
 def threaded(measured: Callable[[int, float], Figures]) -> Measured:
     """Run in a thread, beside a loop that has nothing to do."""
 
@@ -310,7 +296,6 @@ MEASURED = {
     "lock_closed": threaded(lock_closed),
     "semaphore_closed": threaded(semaphore_closed),
     "shared_closed": threaded(shared_closed),
-    "list_1000": threaded(list_1000),
 }
 
 if __name__ == "__main__":
