@@ -55,6 +55,9 @@ class TurnLoop:
         persistence: Reports whether the disk is behind, or full.
         on_failure: Called once with a fatal error.
         tick_ms: The interval of *beats*: the ticks that also advance Raft's clock.
+
+    Attributes:
+        is_batch_open: Whether `open_batch` was called since the last turn began.
     """
 
     def __init__(
@@ -83,6 +86,7 @@ class TurnLoop:
         self._persistence = persistence
         self._tick_ms = tick_ms
         self._loop = asyncio.get_running_loop()
+        self.is_batch_open = False
         self._is_scheduled = False
         self._is_stopped = False
         self._is_turning = False
@@ -115,6 +119,11 @@ class TurnLoop:
         if not self._is_scheduled and not self._is_stopped:
             self._is_scheduled = True
             self._loop.call_soon(self._run)
+
+    def open_batch(self) -> None:
+        """Ask for a turn, and note that commands may join it without further checks."""
+        self.is_batch_open = True
+        self.schedule()
 
     def soon(self, work: Callable[[], None]) -> None:
         """Call ``work`` at the end of the current turn, or in the loop's next iteration.
@@ -170,7 +179,7 @@ class TurnLoop:
         self._replica.set_time(now_ms, environment.wall_ms())
 
     def _run(self) -> None:
-        self._is_scheduled = False
+        self._is_scheduled = self.is_batch_open = False
         if not self._is_stopped:
             self._is_turning = True
             self.guarded(self._turn)

@@ -330,18 +330,19 @@ class Node:
             sent_ms: When the client sent the request, on this member's clock; 0 if unknown.
             in_doubt: Whether an earlier attempt of the same request may have been applied.
         """
-        refusal = self._refusal_of(body, client, sequence)
-        if refusal is not None:
-            error = refused_retry(refusal) if in_doubt else refusal
-            done(Outcome(self.revision, None, (error.code, error.message, error.details)))
-            return
+        now_ms = self.replica.now_ms
         proposal = Proposal(body, done, client, sequence, floor, actor, origin, "", trace)
         if actor:
             proposal.auth_revision, proposal.scope = auth_revision, scope
-        now_ms = self.replica.now_ms
         proposal.until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
         proposal.in_doubt = in_doubt
-        self.cluster.propose(proposal)
+        if type(body) in self.machine.batched and self.open_batch():
+            self.replica.propose(proposal)
+        elif (refusal := self._refusal_of(body, client, sequence)) is None:
+            self.cluster.propose(proposal)
+        else:
+            error = refused_retry(refusal) if in_doubt else refusal
+            done(Outcome(self.revision, None, (error.code, error.message, error.details)))
 
     def _refusal_of(self, body: Any, client: int, sequence: int) -> NotApplied | None:
         """Return the error that refuses a command now; None if it may be proposed or forwarded.
@@ -359,20 +360,19 @@ class Node:
             return Unavailable("the disk of this member is full; another one takes over")
         return NoSpace("the disk of this member is full; free some space", limit="disk")
 
-    @property
-    def has_fast_path(self) -> bool:
-        """Whether this member leads and can propose commands without checking each one."""
-        return (
-            self.refusal is None
-            and self.machine.format == FORMAT
-            and not self.is_disk_full
-            and self.cluster.has_fast_path
-        )
+    def open_batch(self) -> bool:
+        """Return whether commands of `Machine.batched` can go straight into the replica's queue.
 
-    def propose_all(self, proposals: list[Proposal]) -> bool:
-        """Propose several commands, only while `has_fast_path`; False if the queue is full."""
-        self._loop.schedule()
-        return self.replica.propose_all(proposals)
+        The member's health is checked once for all that arrive before the next turn, over whichever
+        connection. If it changes meanwhile, they fare like those that were queued just before.
+        """
+        if self.refusal is not None or not self.replica.standing.is_leader:
+            return False
+        if not self._loop.is_batch_open:
+            if self.machine.format != FORMAT or self.is_disk_full or not self.cluster.has_fast_path:
+                return False
+            self._loop.open_batch()
+        return True
 
     async def execute(self, body: Any, **context: Any) -> Outcome:
         """Propose a command and wait for its outcome.

@@ -1,4 +1,4 @@
-"""The fast path for a batch of consecutive publishes that are plain appends. Pure.
+"""The fast path for a run of consecutive publishes that are plain appends. Pure.
 
 Most are. A message that needs or causes more goes through `coordinator.domains.topics.commands`.
 """

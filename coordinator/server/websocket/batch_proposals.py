@@ -1,4 +1,4 @@
-"""Propose the plain changes of a frame as one batch; they are most of a busy client's traffic."""
+"""Add the plain changes of a frame to the turn's batch together, as they need no handler."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def propose_batch(
     start: int,
     is_plain: Callable[[Any], bool],
 ) -> int | None:
-    """Propose a batch of consecutive plain requests of the same type.
+    """Propose consecutive plain requests of the same type.
 
     Args:
         connection: The connection that received them.
@@ -36,7 +36,7 @@ def propose_batch(
     """
     node, caller = connection.node, connection.caller
     client, actor, first_id = caller.client, caller.actor, max(connection.first_id, 1)
-    if not client or not node.has_fast_path or (not actor and node.machine.auth.enabled):
+    if not client or (not actor and node.machine.auth.enabled) or not node.open_batch():
         return None
     now_ms, sent_ms = node.replica.now_ms, connection.sent_ms
     until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
@@ -64,6 +64,6 @@ def propose_batch(
                 answer_all=answer_batch,
             )
         )
-    if proposals and not node.propose_all(proposals):
+    if proposals and not node.replica.propose_all(proposals):
         return None
     return len(proposals)
