@@ -361,11 +361,11 @@ def _watch_signals() -> asyncio.Event:
 def _tune_collector() -> None:
     """Exclude loaded modules from garbage collection, and collect less often.
 
-    While the heap grows, each collection scans at most 9,000 objects, which keeps pauses short.
+    While the heap grows, each collection scans at most 3,000 objects, which keeps pauses short.
     A full collection runs only after more than 100 million new objects.
     """
     gc.freeze()
-    gc.set_threshold(3_000, 1, 12_000)
+    gc.set_threshold(1_000, 1, 36_000)
     gc.enable()
 
 

@@ -81,7 +81,7 @@ def test_garbage_collections_stay_small_as_the_heap_grows() -> None:
     finally:
         gc.callbacks.remove(note)
         gc.set_threshold(*former)
-    assert len(kept) / 100 < max(looked_at) < len(kept) / 25
+    assert len(kept) / 300 < max(looked_at) < len(kept) / 75
 
 
 def test_abbreviated_flags_are_rejected(capsys: pytest.CaptureFixture[str]) -> None:
