@@ -183,7 +183,8 @@ async def test_waiting_requests_keep_their_floor_and_time(
         started.append((connection.floor, connection.sent_ms))
         connection.answer(id, 0, None)
 
-    monkeypatch.setitem(member.serving.dispatcher.table, Range, note)
+    table: dict[Any, Any] = member.serving.dispatcher.table
+    monkeypatch.setitem(table, Range, note)
     async with member.web_socket() as socket:
         ids = list(range(10, 10 + BURST))
         for floor, sent_ms, some in (10, 1, ids[:-1]), (ids[-1], 2, ids[-1:]):
