@@ -76,7 +76,8 @@ async def test_all_protocols_share_a_batch(member: Running, batch_sizes: list[in
                 TopicPublish("default", "news", b""),
                 SemaphoreAcquire("default", "mixed", SESSION, "me", 2),
             )
-            put = channel.unary_unary(PUT)(METHODS[PUT].request(key=b"b").SerializeToString())
+            request = METHODS[PUT].request(key=b"b").SerializeToString()
+            put: Any = channel.unary_unary(PUT)(request)
             registration = asyncio.ensure_future(
                 member.ask("POST", "/v1/services/orders/instances", instance)
             )
