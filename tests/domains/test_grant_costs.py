@@ -58,9 +58,9 @@ class Client:
     ("clients", "limit", "expected"),
     [
         pytest.param(1, 0, Costs(1, 1, 2, 1, 1, 0, 0), id="a free lock"),
-        pytest.param(11, 0, Costs(3, 3, 6, 4, 5, 0, 0), id="a lock with 10 waiters"),
+        pytest.param(11, 0, Costs(3, 3, 6, 3, 5, 0, 0), id="a lock with 10 waiters"),
         pytest.param(1, 4, Costs(3, 3, 6, 3, 5, 0, 0), id="a free permit"),
-        pytest.param(20, 4, Costs(4, 3, 7, 7, 8, 0, 0), id="20 clients on 4 permits"),
+        pytest.param(20, 4, Costs(4, 3, 7, 6, 8, 0, 0), id="20 clients on 4 permits"),
     ],
 )
 async def test_the_costs_of_a_grant(clients: int, limit: int, expected: Costs) -> None:

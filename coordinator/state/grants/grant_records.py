@@ -194,8 +194,11 @@ def waiter_fields(
 
 def has_waiter_of(waiters: list[KeyValue], session: int, owner: str) -> bool:
     """Return whether one of these waiter records belongs to an owner, without decoding them."""
+    values = [each.value for each in waiters if each.lease == session]
+    if not values:
+        return False
     field = encode(owner)  # The first field, which follows the array's header of one byte.
-    return any(each.value.startswith(field, 1) for each in waiters if each.lease == session)
+    return any(value.startswith(field, 1) for value in values)
 
 
 def holder_of(waiter: Waiter, since_ms: int) -> Holder:

@@ -9,7 +9,7 @@ Keys lie in two *spaces*, user and system. The *published* state is that of the 
 
 - `Keyspace` holds the published state; `Keyspace.begin` opens the `Transaction` of one log entry.
 - `check.check` rejects an operation that can never succeed, before it is proposed.
-- `WatchHub` delivers committed changes to watchers.
+- `WatchHub` delivers committed changes to watchers, and calls the `listeners` of single keys.
 - `Loader` rebuilds a keyspace from the state database.
 
 The replica passes the changes of each revision to `WatchHub.publish`, which finds the watches by
