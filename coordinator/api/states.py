@@ -22,25 +22,41 @@ if TYPE_CHECKING:
 
 
 @dataclass(eq=False)
-class RecordFollower:
-    """Base class of streams that watch system records and send the state derived from them.
+class StateFollower:
+    """A stream of the states of one object.
+
+    Each item is the state at that moment, so a client that reads slowly gets the newest one.
 
     Attributes:
         connection: The client's connection.
         id: The request that opened the stream.
+        keys: The records that change when the state does.
+        read: Reads the state; None if there is nothing to send. An error ends the stream.
+        throttle: Given the state just sent, returns for how many seconds the first record is not
+            watched; the next state then covers all its changes. For objects with many followers.
     """
 
     connection: Connection
     id: int
+    keys: tuple[bytes, ...]
+    read: Callable[[View], Struct | None]
+    throttle: Callable[[Any], float]
+    _last: Struct | None = None
+    _is_throttled: bool = False
+    _is_deferred: bool = False
+    _is_closed: bool = False
     is_full = False
 
     def open(self) -> None:
         """Watch the records from the next revision on."""
-        raise NotImplementedError
+        for stream in range(len(self.keys)):
+            self._watch(stream)
 
-    def send_state(self) -> None:
-        """Send the state if it has changed."""
-        raise NotImplementedError
+    def _watch(self, stream: int) -> None:
+        node = self.connection.node
+        node.hub.cancel(self, stream)
+        watch = Watch(self.keys[stream], start_revision=node.keyspace.revision + 1, space=SYSTEM)
+        node.hub.watch(self, stream, watch)
 
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
         """Receive a change of a record from the watch hub."""
@@ -51,46 +67,6 @@ class RecordFollower:
             self.send_state()
         except Exception as error:
             self.connection.break_off([self.id], error)
-
-    def cancel(self) -> None:
-        """End the stream; the records are not changed."""
-        self.connection.node.hub.remove(self)
-
-    def credit(self, amount: int) -> None:
-        """Ignore credit: only the current state is sent."""
-
-
-@dataclass(eq=False)
-class StateFollower(RecordFollower):
-    """A stream of the states of one object.
-
-    Each item is the state at that moment, so a client that reads slowly gets the newest one.
-
-    Attributes:
-        keys: The records that change when the state does.
-        read: Reads the state; None if there is nothing to send. An error ends the stream.
-        throttle: Given the state just sent, returns for how many seconds the first record is not
-            watched; the next state then covers all its changes. For objects with many followers.
-    """
-
-    keys: tuple[bytes, ...]
-    read: Callable[[View], Struct | None]
-    throttle: Callable[[Any], float]
-    _last: Struct | None = None
-    _is_throttled: bool = False
-    _is_deferred: bool = False
-    _is_closed: bool = False
-
-    def open(self) -> None:
-        """Watch the records."""
-        for stream in range(len(self.keys)):
-            self._watch(stream)
-
-    def _watch(self, stream: int) -> None:
-        node = self.connection.node
-        node.hub.cancel(self, stream)
-        watch = Watch(self.keys[stream], start_revision=node.keyspace.revision + 1, space=SYSTEM)
-        node.hub.watch(self, stream, watch)
 
     def send_state(self) -> None:
         """Send the state if it has changed, once the client has read the last one."""
@@ -128,7 +104,10 @@ class StateFollower(RecordFollower):
     def cancel(self) -> None:
         """End the stream, also if it is deferred or throttled."""
         self._is_closed = True
-        super().cancel()
+        self.connection.node.hub.remove(self)
+
+    def credit(self, amount: int) -> None:
+        """Ignore credit: only the current state is sent."""
 
 
 def follow_state(
