@@ -42,15 +42,16 @@ class Client:
         self._redis = Redis(host="127.0.0.1", port=port, max_connections=self.connections_max)
         self.put = self._redis.set
         self.get = self._redis.get
-        self._reading: asyncio.Task[None] | None = None
+        self._reading: list[asyncio.Task[None]] = []
 
     async def __aenter__(self) -> Client:
         await self._redis.ping()
         return self
 
     async def __aexit__(self, *failure: object) -> None:
-        if self._reading is not None:
-            self._reading.cancel()
+        # redis-py sometimes swallows a cancellation, and would then block for most of a minute.
+        while running := [task for task in self._reading if task.cancel()]:
+            await asyncio.wait(running, timeout=0.05)
         await self._redis.aclose()
 
     def lock(self, name: str = "bench") -> Lock:
@@ -69,7 +70,7 @@ class Client:
             async for message in subscription.listen():
                 each(message["data"])
 
-        self._reading = asyncio.ensure_future(read())
+        self._reading = [asyncio.create_task(read())]
 
     async def register(self, number: int, value: bytes) -> None:
         await self._redis.sadd("bench/instances", b"bench/instances/%d" % number)
@@ -199,7 +200,7 @@ class Streams(Client):
                         each(fields[b"p"])
                     last = entries[-1][0]
 
-        self._reading = asyncio.ensure_future(read())
+        self._reading = [asyncio.create_task(read())]
 
 
 class Sharing(Streams):
@@ -210,7 +211,7 @@ class Sharing(Streams):
     async def share(self, workers: int, each: Callable[[bytes], None]) -> None:
         await self._redis.xgroup_create("bench/stream", "bench", id="0", mkstream=True)
         working = (self._work(f"worker-{number}", each) for number in range(workers))
-        self._reading = asyncio.ensure_future(asyncio.gather(*working))
+        self._reading = [asyncio.create_task(work) for work in working]
 
     async def _work(self, name: str, each: Callable[[bytes], None]) -> None:
         stream: Any = {"bench/stream": ">"}
