@@ -337,13 +337,13 @@ async def test_a_waiter_leaves_the_queue_when_its_permission_is_revoked(
 async def test_a_session_does_not_reveal_keys_that_its_owner_may_not_use(
     server: CoordinatorProcess, root: Client
 ) -> None:
-    await make(root, "kim", SECRET)
+    await make(root, "kai", SECRET)
     async with (
-        Client(server.url, auth=Password("kim", SECRET)) as client,
+        Client(server.url, auth=Password("kai", SECRET)) as client,
         client.sessions.open() as session,
     ):
-        await root.kv.put("hidden-from-kim", "x", lease=session.id)
+        await root.kv.put("hidden-from-kai", "x", lease=session.id)
         assert (await root.sessions.get(session.id)).has_keys is True
         assert (await client.sessions.get(session.id)).has_keys is False
-        await root.kv.put("kim/a", "x", lease=session.id)
+        await root.kv.put("kai/a", "x", lease=session.id)
         assert (await client.sessions.get(session.id)).has_keys is True
