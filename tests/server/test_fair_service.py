@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -25,6 +26,7 @@ from coordinator_sdk.protocol.codec import JSON, MSGPACK, Codec, Request
 from coordinator_sdk.protocol.frames import Result
 from coordinator_sdk.protocol.kv import LeaseGrant, LeaseKeepAlive, Put, Range, RangeResult
 from tests.server.etcd.client import connected
+from tests.support.cluster import together
 from tests.support.member import Running, running
 from tests.support.named import named_socket
 from tests.support.waiting import until
@@ -219,6 +221,29 @@ async def test_a_close_does_not_overtake(member: Running, shares: Shares) -> Non
     async with member.web_socket() as socket:
         await socket.call(Put(b"closing"))
         assert (await socket.call(Range(b"closing"), RangeResult)).kvs[0].version == BURST + 1
+
+
+@pytest.mark.slow
+async def test_a_follower_counts_forwarded_commands(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A share on its way to the leader holds the next one back; the burst keeps its order."""
+    async with together(tmp_path) as cluster:
+        follower = cluster.members[cluster.follower()]
+        pending: list[int] = []
+        wait = follower.node.shares.wait
+
+        def note(take_share: Callable[[], None]) -> None:
+            pending.append(follower.node.cluster.pending_commands())
+            wait(take_share)
+
+        monkeypatch.setattr(follower.node.shares, "wait", note)
+        async with follower.web_socket() as socket:
+            ids = await socket.send(*[Put(b"forwarded")] * BURST)
+            answers = await socket.answers(ids)
+    assert pending[1] >= SHARE * CHEAP_PER_REQUEST
+    revisions = [answer.revision for id in ids if isinstance(answer := answers[id], Result)]
+    assert revisions == list(range(revisions[0], revisions[0] + BURST))
 
 
 async def test_a_renewal_waits_for_an_earlier_credential() -> None:
