@@ -263,6 +263,7 @@ class MixedLog:
     Attributes:
         judge: The machine that has applied the log by the general path.
         applied: What that returned for each entry.
+        table_bytes: The size of the results in its request table after each entry.
     """
 
     CLIENTS = (0, 5, 6, 7, 8)
@@ -272,8 +273,10 @@ class MixedLog:
         self.judge = machine_of(format)
         self.entries: list[Entry] = []
         self.applied: list[Applied] = []
+        self.table_bytes: list[int] = []
         self.clock_ms = 1_700_000_000_000
         self.sent: dict[int, list[Any]] = {client: [] for client in self.CLIENTS}
+        self.floors = dict.fromkeys(self.CLIENTS, 0)
         self.releases: list[Any] = []
         self.actors = dict.fromkeys(self.CLIENTS, "")
         for body in [*map(ClientRegister, self.CLIENTS[1:]), LeaseGrant(60_000, LEASE), *TOPICS]:
@@ -293,7 +296,8 @@ class MixedLog:
         while len(self.entries) < 300:
             self.clock_ms += draw.choice((0, 0, 0, 0, 1, 900))
             client = draw.choice(self.CLIENTS)
-            for _ in range(draw.choice((1, 1, 2, 8))):
+            self.floors[client] = max(0, len(self.sent[client]) - draw.choice((0, 5, 400)))
+            for _ in range(draw.choice((1, 1, 2, 3, 8))):
                 self._add_request(client)
 
     def add(self, body: Any, client: int = 0, sequence: int = 0, cause: str = "") -> Any:
@@ -301,7 +305,7 @@ class MixedLog:
         if client and not sequence:
             self.sent[client].append(body)
             sequence = len(self.sent[client])
-        floor = max(0, sequence - self.draw.choice((1, 5, 400, 400)))
+        floor = min(sequence, self.floors[client])
         sender = self.actors[client], f"address of {client}", cause, ""
         envelope = Envelope(FORMAT, client, sequence, floor, *sender, self.clock_ms, body, 1 << 40)
         entry = Entry(1 + len(self.entries) // 150, len(self.entries) + 2, data=encode(envelope))
@@ -310,6 +314,7 @@ class MixedLog:
         assert applied.outcome is not None
         self.entries.append(entry)
         self.applied.append(applied)
+        self.table_bytes.append(self.judge.requests._bytes.total)
         return applied.outcome.result
 
     def _add_request(self, client: int) -> None:
@@ -333,8 +338,8 @@ class MixedLog:
             instance, port = f"i{draw.randrange(20)}", draw.randrange(1, 3)
             self.add(ServiceRegister("default", name, session, instance, "host", port), client)
         elif chance < 0.8:
-            lease, prev_kv = draw.choice((0, 0, 0, LEASE, 404)), draw.random() < 0.2
-            big = bytes(5000) if draw.random() < 0.1 else value
+            lease, prev_kv = draw.choice((0, 0, 0, LEASE, 404)), draw.random() < 0.4
+            big = bytes(5000) if draw.random() < 0.2 else value
             self.add(Put(name.encode(), big, lease=lease, prev_kv=prev_kv), client)
         else:
             topic, id = draw.choice(("orders", "orders.eu")), draw.choice(("", "", "", "x", "y"))
@@ -359,20 +364,28 @@ class MixedLog:
                 self.releases.append(release(str(namespace), str(names[0]), *holder))
 
 
-@pytest.mark.parametrize("format", [1, 5, FORMAT])
-@pytest.mark.parametrize("is_table_small", [False, True])
+@pytest.mark.parametrize(
+    ("format", "limits"),
+    [
+        (1, {}),
+        (5, {"TABLE_BYTES_MAX": 100}),
+        (FORMAT, {}),
+        (FORMAT, {"TABLE_BYTES_MAX": 100}),
+        (FORMAT, {"CLIENT_BYTES_MAX": 100}),
+        (FORMAT, {"RECORDS_MAX": 20}),
+    ],
+    ids=str,
+)
 def test_no_result_depends_on_how_commands_are_batched(
-    format: int, is_table_small: bool, monkeypatch: pytest.MonkeyPatch
+    format: int, limits: dict[str, int], monkeypatch: pytest.MonkeyPatch
 ):
     """Any mix of commands and clients, cut into batches anywhere, gives the state, hash chain and
     outcomes of the general path; also while the request table overflows."""
-    if is_table_small:
-        monkeypatch.setattr(requests, "RECORDS_MAX", 20)
-        monkeypatch.setattr(requests, "TABLE_BYTES_MAX", 500)
-        monkeypatch.setattr(requests, "CLIENT_BYTES_MAX", 200)
+    for name, limit in limits.items():
+        monkeypatch.setattr(requests, name, limit)
     batched, refused, mixed = Counter[type[Any]](), 0, 0
     for seed in range(6):
-        log, machine = MixedLog(seed + 6 * is_table_small, format), machine_of(format)
+        log, machine = MixedLog(seed + 6 * len(limits), format), machine_of(format)
         entries = log.entries
         while (start := machine.index - 1) < len(entries):
             end = min(len(entries), start + log.draw.choice((1, 2, 7, 64)))
@@ -383,6 +396,10 @@ def test_no_result_depends_on_how_commands_are_batched(
             expected = log.applied[start : machine.index - 1]
             assert batch.outcomes == [each.outcome for each in expected], (seed, start)
             assert batch.changes == [each.events for each in expected], (seed, start)
+            assert machine.requests._bytes.total == log.table_bytes[machine.index - 2], (
+                seed,
+                start,
+            )
             sent = [machine.codec.decode(each.data) for each in entries[start : machine.index - 1]]
             kinds = [type(each.body) for each in sent]
             batched.update(
