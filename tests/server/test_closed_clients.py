@@ -72,6 +72,15 @@ async def _run_clients(member: Running, program: asyncio.subprocess.Process, cou
     node._persistence.tick()
 
 
+def _snapshot() -> tracemalloc.Snapshot:
+    """Return the traced memory without the interpreter's free lists and caches; garbage stays."""
+    gc.freeze()
+    gc.collect()
+    gc.unfreeze()
+    sys._clear_type_cache()
+    return tracemalloc.take_snapshot()
+
+
 async def _check(folder: Path, kind: str) -> None:
     async with running(folder, domains=[LOCKS]) as member:
         member.node.keyspace.log.bytes_max = 0  # As when this bounded cache of history is full.
@@ -88,9 +97,9 @@ async def _measure(member: Running, kind: str) -> None:
         gc.disable()
         tracemalloc.start()
         await _run_clients(member, program, CLIENTS)  # Loads modules, and fills free lists.
-        before = tracemalloc.take_snapshot()
+        before = _snapshot()
         await _run_clients(member, program, CLIENTS)
-        growth = tracemalloc.take_snapshot().compare_to(before, "lineno")
+        growth = _snapshot().compare_to(before, "lineno")
     finally:
         tracemalloc.stop()
         gc.enable()
