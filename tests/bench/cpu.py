@@ -101,12 +101,16 @@ class _Client:
         """Give the frame of so many requests."""
         raise NotImplementedError
 
+    def is_busy(self) -> bool:
+        """Return whether requests are unanswered; a frame may be answered in several parts."""
+        return False
+
     async def ask(self, frames: list[bytes]) -> None:
         """Send frames, each after the answer to the one before."""
         for frame in frames:
             wanted = self.transport.frames + 1
             self.connection.data_received(frame)
-            while self.transport.frames < wanted:  # noqa: ASYNC110 - nothing else to wait for
+            while self.transport.frames < wanted or self.is_busy():  # noqa: ASYNC110 - no event
                 await asyncio.sleep(0)
 
 
@@ -122,6 +126,10 @@ class _WebSocketClient(_Client):
         one._is_open = one._is_greeted = True
         one.caller = Caller(origin="127.0.0.1:4000", client=CLIENT)
         one.grants = NewGrants(one)
+
+    def is_busy(self) -> bool:
+        """Return whether requests are unanswered."""
+        return bool(self.connection.in_flight)
 
     def request(self, number: int) -> Struct:
         """Give a request."""
