@@ -11,7 +11,7 @@ from coordinator.domains.jobs.model import RUNNERS, RunRecord
 from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
-from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.permissions.rules import allowed, listing, or_own_grant
 from coordinator.state.quotas.kinds import Accounting, objects, size_with
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, NoSpace, NotFound
@@ -192,7 +192,7 @@ DOMAIN = Domain(
             apply_start, MAY_RUN, is_consuming=True, since=2, is_session_bound=True
         ),
         JobFinish: DomainCommand(apply_finish, MAY_RUN, since=2, is_reserved=True),
-        JobAbandon: DomainCommand(apply_abandon, MAY_RUN, since=2),
+        JobAbandon: DomainCommand(apply_abandon, or_own_grant(MAY_RUN, RUNNERS.domain), since=2),
         JobForget: DomainCommand(apply_forget, allowed("job:operate"), since=2),
     },
     queries={

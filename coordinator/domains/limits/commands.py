@@ -10,7 +10,7 @@ from msgspec import Struct
 from coordinator.domains.limits.budgets import BUDGETS
 from coordinator.state.domain import Domain, DomainCommand
 from coordinator.state.grants.permits import resized_bytes
-from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
 from coordinator.state.quotas.kinds import Accounting, objects, overhead
 from coordinator_sdk.protocol.limits import (
     LimitCancel,
@@ -40,8 +40,8 @@ DOMAIN = Domain(
     BUDGETS.domain,
     commands={
         LimitTake: DomainCommand(BUDGETS.acquire, _OWN, since=3),
-        LimitSettle: DomainCommand(BUDGETS.settle, _OWN, since=3),
-        LimitCancel: DomainCommand(BUDGETS.cancel, _OWN, since=3),
+        LimitSettle: DomainCommand(BUDGETS.settle, or_own_grant(_OWN, BUDGETS.domain), since=3),
+        LimitCancel: DomainCommand(BUDGETS.cancel, or_own_ticket(_OWN, BUDGETS.sessions), since=3),
         LimitResize: DomainCommand(BUDGETS.resize, allowed("limit:operate"), since=3),
         LimitRefill: DomainCommand(BUDGETS.refill, None, since=3),
         LimitCharge: DomainCommand(BUDGETS.charge, allowed("limit:take"), since=6),

@@ -16,7 +16,7 @@ from coordinator.domains.schedules.model import ACCOUNTING_FORMAT, CONFIRMS, WOR
 from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
-from coordinator.state.permissions.rules import allowed, listing
+from coordinator.state.permissions.rules import Requester, allowed, listing, or_own, or_own_ticket
 from coordinator.state.quotas.kinds import Accounting, objects, overhead, size_with
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound
@@ -596,6 +596,15 @@ def _defined_bytes(record: KeyValue) -> int:
     return size_with(record, len(schedule.every) + len(schedule.zone))
 
 
+def _running_sessions(requester: Requester, request: ScheduleFinish) -> list[int]:
+    """Return the session of the worker whose run has begun; a mere offer does not count."""
+    stored = requester.get(model.schedule_key(request.namespace, request.name))
+    held = requester.get(WORKERS.holder_key(request.namespace, request.name))
+    if stored is None or held is None or held.lease != request.session:
+        return []
+    return [held.lease] if model.decode(stored.value).is_running else []
+
+
 _SERVE = allowed("schedule:serve", owners=WORKERS.sessions)
 _OPERATE = allowed("schedule:operate")
 
@@ -607,8 +616,12 @@ DOMAIN = Domain(
         ),
         ScheduleJoin: DomainCommand(apply_join, _SERVE, since=2, is_session_bound=True),
         ScheduleBegin: DomainCommand(apply_begin, _SERVE, since=ACCOUNTING_FORMAT),
-        ScheduleFinish: DomainCommand(apply_finish, _SERVE, since=2),
-        ScheduleCancel: DomainCommand(apply_cancel, _SERVE, since=2),
+        ScheduleFinish: DomainCommand(
+            apply_finish, or_own(_SERVE, _running_sessions, "own run that has begun"), since=2
+        ),
+        ScheduleCancel: DomainCommand(
+            apply_cancel, or_own_ticket(_SERVE, WORKERS.sessions), since=2
+        ),
         ScheduleRun: DomainCommand(apply_run, _OPERATE, is_consuming=True, since=2),
         SchedulePause: DomainCommand(apply_pause_or_resume, _OPERATE, since=2),
         ScheduleResume: DomainCommand(apply_pause_or_resume, _OPERATE, since=2),

@@ -9,7 +9,14 @@ from msgspec import Struct, msgpack, structs
 from coordinator.domains.services import model, status
 from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn, session_record
-from coordinator.state.permissions.rules import Requester, Rule, all_if_empty, allowed, listing
+from coordinator.state.permissions.rules import (
+    Requester,
+    Rule,
+    all_if_empty,
+    allowed,
+    listing,
+    or_own,
+)
 from coordinator.state.quotas.kinds import Accounting, objects, overhead, parts, size_with
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import NotFound, NotHeld
@@ -357,7 +364,9 @@ DOMAIN = Domain(
             is_session_bound=True,
             is_batched=True,
         ),
-        ServiceDeregister: DomainCommand(apply_deregister, _or_operator(_MANAGES, "")),
+        ServiceDeregister: DomainCommand(
+            apply_deregister, or_own(_or_operator(_MANAGES, ""), _owners, "own instance")
+        ),
         ServiceSetStatus: DomainCommand(
             apply_set_status, _or_operator(_MANAGES, ", which alone ends maintenance")
         ),

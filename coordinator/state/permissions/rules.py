@@ -163,15 +163,17 @@ def or_own_grant(rule: Rule, domain: str) -> Rule:
         records = map(requester.get, keys)
         return [held.lease for held in records if held and held.lease == request.session]
 
-    return _or_own(rule, sessions, "to hold it")
+    return or_own(rule, sessions, "to hold it")
 
 
 def or_own_ticket(rule: Rule, sessions: Callable[[Requester, Any], list[int]]) -> Rule:
     """Like `or_own_grant`, for a cancellation; ``sessions`` returns those of its ticket."""
-    return _or_own(rule, sessions, "own ticket")
+    return or_own(rule, sessions, "own ticket")
 
 
-def _or_own(rule: Rule, sessions: Callable[[Requester, Any], list[int]], needs: str) -> Rule:
+def or_own(rule: Rule, sessions: Callable[[Requester, Any], list[int]], needs: str) -> Rule:
+    """Extend a rule to the owner of the sessions that hold what a request gives up."""
+
     def allows(requester: Requester, request: Any) -> bool:
         if rule.allows is None or rule.allows(requester, request):
             return True
