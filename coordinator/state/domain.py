@@ -196,7 +196,7 @@ that it deletes, which existed before the run."""
 
 PlainWriter = Callable[[Any, int], PlainWrite | None]
 """Returns the write of a command at a revision; None if the command is not plain, which ends the
-run.
+run. An exception has the same effect.
 
 Each call must treat the writes returned earlier as applied.
 """

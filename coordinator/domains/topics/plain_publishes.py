@@ -27,7 +27,7 @@ OLDEST_READ: Final = 64
 
 
 class TopicEnd:
-    """The end of a topic during a batch, and the messages that the next ones push out.
+    """The end of a topic during a run, and the messages that the next ones push out.
 
     Attributes:
         prefix: The prefix of the keys of its messages.
@@ -83,7 +83,7 @@ class TopicEnd:
         """Return the messages that a new one pushes out.
 
         Returns:
-            None if they are too many, were published in this batch, or may be held by a group.
+            None if they are too many, were published in this run, or may be held by a group.
         """
         pushed_out: list[KeyValue] = []
         if self.sequence_max < 0 or is_anything_held(self._view, self._namespace):
@@ -100,7 +100,7 @@ class TopicEnd:
 
 
 def plain_publishes(view: PlainView) -> PlainWriter:
-    """Begin a batch of publishes; return the function that computes the write of each."""
+    """Begin a run of publishes; return the function that computes the write of each."""
     ends: dict[tuple[str, str], TopicEnd] = {}
     clock_ms = view.clock_ms
 

@@ -100,7 +100,11 @@ class Run:
             body = envelope.body
             if type(body) is not kind or (refusal_of and refusal_of(envelope) is not None):
                 break
-            if (written := writer(body, revision)) is None:
+            try:
+                written = writer(body, revision)
+            except Exception:
+                break  # Its own transaction meets the fault again, and fails only this command.
+            if written is None:
                 break
             key, value, result, deleted = written
             if has_quotas:

@@ -429,3 +429,37 @@ def test_batches_contain_nothing_for_the_event_log():
     told = frozenset[str]().union(*(api.events.operations for api in apis()))
     assert told
     assert operations.isdisjoint(told)
+
+
+@pytest.mark.parametrize("kind", ["topic", "holder", "instance"])
+def test_a_command_that_raises_fails_alone(kind: str):
+    """A record that can't be decoded fails the commands that read it, as it does outside a batch,
+    and does not stop the member."""
+    log, machine = MixedLog(2, FORMAT), machine_of(FORMAT)
+    session = log.add(SessionOpen(60_000, 99)).session
+    commands = [
+        TopicPublish("default", "orders", b"1"),
+        LockAcquire("default", "damaged", session, "owner", "ticket"),
+        ServiceRegister("default", "damaged", session, "one", "host", 1),
+        Put(b"key"),
+    ]
+    for body in commands:
+        log.add(body)
+    for entry in log.entries:
+        machine.apply(entry)
+    faults = list[Any]()
+    machine.on_fault = lambda body, error: faults.append(body)
+    for each in log.judge, machine:
+        txn = each.keyspace.begin(each.clock_ms)
+        for key, record in list(each.keyspace.stores[SYSTEM].live.items()):
+            if systemkey.unpack(key)[2] == kind:
+                txn.put(SYSTEM, key, b"\xc1", record.lease)
+        txn.commit()
+    start = len(log.entries)
+    for body in commands * 2:
+        log.add(body, client=5)
+    batch = apply_batch(machine, log.entries, start, len(log.entries))
+    assert batch is not None
+    assert batch.outcomes == [each.outcome for each in log.applied[start:]]
+    assert len(faults) == sum(outcome.error is not None for outcome in batch.outcomes) == 2
+    assert machine.chain == log.judge.chain
