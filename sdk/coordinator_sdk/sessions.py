@@ -405,12 +405,15 @@ class Sessions:
             task.add_done_callback(self._retirements.discard)
 
     async def _retire(self, ttl: float, session: Session) -> None:
-        """Close a session unless it has keys: its id can be read from a guard or the cluster."""
+        """Close a session once nothing is attached to it: others may have its id from a guard."""
         while session.alive and not (self._link.closing or self._link.closed):
             try:
-                if (await self.get(session.id)).has_keys is not False:  # Older members don't say.
-                    session._keep()
+                info = await self.get(session.id)
             except CoordinatorError:
+                info = None
+            if info is not None and info.has_keys is not False:  # Older members don't say.
+                session._keep()
+            elif info is None or info.holds:
                 await asyncio.sleep(session.ttl)
                 continue
             if session._is_idle:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from coordinator_sdk import Client
+from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.sessions import IDLE_SESSIONS_MAX
 
 
@@ -45,3 +46,17 @@ async def test_a_session_is_not_closed_under_a_request(client: Client) -> None:
                 assert registration.registrations == 1
 
     await asyncio.gather(*map(work, range(3 * IDLE_SESSIONS_MAX)))
+
+
+async def test_a_session_stays_while_it_holds_something_by_its_id(client: Client) -> None:
+    """Another program may have got the id from a guard, and attached a lock over HTTP."""
+    used = []
+    for count in range(2 * IDLE_SESSIONS_MAX):
+        async with client.locks.lock("a", ttl=60 + count) as lock:
+            used.append(lock.guard().session)
+        if not count:
+            await client._link.call(LockAcquire("default", "lent", used[0], "other", "ticket"))
+    async with asyncio.timeout(10):
+        while used[1] in (live := {each.session for each in await client.sessions.list()}):
+            pass
+    assert used[0] in live
