@@ -22,6 +22,8 @@ from coordinator.api.limits.connection_slots import ConnectionSlot
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.domains.services.api import API
+from coordinator.domains.services.model import instance_key
+from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.services import ServiceDiscover, ServiceList, ServiceRegister
 from tests.support.cluster import together
@@ -235,6 +237,19 @@ async def test_a_list_of_many_instances(tmp_path: Path) -> None:
         first = await member.ask("GET", ORDERS)
         assert len(first.json["instances"]) == count
         assert (await compared(member, ORDERS)).body == first.body
+
+
+async def test_a_replaced_state_is_not_answered_from_the_cache(tmp_path: Path) -> None:
+    """A member that is rebuilt may get other records at the same revision."""
+    async with running(tmp_path, domains=[API]) as member:
+        for instance in "ab":
+            await register(member, "orders", instance)
+        etag = (await compared(member, ORDERS)).headers["etag"]
+        member.node.keyspace.stores[SYSTEM].keys.remove(instance_key("default", "orders", "b"))
+        member.node.containment.call_each(member.node.on_machine)
+        answer = await compared(member, ORDERS, [("if-none-match", etag)])
+        assert answer.status == 200
+        assert [one["instance"] for one in answer.json["instances"]] == ["a"]
 
 
 async def test_if_none_match(open_member: Running) -> None:
