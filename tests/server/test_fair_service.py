@@ -175,6 +175,32 @@ async def test_grpc_calls_are_a_burst(member: Running, shares: Shares) -> None:
     assert revisions == sorted(set(revisions))
 
 
+async def test_many_grpc_renewals_go_first(member: Running, shares: Shares) -> None:
+    """A client renews all its leases at once: those beyond a share are first in the next one."""
+    async with connected(member.port) as busy:
+        renewals = busy.talk(KEEPALIVE)
+        renewals.say(ID=7)
+        await renewals.hear()
+
+        def data_frame(path: str, flags: int, stream: int, **fields: Any) -> bytes:
+            message = METHODS[path].request(**fields).SerializeToString()
+            body = len(message).to_bytes(5, "big") + message
+            return frames.frame(frames.DATA, flags, stream, body)
+
+        data, leases = b"", list(range(1, 2 * SHARE))
+        for stream in range(3, 3 + 2 * BURST, 2):
+            data += frames.frame(frames.HEADERS, frames.END_HEADERS, stream, busy.headers(PUT))
+            data += data_frame(PUT, frames.END_STREAM, stream, key=b"behind")
+        for lease in leases:
+            data += data_frame(KEEPALIVE, 0, renewals.stream, ID=lease)
+        busy.writer.write(data)
+        heard = [(await renewals.hear()).ID for _ in range(SHARE)]
+        shares.give()
+        async with asyncio.timeout(5):
+            heard += [(await renewals.hear()).ID for _ in leases[SHARE:]]
+    assert heard == leases
+
+
 async def test_waiting_requests_keep_their_floor_and_time(
     member: Running, shares: Shares, monkeypatch: pytest.MonkeyPatch
 ) -> None:

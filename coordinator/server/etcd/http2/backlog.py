@@ -17,17 +17,19 @@ Frame = tuple[int, int, int, bytes]
 
 
 class FrameBacklog:
-    """Waiting frames, in their order.
+    """Waiting frames in their order, except that renewals come first.
 
     Attributes:
         streams: The number of waiting frames of each stream that has some.
     """
 
-    __slots__ = ("_bytes", "_frames", "streams")
+    __slots__ = ("_bytes", "_frames", "_renewal_counts", "_renewals", "streams")
 
     def __init__(self) -> None:
         self.streams: dict[int, int] = {}
         self._frames: deque[Frame] = deque()
+        self._renewals: deque[Frame] = deque()
+        self._renewal_counts: dict[int, int] = {}
         self._bytes = 0
 
     @property
@@ -35,16 +37,30 @@ class FrameBacklog:
         """Whether so many bytes wait that no more should be read."""
         return self._bytes >= READ_AHEAD_BYTES
 
-    def add(self, frame: Frame) -> None:
-        """Append a frame."""
+    @property
+    def has_renewals(self) -> bool:
+        """Whether the next frame carries renewals."""
+        return bool(self._renewals)
+
+    def add(self, frame: Frame, *, is_renewal: bool) -> None:
+        """Append a frame; a renewal overtakes those of other streams."""
         _, _, stream, payload = frame
-        self._frames.append(frame)
+        if is_renewal and (count := self.streams.get(stream, 0)) == self._renewal_counts.get(
+            stream, 0
+        ):
+            self._renewals.append(frame)
+            self._renewal_counts[stream] = count + 1
+        else:
+            self._frames.append(frame)
         self._bytes += FRAME_BYTES + len(payload)
         self.streams[stream] = self.streams.get(stream, 0) + 1
 
     def take(self) -> Frame:
         """Remove and return the first frame."""
-        _, _, stream, payload = frame = self._frames.popleft()
+        queue = self._renewals or self._frames
+        _, _, stream, payload = frame = queue.popleft()
+        if queue is self._renewals and (left := self._renewal_counts.pop(stream) - 1):
+            self._renewal_counts[stream] = left
         self._bytes -= FRAME_BYTES + len(payload)
         if left := self.streams.pop(stream) - 1:
             self.streams[stream] = left
@@ -54,4 +70,6 @@ class FrameBacklog:
         """Drop all frames."""
         self.streams.clear()
         self._frames.clear()
+        self._renewals.clear()
+        self._renewal_counts.clear()
         self._bytes = 0

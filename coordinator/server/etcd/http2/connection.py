@@ -369,12 +369,14 @@ class Http2Connection(asyncio.Protocol):
             if allowed > 0:
                 allowed -= 1
                 self._frame(kind, flags, stream, data[body:stop])
-            elif overtaking and self._overtake(kind, flags, stream, data[body:stop]):
+            elif overtaking and stream not in waiting and self._is_renewal(kind, stream):
                 overtaking -= 1
+                self._data(flags, stream, data[body:stop])
             else:
                 if not waiting:
                     self.node.shares.wait(self._take_share)
-                self._backlog.add((kind, flags, stream, data[body:stop]))
+                frame = kind, flags, stream, data[body:stop]
+                self._backlog.add(frame, is_renewal=self._is_renewal(kind, stream))
             if self._is_closed:
                 return end
         if waiting:
@@ -391,21 +393,18 @@ class Http2Connection(asyncio.Protocol):
         else:
             self._control_frame(kind, flags, stream, payload)
 
-    def _overtake(self, kind: int, flags: int, stream: int, payload: bytes) -> bool:
-        """Handle a frame out of turn if it carries renewals; return whether it does."""
+    def _is_renewal(self, kind: int, stream: int) -> bool:
         open_stream = self._streams.get(stream)
-        is_renewal = kind == frames.DATA and open_stream is not None and open_stream.is_renewing
-        if not is_renewal or stream in self._backlog.streams:
-            return False
-        self._data(flags, stream, payload)
-        return True
+        return kind == frames.DATA and open_stream is not None and open_stream.is_renewing
 
     def _take_share(self) -> None:
         """Handle the next waiting frames, as it is this connection's turn."""
         backlog = self._backlog
         try:
             for _ in range(FRAMES_PER_CALL * SHARE):
-                if backlog.streams:
+                if backlog.has_renewals:  # They may pass the rest of a header block.
+                    self._data(*backlog.take()[1:])
+                elif backlog.streams:
                     self._frame(*backlog.take())
         except ConnectionBroken as error:
             self._close_with_error(error)
