@@ -15,6 +15,7 @@ stops, so a quiet topic costs no entries. The next publish deletes it and restar
 
 from __future__ import annotations
 
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -390,7 +391,8 @@ def _pushed_out(
     pushed_out = txn.scan(*model.messages(namespace, topic), limit=2)
     if is_over(pushed_out[-1]):  # Rare: more than one.
         pushed_out = txn.scan(*model.messages(namespace, topic), limit=model.PUBLISH_TRIM_MAX + 1)
-    pushed_out = [message for message in pushed_out if is_over(message)]
+    # Decode no further than the fast path does, or a damaged message would fail only this one.
+    pushed_out = list(takewhile(is_over, pushed_out))
     if groups := holding_groups(txn, namespace, topic, record.first_sequence):
         for message in pushed_out:
             if model.sequence_of(message.key) >= record.first_sequence:

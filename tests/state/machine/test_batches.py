@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from coordinator.domains import DOMAINS, apis
+from coordinator.domains.topics.model import message_key
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM
 from coordinator.state.machine import requests
@@ -462,4 +463,25 @@ def test_a_command_that_raises_fails_alone(kind: str):
     assert batch is not None
     assert batch.outcomes == [each.outcome for each in log.applied[start:]]
     assert len(faults) == sum(outcome.error is not None for outcome in batch.outcomes) == 2
+    assert machine.chain == log.judge.chain
+
+
+@pytest.mark.parametrize("damaged", range(1, 9))
+def test_a_publish_that_pushes_out_several_meets_the_same_damage(damaged: int):
+    """Members batch the log differently, so both ways must decode the same messages."""
+    log, machine = MixedLog(2, FORMAT), machine_of(FORMAT)
+    log.add(TopicCreate("default", "sized", Retention(0, 0, 8500)))
+    for _ in range(8):
+        log.add(TopicPublish("default", "sized", bytes(1000)))
+    for entry in log.entries:
+        machine.apply(entry)
+    for each in log.judge, machine:
+        txn = each.keyspace.begin(each.clock_ms)
+        txn.put(SYSTEM, message_key("default", "sized", damaged), b"\xc1", 0)
+        txn.commit()
+    start = len(log.entries)
+    log.add(TopicPublish("default", "sized", bytes(2000)), client=5)
+    batch = apply_batch(machine, log.entries, start, len(log.entries))
+    assert batch is not None
+    assert batch.outcomes == [log.applied[start].outcome]
     assert machine.chain == log.judge.chain
