@@ -81,8 +81,10 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
         _check_owner(old, command, command.renews, command.session)
     fields = {name: getattr(command, name) for name in _REGISTERED}
     instance = Instance(session=0, registered_ms=txn.meta.clock_ms, **fields)
-    earlier = None if old is None else model.instance_view(old)
-    if earlier is not None:
+    earlier = None
+    if old is not None:
+        earlier = model.decode_instance(old.value)
+        earlier.session = old.lease
         instance.registered_ms = earlier.registered_ms
     if txn.format >= status.FORMAT:
         sources = status.registered_sources(txn, command, earlier)

@@ -1,7 +1,7 @@
 """The records and keys of service instances, and the filters of discovery. Pure.
 
 One record per instance, ``(namespace, services, instance, service, instance)``, attached to its
-session. The value is the `Instance` itself, with ``session`` and ``revision`` left 0: those
+session. The value is a `StoredInstance`, with ``session`` and ``revision`` left 0: those
 are the lease and the mod_revision of the record.
 
 Maintenance that an operator has set is a record of its own, without a session: ``(namespace,
@@ -46,8 +46,25 @@ DEFAULT_STATUSES = (PASSING, WARNING)
 """The statuses that take traffic; `discover` returns these by default."""
 ANY_STATUS = "*"
 
+
+class StoredSources(StatusSources):
+    """The sources of a status, and the ``incarnation`` of the registration that they belong to.
+
+    Clients do not get the incarnation: they don't need it, and it makes long lists slow to decode.
+    """
+
+    incarnation: list[str] = []
+
+
+class StoredInstance(Instance):
+    """An instance as commands read and write it."""
+
+    sources: StoredSources | None = None
+
+
 encode_instance = record_encoder(Instance, fields=15)
-decode_instance = msgspec.msgpack.Decoder(Instance).decode
+decode_instance = msgspec.msgpack.Decoder(StoredInstance).decode
+_decode_shown = msgspec.msgpack.Decoder(Instance).decode
 
 
 def instance_key(namespace: str, service: str, instance: str) -> bytes:
@@ -108,8 +125,8 @@ def instances_by_prefix(namespace: str, prefix: str, after: str = "") -> tuple[b
 
 
 def instance_view(record: KeyValue) -> Instance:
-    """Decode an instance, with its session and revision."""
-    shown = decode_instance(record.value)
+    """Decode an instance as clients get it, with its session and revision."""
+    shown = _decode_shown(record.value)
     shown.session = record.lease
     shown.revision = record.mod_revision
     return shown
@@ -170,7 +187,7 @@ def summaries(records: ListableRecords, request: ServiceList) -> Iterator[list[S
         *instances_by_prefix(request.namespace, request.prefix, request.page)
     ):
         counted = []
-        for instance in map(decode_instance, [record.value for record in chunk]):
+        for instance in map(_decode_shown, [record.value for record in chunk]):
             if last is None or last.service != instance.service:
                 if last is not None:
                     counted.append(last)

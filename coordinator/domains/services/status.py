@@ -11,13 +11,13 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.domains.services import model
+from coordinator.domains.services.model import StoredInstance, StoredSources
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.services import (
     CRITICAL,
     MAINTENANCE,
     PASSING,
     WARNING,
-    Instance,
     ServiceRegister,
     ServiceSetStatus,
     StatusReport,
@@ -38,7 +38,7 @@ Names = tuple[str, str, str]
 
 
 class Override(Struct, array_like=True):
-    """What operators have set for one run of a server; the fields are as in `StatusSources`."""
+    """What operators have set for one run of a server; the fields are as in `StoredSources`."""
 
     operator: str = ""
     operator_reason: str = ""
@@ -50,13 +50,13 @@ class Override(Struct, array_like=True):
 _decode_override = msgspec.msgpack.Decoder(Override).decode
 
 
-def stored_sources(txn: DomainTxn, names: Names, instance: Instance | None) -> StatusSources:
+def stored_sources(txn: DomainTxn, names: Names, instance: StoredInstance | None) -> StoredSources:
     """Return the sources of an instance, which may be absent or date from an earlier format."""
     if instance is not None and instance.sources is not None:
         return msgspec.structs.replace(instance.sources)
-    sources = StatusSources()
+    sources = StoredSources()
     if (record := txn.get(model.override_key(*names))) is not None:
-        sources = StatusSources(**msgspec.structs.asdict(_decode_override(record.value)))
+        sources = StoredSources(**msgspec.structs.asdict(_decode_override(record.value)))
     if (record := txn.get(model.maintenance_key(*names))) is not None:
         sources.operator, sources.operator_reason = MAINTENANCE, record.value.decode()
     elif instance is not None and instance.status_after_probe:
@@ -68,11 +68,11 @@ def stored_sources(txn: DomainTxn, names: Names, instance: Instance | None) -> S
 
 
 def registered_sources(
-    txn: DomainTxn, command: ServiceRegister, earlier: Instance | None
-) -> StatusSources:
+    txn: DomainTxn, command: ServiceRegister, earlier: StoredInstance | None
+) -> StoredSources:
     """Return the sources of an instance after a registration, which may replace ``earlier``."""
     before = stored_sources(txn, (command.namespace, command.service, command.instance), earlier)
-    sources = StatusSources(command.status, incarnation=command.incarnation)
+    sources = StoredSources(command.status, incarnation=command.incarnation)
     if command.report is not None:
         apply_report(sources, command.report)
     if before.process == MAINTENANCE and not (command.report and command.renews):
@@ -142,7 +142,7 @@ def _forget_unreliable_failure(sources: StatusSources, command: ServiceSetStatus
         sources.process, sources.process_reason = PASSING, ""
 
 
-def store_overrides(txn: DomainTxn, names: Names, sources: StatusSources) -> bool:
+def store_overrides(txn: DomainTxn, names: Names, sources: StoredSources) -> bool:
     """Store what operators have set, to outlast the instance; return whether it has changed."""
     maintenance = None
     override = Override(host=sources.host, host_reason=sources.host_reason)

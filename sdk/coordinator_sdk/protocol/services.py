@@ -77,7 +77,6 @@ class StatusSources(Struct, array_like=True, gc=False):
 
     ``process`` is set by the instance's process, ``check`` by its health checks, ``probe`` by the
     cluster's probe, ``operator`` by an operator, and ``host`` by a drain of its host.
-    ``incarnation`` is that of its registration.
     """
 
     process: str = PASSING
@@ -90,7 +89,6 @@ class StatusSources(Struct, array_like=True, gc=False):
     operator_reason: str = ""
     host: str = ""
     host_reason: str = ""
-    incarnation: list[str] = []
 
     def effective(self) -> tuple[str, str]:
         """Return the status that has the highest precedence, and its reason."""

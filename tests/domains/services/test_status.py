@@ -6,6 +6,7 @@ import socket
 import sys
 from typing import Any
 
+import msgspec
 import pytest
 
 from coordinator.domains.services import model
@@ -44,6 +45,16 @@ def test_a_drain_outlasts_workers_but_not_their_server(machine: FakeMachine) -> 
     register(machine, 3, incarnation=["new"])
     assert status(machine) == "passing"
     assert not machine.timers
+
+
+def test_the_incarnation_is_stored_but_not_shown(machine: FakeMachine) -> None:
+    """It outlasts changes of the status, and does not lengthen the lists that clients decode."""
+    register(machine, 1, incarnation=["socket"])
+    machine.apply(ServiceSetStatus(*NAMES, "warning", "slow", 1))
+    record = machine.get(model.instance_key(*NAMES))
+    assert record is not None
+    assert b"socket" in record.value
+    assert b"socket" not in msgspec.msgpack.encode(model.instance_view(record))
 
 
 def test_an_unused_override_is_removed(machine: FakeMachine) -> None:

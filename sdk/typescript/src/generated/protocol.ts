@@ -2338,7 +2338,6 @@ export interface StatusSources {
   operator_reason: string;
   host: string;
   host_reason: string;
-  incarnation: string[];
 }
 
 export interface StreamInfo {
