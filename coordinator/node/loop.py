@@ -37,8 +37,10 @@ APPLIED_TOGETHER = 64
 ANSWERED_TOGETHER = 32
 """The same for a single member, whose clients can then work while the rest is applied. Their next
 requests arrive in smaller batches, each of which would cost a cluster another round of messages."""
-INLINE_ENTRIES_MAX = 4
+INLINE_ENTRIES_MAX = 16
 """Largest batch written on the event loop if the disk is fast; waking the writer costs more."""
+INLINE_BYTES_MAX = 256 << 10
+"""The same in bytes: writing more would hold up the loop even on a fast disk."""
 
 
 class TurnLoop:
@@ -260,8 +262,10 @@ class TurnLoop:
     def _write_now(self, append: Append) -> bool:
         """Make a few entries durable in this thread, if the disk is quick enough for that."""
         entries = append.entries
-        return 0 < len(entries) <= INLINE_ENTRIES_MAX and self._log.write_now(
-            LogBatch(None, entries, append.hard_state)
+        return (
+            0 < len(entries) <= INLINE_ENTRIES_MAX
+            and sum([len(entry.data) for entry in entries]) <= INLINE_BYTES_MAX
+            and self._log.write_now(LogBatch(None, entries, append.hard_state))
         )
 
     def _write_snapshot(self, append: Append) -> None:

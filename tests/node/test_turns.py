@@ -80,6 +80,15 @@ async def test_small_batches_are_written_inline():
     assert written == [f"write {count - 1}", f"submit {count}"]
 
 
+async def test_a_few_large_entries_are_not_written_inline():
+    replica = Replicas(3).leader
+    member = Turning(replica)
+    for _ in range(2):
+        replica.propose(Proposal(Put(b"key", bytes(loop.INLINE_BYTES_MAX // 2)), None))
+    member.turns._run()
+    assert [each for each in member.happened if not each.startswith("MSG")] == ["submit 2"]
+
+
 def _entries(follower: Replica, count: int) -> Message:
     """Give the leader's next message: some entries, and that those before them are committed."""
     term, last = follower.standing.term, follower.standing.last_index
