@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import partial
+from types import MethodType
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 from .._base.unused_warnings import WarnsIfUnused
@@ -89,7 +89,7 @@ class Reader(WarnsIfUnused, Generic[T]):
         if stream.wake is not None:
             raise ClientClosed("the iterator is being read by another task already")
         waiter: asyncio.Future[None] = self._link.create_future()
-        stream.wake = partial(_wake, waiter)
+        stream.wake = MethodType(_wake, waiter)  # Cheaper than a partial, which is three objects.
         return waiter
 
     async def _next(self) -> Any:
