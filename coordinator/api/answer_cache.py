@@ -7,6 +7,7 @@ cheaper than building the answer.
 from __future__ import annotations
 
 from collections import OrderedDict
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
@@ -56,19 +57,35 @@ class AnswerStore(Protocol):
         """Cache a current answer whose list is in ``field``, and return the answer to send."""
 
 
+@dataclass(slots=True)
+class _Entry:
+    answer: Struct
+    records: list[KeyValue]
+    valid_at: int = -1
+    """The last revision at which ``records`` were found to be the live ones."""
+
+
 class AnswerCache:
     """An LRU cache of answers by request; their lists are stored as MessagePack."""
 
     def __init__(self) -> None:
-        self._answers: OrderedDict[bytes, tuple[list[KeyValue], Struct]] = OrderedDict()
+        self._answers: OrderedDict[bytes, _Entry] = OrderedDict()
+
+    def clear(self) -> None:
+        """Remove all answers; a state that replaces this one may have the same revision."""
+        self._answers.clear()
 
     def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
         """See `AnswerStore.get`."""
         entry = self._answers.get(key := _encode(request))
-        if entry is None or entry[0] != live_records(keyspace, ranges):
+        if entry is None:
             return None
+        if entry.valid_at != keyspace.revision:
+            if entry.records != live_records(keyspace, ranges):
+                return None
+            entry.valid_at = keyspace.revision
         self._answers.move_to_end(key)
-        answer = entry[1]
+        answer = entry.answer
         if "revision" in answer.__struct_fields__:
             return msgspec.structs.replace(answer, revision=keyspace.revision)
         return answer
@@ -88,7 +105,7 @@ class AnswerCache:
         encoded = Raw(MSGPACK.encode_value(items))
         answer = msgspec.structs.replace(answer, **{field: encoded})
         if len(encoded) <= BYTES_MAX:
-            self._answers[_encode(request)] = records, answer
+            self._answers[_encode(request)] = _Entry(answer, records)
             if len(self._answers) > ANSWERS_MAX:
                 self._answers.popitem(last=False)
         return answer

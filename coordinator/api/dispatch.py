@@ -107,6 +107,7 @@ class Dispatcher:
         self._counts = {str(kind.__struct_config__.tag): [0] for kind in self.operations}
         self.checks = RequestChecks(self.operations)
         self._answer_cache = AnswerCache()
+        node.on_machine.append(self._answer_cache.clear)
         self.table = HandlerTable(self._compile)
         self.plain = {
             kind: operation.is_plain

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,6 +13,8 @@ from coordinator.api import reading
 from coordinator.api.listing import Lister
 from coordinator.api.reading import PinnedView
 from coordinator.domains.services.api import API as SERVICES
+from coordinator.domains.services.model import instance_key
+from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.services import (
     ServiceDeregister,
@@ -110,3 +113,21 @@ async def test_a_listing_that_changed_while_built_is_not_cached(
         again = await socket.call(request, ServiceDiscoverResult)
     assert len(first.instances) == INSTANCES + 1
     assert len(again.instances) == INSTANCES
+
+
+async def test_records_are_compared_once_for_each_revision_of_a_state(tmp_path: Path) -> None:
+    """A member that is rebuilt may get other records at the same revision."""
+    async with running(tmp_path, domains=[SERVICES]) as member, member.web_socket() as socket:
+
+        async def count() -> int:
+            answer = await socket.call(ServiceDiscover("default", "db"), ServiceDiscoverResult)
+            return len(answer.instances)
+
+        await socket.call(SessionOpen(60_000, SESSION))
+        for number in range(INSTANCES):
+            await socket.call(ServiceRegister("default", "db", SESSION, f"i{number:02}"))
+        assert await count() == await count() == INSTANCES
+        member.node.keyspace.stores[SYSTEM].keys.remove(instance_key("default", "db", "i00"))
+        assert await count() == INSTANCES
+        member.node.containment.call_each(member.node.on_machine)
+        assert await count() == INSTANCES - 1

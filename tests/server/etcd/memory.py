@@ -35,6 +35,7 @@ class MemoryNode:
     def __init__(self) -> None:
         self.machine = SimpleNamespace(auth=SimpleNamespace(enabled=False, revision=1))
         self.on_tick: list[Callable[[], None]] = []
+        self.on_machine: list[Callable[[], None]] = []
         self.on_refusal: list[Any] = []
         self.refusal = None
         self.config = SimpleNamespace(
