@@ -321,7 +321,7 @@ async def test_every_request_is_authorized(secured: Guarded) -> None:
 
 
 @pytest.mark.slow
-async def test_reads_are_linearizable(tmp_path: Path) -> None:
+async def test_reads_are_linearizable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A follower shows each acknowledged change, and one that is cut off does not use its cache."""
     async with together(tmp_path, [API]) as cluster:
         name = cluster.follower()
@@ -340,4 +340,7 @@ async def test_reads_are_linearizable(tmp_path: Path) -> None:
             assert answer.status == status
             assert "coordinator-leaderless-ms" in answer.headers
         await compared(follower, f"{ORDERS}?serializable=true")
-        await compared(follower, ORDERS)
+        # The error says how long there has been no leader, so that clock must stand still.
+        watch = type(follower.node.cluster.leader_watch)
+        monkeypatch.setattr(watch, "leaderless_ms", property(lambda _: 5_000))
+        assert (await compared(follower, ORDERS)).status == 503
