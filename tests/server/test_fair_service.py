@@ -20,6 +20,7 @@ from coordinator.node.clients.shares import AT_ONCE_MAX, FEW, READ_AHEAD_BYTES, 
 from coordinator.server.websocket.backlog import CHEAP_PER_REQUEST, Backlog, Message
 from coordinator.server.websocket.connection import DECODED_PER_TURN, WebSocketConnection
 from coordinator.server.websocket.pieces import PIECE_REQUESTS, WHOLE_REQUESTS, split
+from coordinator.state.machine.requests import RECORDS_PER_CLIENT
 from coordinator_sdk.protocol.auth import Reauthenticate
 from coordinator_sdk.protocol.cluster import Ping
 from coordinator_sdk.protocol.codec import JSON, MSGPACK, Codec, Request
@@ -123,6 +124,24 @@ async def test_many_named_messages_are_a_burst(member: Running, shares: Shares) 
 
         assert sorted(await receive(FEW + 1)) == [*ids[:FEW], 2000]
         assert await shares.give_until(asyncio.ensure_future(receive(BURST - FEW))) == ids[FEW:]
+
+
+async def test_changes_without_a_floor_wait_for_answers(member: Running, shares: Shares) -> None:
+    """However many shares are given, no more start than the cluster keeps outcomes."""
+    async with named_socket(member.port) as socket:
+        await socket.call("ping")
+        ids, before = range(2, 2 * RECORDS_PER_CLIENT), _served(member, "kv.put")
+        puts = [{"id": id, "op": "kv.put", "params": {"key": "unanswered"}} for id in ids]
+        await socket.inner.send(json.dumps(puts))
+        await until(lambda: _newest(member)._backlog.count == len(ids))
+        while shares.queue:
+            shares.give()
+        assert _served(member, "kv.put") == before + RECORDS_PER_CLIENT
+
+        async def receive() -> set[str]:
+            return {(await socket.next(id))["type"] for id in ids}
+
+        assert await shares.give_until(asyncio.ensure_future(receive())) == {"result"}
 
 
 @both
@@ -241,8 +260,8 @@ async def test_a_close_does_not_overtake(member: Running, shares: Shares) -> Non
         await socket.send(*[Put(b"closing")] * BURST)
         closing = asyncio.ensure_future(socket.inner.close())
         await until(lambda: connection._has_undecoded)
-        shares.give()
-        shares.give()
+        while connection._backlog.count:
+            shares.give()
         await asyncio.gather(closing, socket.closed())
     async with member.web_socket() as socket:
         await socket.call(Put(b"closing"))

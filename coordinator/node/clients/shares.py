@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from coordinator.replica.replica import Replica
 
-SHARE: Final = 32
+SHARE: Final = 16
 """Requests that a queued connection starts in its turn."""
 FEW: Final = 16
 """Requests that a connection may have in flight without queueing, however busy the member is."""
