@@ -471,6 +471,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def _start(self, requests: list[Request[Any]], floor: int, sent_ms: int) -> None:
         """Start requests of one message, in order."""
+        if self.named is not None:
+            floor = floor or self.named.start(requests)
         if floor > self.floor:
             self.floor = floor
         count = len(requests)
@@ -525,7 +527,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Return how many more requests may be in flight; negative if none may start at all."""
         if self._is_closing or self.is_full or not self._is_greeted:
             return -FEW
-        return self.limits.in_flight - self.in_flight
+        room = self.limits.in_flight - self.in_flight
+        return room if self.named is None else self.named.limit_room(room)
 
     def _take_share(self) -> None:
         self._start_share()

@@ -18,6 +18,7 @@ from coordinator.api.field_rules import invalid
 from coordinator.api.http.conversion import list_to_json, to_json
 from coordinator.api.http.errors import error_facts
 from coordinator.api.http.models import invalid_field
+from coordinator.state.machine.requests import RECORDS_PER_CLIENT
 from coordinator_sdk.errors import CoordinatorError, InvalidRequest, UnknownOperation
 from coordinator_sdk.protocol.codec import DECODE_ERRORS, DecodedFrame, Request
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED, Header
@@ -127,6 +128,8 @@ class NamedCodec:
         self._sends_floor = False
         self._unanswered: set[int] = set()
         """Unanswered changes, while the client has sent no floor; the lowest stands in for it."""
+        self._started: set[int] = set()
+        """Those of them that no longer wait in the connection."""
 
     def close(self) -> None:
         """Forget the connection, which has ended."""
@@ -191,14 +194,30 @@ class NamedCodec:
         self._sends_floor = self._sends_floor or bool(floors)
         if self._sends_floor:
             return min(floors, default=0)
-        changes = [request.id for request in requests if request.body.is_change]
-        self._unanswered.update(changes)
+        self._unanswered.update(request.id for request in requests if request.body.is_change)
+        return 0
+
+    def start(self, requests: list[Request[Any]]) -> int:
+        """Note that requests start; return the floor that stands in for the client's, or 0.
+
+        It is computed only now, as the changes before these were answered while they waited.
+        """
+        changes = self._unanswered.intersection(request.id for request in requests)
+        self._started |= changes
         return min(self._unanswered) if changes else 0
+
+    def limit_room(self, room: int) -> int:
+        """Limit the requests that may start, so that the cluster can keep all their outcomes."""
+        return min(room, RECORDS_PER_CLIENT - len(self._started)) if self._started else room
+
+    def _answered(self, id: int) -> None:
+        self._unanswered.discard(id)
+        self._started.discard(id)
 
     def encode_result(self, id: int, revision: int, result: Struct | Raw | None) -> bytes:
         """Encode the answer to request ``id``."""
         self.has_result = True
-        self._unanswered.discard(id)
+        self._answered(id)
         value = _json(to_json(result) if isinstance(result, Struct) else result)
         return b'"type":"result","id":%d,"revision":%d,"result":%b' % (id, revision, value)
 
@@ -214,7 +233,7 @@ class NamedCodec:
 
     def encode_failure(self, id: int, error: CoordinatorError) -> bytes:
         """Encode the failure of request ``id``, or the end of stream ``id``."""
-        self._unanswered.discard(id)
+        self._answered(id)
         return _failure(id, error)
 
     def encode_value(self, value: Struct) -> bytes:

@@ -15,6 +15,7 @@ from websockets.exceptions import ConnectionClosed
 
 from coordinator.api.long_answers import ITEMS_PER_TURN
 from coordinator.domains import apis
+from coordinator.state.machine.requests import RECORDS_PER_CLIENT
 from coordinator_sdk.protocol.codec import JSON
 from coordinator_sdk.protocol.topics import TopicMessages, TopicReady, TopicSubscribe
 from tests.support.member import Running, few, running
@@ -126,6 +127,19 @@ async def test_a_late_change_is_refused(socket: NamedSocket) -> None:
     answer = await socket.ask("kv.range", {"key": "late"})
     assert answer["result"]["kvs"] == []
     await socket.call("kv.put", {"key": "late"}, sent_ms=answer["header"]["clock_ms"])
+
+
+@pytest.mark.parametrize("is_array", [True, False])
+async def test_a_burst_without_a_floor_waits(socket: NamedSocket, is_array: bool) -> None:
+    """More changes at once than the cluster keeps outcomes are all applied, in their order."""
+    ids = range(1, 4 * RECORDS_PER_CLIENT)
+    puts = [{"id": id, "op": "kv.put", "params": {"key": "burst"}} for id in ids]
+    for message in [puts] if is_array else puts:
+        await socket.inner.send(json.dumps(message))
+    answers = [await socket.next(id) for id in ids]
+    assert [answer["error"] for answer in answers if answer["type"] == "error"] == []
+    revisions = [answer["revision"] for answer in answers]
+    assert revisions == sorted(revisions)
 
 
 async def test_the_floor_rises_by_itself(socket: NamedSocket) -> None:
