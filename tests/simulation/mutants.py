@@ -327,7 +327,7 @@ MUTANTS: dict[str, Mutant] = {
         PermitQueue, "_grant", permits.count_every_request_as_one, profile=SHARERS
     ),
     "let small requests pass": Mutant(
-        PermitQueue, "_is_queue_empty", permits.let_small_requests_pass, profile=SHARERS
+        PermitQueue, "head", permits.let_small_requests_pass, profile=SHARERS
     ),
     "keep what is given back": Mutant(
         PermitQueue, "_serve", permits.keep_what_is_given_back, profile=SHARERS

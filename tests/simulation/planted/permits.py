@@ -26,9 +26,9 @@ def count_every_request_as_one(grant: Any) -> Any:
     return mutant
 
 
-def let_small_requests_pass(is_nobody_waiting: Any) -> Any:
-    """Whoever fits is granted, although others came before."""
-    return lambda self, txn, namespace, name: True
+def let_small_requests_pass(head: Any) -> Any:
+    """A request that fits is granted, although others are waiting."""
+    return lambda self, txn, namespace, name: []
 
 
 def keep_what_is_given_back(serve: Any) -> Any:
