@@ -1,4 +1,4 @@
-"""Fixtures that run a promise's test on one member and on three."""
+"""Fixtures that run a guarantee's test on one member and on three."""
 
 from __future__ import annotations
 
@@ -9,7 +9,13 @@ import pytest
 
 from tests.promises.members import AnyMembers, simulated
 
-SLOW_ON_THREE = ("test_13_", "test_35_", "test_39_", "test_41_", "test_42_a_job")
+SLOW_ON_THREE = {
+    "test_a_holder_notices_its_loss_before_the_next_grant",
+    "test_a_job_runs_once_despite_broken_connections",
+    "test_a_planned_time_has_one_run",
+    "test_anonymous_requests_are_rejected",
+    "test_disk_space_is_reclaimed",
+}
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -20,7 +26,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if not isinstance(item, pytest.Function) or item.path.parent != Path(__file__).parent:
             continue
         if hasattr(item, "callspec") and item.callspec.id.startswith("three"):
-            if item.originalname in seen or item.originalname.startswith(SLOW_ON_THREE):
+            if item.originalname in seen or item.originalname in SLOW_ON_THREE:
                 item.add_marker(pytest.mark.slow)
                 item.add_marker(pytest.mark.timeout(180))
             seen.add(item.originalname)

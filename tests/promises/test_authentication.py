@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from coordinator.api.login.caller import Caller
 from coordinator.api.reading import fresh
 from coordinator_sdk.errors import NotApplied, PermissionDenied
@@ -20,7 +22,8 @@ from tests.support.requests import body_of
 from tests.support.users import COST, KEYS, PASSWORD, Guarded
 
 
-def test_38_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
+@pytest.mark.guarantee("apply-time-authorization")
+def test_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
     """A permission that is revoked while a write is in flight no longer applies to it."""
     members: Any = member
     people.guarded(members)
@@ -33,7 +36,8 @@ def test_38_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
     assert member.value(b"k") == b"1"
 
 
-async def test_38_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path):
+@pytest.mark.guarantee("apply-time-authorization")
+async def test_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path):
     """Revoking a permission ends the streams that needed it, and no others."""
     async with serving(size, tmp_path) as members:
         member = members[-1]
@@ -50,7 +54,8 @@ async def test_38_revoking_a_permission_ends_its_streams(size: int, tmp_path: Pa
         assert bob.is_open(other)
 
 
-async def test_39_anonymous_requests_are_rejected(size: int, tmp_path: Path):
+@pytest.mark.guarantee("mandatory-credentials")
+async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
     """With authentication on, anonymous callers are rejected on every route and operation that is
     not listed as open."""
     async with serving(size, tmp_path, password_cost=COST) as members:
@@ -71,7 +76,8 @@ async def test_39_anonymous_requests_are_rejected(size: int, tmp_path: Path):
                     assert refused.code == "unauthenticated", kind
 
 
-async def test_40_revoked_credentials_are_invalid(size: int, tmp_path: Path):
+@pytest.mark.guarantee("credential-revocation")
+async def test_revoked_credentials_are_invalid(size: int, tmp_path: Path):
     """Tokens end with a logout or a change of password, API keys when they are revoked, and both
     with their user, even if a later user has the same name."""
     async with serving(size, tmp_path, password_cost=COST) as members:

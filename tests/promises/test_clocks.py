@@ -16,7 +16,8 @@ from tests.replica.durations import HOUR_MS, YEAR_MS, keep_writing
 from tests.support.formats import upgraded
 
 
-def test_24_wall_clock_jumps_expire_nothing(member: AnyMembers):
+@pytest.mark.guarantee("wall-clock-independence")
+def test_wall_clock_jumps_expire_nothing(member: AnyMembers):
     """While the leader's wall clock jumps by years, back and forth, leases and places in a queue
     last exactly as long as they would."""
     rng = random.Random(5)
@@ -42,7 +43,8 @@ def test_24_wall_clock_jumps_expire_nothing(member: AnyMembers):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
+@pytest.mark.guarantee("clock-correction")
+def test_a_clock_that_was_ahead_leaves_no_trace(seed: int):
     """However far and often the leader's clock is ahead for some minutes, the cluster's time is
     right again with the next write after it is, and no history has been compacted early."""
     rng, member = random.Random(seed), upgraded()
@@ -75,7 +77,8 @@ def test_25_a_clock_that_was_ahead_leaves_no_trace(seed: int):
         work(60_000)
 
 
-def test_25_a_leader_with_a_wrong_clock_leaves_no_trace_on_the_others():
+@pytest.mark.guarantee("clock-correction")
+def test_a_leader_with_a_wrong_clock_leaves_no_trace_on_the_others():
     """After a leader whose clock was a year ahead is replaced, the other members stamp changes
     correctly, and have compacted nothing."""
     with simulated(3, auto_compaction_retention="1h") as member:

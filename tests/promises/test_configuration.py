@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from coordinator_sdk import Client, ConfigVersion, NotFound, UnreadableConfig
 from tests.promises.members import serving, url_of
 
@@ -57,7 +59,8 @@ def wanted(version: ConfigVersion | None, name: str, former: Pair) -> Pair:
     return Pair(**document) if document.get("left") == document.get("right") else former
 
 
-async def test_51_programs_keep_the_newest_valid_configuration(size: int, tmp_path: Path) -> None:
+@pytest.mark.guarantee("valid-configuration")
+async def test_programs_keep_the_newest_valid_configuration(size: int, tmp_path: Path) -> None:
     """Through writes, trials, rollbacks, invalid versions and deletions, each instance has the
     newest valid document that is meant for it, also after a broken connection and during an
     outage."""

@@ -22,7 +22,8 @@ GROUP = ("default", "billing")
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_52_a_message_is_held_by_one_member(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("consumer-group-delivery")
+def test_a_message_is_held_by_one_member(member: AnyMembers, seed: int):
     """While members join and die and the cluster restarts, each message is handled by one member at
     a time, and its writes are applied once."""
     rng = random.Random(seed)

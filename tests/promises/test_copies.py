@@ -13,7 +13,8 @@ from coordinator_sdk._connection.clock import now
 from tests.promises.members import serving, url_of
 
 
-async def test_48_a_local_copy_shows_one_revision(
+@pytest.mark.guarantee("consistent-local-copies")
+async def test_a_local_copy_shows_one_revision(
     size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two ranges of keys and a service change in turn, and no read of the copy sees them out of

@@ -31,7 +31,8 @@ KEYS = 40
 QUOTA_BYTES = 10_000
 
 
-async def test_32_a_flipped_bit_is_detected(tmp_path: Path):
+@pytest.mark.guarantee("corruption-detection")
+async def test_a_flipped_bit_is_detected(tmp_path: Path):
     """Whichever bit of its files a disk flips, the member does not start, or has the newest version
     of every key intact. No corrupted backup is accepted."""
     rng, whole = random.Random(31), tmp_path / "whole"
@@ -67,7 +68,8 @@ async def test_32_a_flipped_bit_is_detected(tmp_path: Path):
 
 
 @pytest.mark.parametrize("table", ["users", "roles", "api_keys", "leases"])
-async def test_32_an_altered_record_stops_the_start(tmp_path: Path, table: str):
+@pytest.mark.guarantee("corruption-detection")
+async def test_an_altered_record_stops_the_start(tmp_path: Path, table: str):
     """A member does not start after a bit of a user, role, API key or lease was flipped."""
     async with running(tmp_path) as node:
         await node.execute(auth.UserAdd("ana", no_password=True))
@@ -85,7 +87,8 @@ async def test_32_an_altered_record_stops_the_start(tmp_path: Path, table: str):
 
 
 @pytest.mark.parametrize("leads", [False, True])
-def test_33_a_diverged_member_rejects_all_requests(leads: bool):
+@pytest.mark.guarantee("divergence-detection")
+def test_a_diverged_member_rejects_all_requests(leads: bool):
     """While others write, a member whose state has diverged is detected within the bound, refuses
     all requests, and has the state of the others soon after."""
 
@@ -112,7 +115,8 @@ def test_33_a_diverged_member_rejects_all_requests(leads: bool):
     play(scene)
 
 
-def test_34_a_full_quota_rejects_only_what_needs_space(size: int):
+@pytest.mark.guarantee("full-disk-tolerance")
+def test_a_full_quota_rejects_only_what_needs_space(size: int):
     """With the quota used up, puts and publishes are rejected; reads, deletions, locks, sessions
     and renewals continue, deleting makes room at once, and history alone refuses nobody."""
     with simulated(size, quota_backend_bytes=QUOTA_BYTES) as member:
@@ -137,9 +141,8 @@ def test_34_a_full_quota_rejects_only_what_needs_space(size: int):
             member.execute(Put(b"k", b"v" * (QUOTA_BYTES // 5)))
 
 
-async def test_35_disk_space_is_reclaimed(
-    size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-):
+@pytest.mark.guarantee("disk-space-reclamation")
+async def test_disk_space_is_reclaimed(size: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """After keys are deleted and compacted, each member's database shrinks while it serves."""
     monkeypatch.setattr(upkeep, "UNUSED_BYTES", 100_000)
     monkeypatch.setattr(upkeep, "CHECK_SECONDS", 0.05)

@@ -73,7 +73,8 @@ class Worker:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_43_no_worker_waits_forever_in_a_deadlock(member: AnyMembers, seed: int) -> None:
+@pytest.mark.guarantee("deadlock-detection")
+def test_no_worker_waits_forever_in_a_deadlock(member: AnyMembers, seed: int) -> None:
     """Workers acquire things in any order and wait without a timeout, and all keep making
     progress."""
     rng = random.Random(seed)

@@ -26,7 +26,8 @@ BAD: tuple[tuple[str, str, Any, str], ...] = (
 )
 
 
-async def test_36_bad_input_never_reaches_the_log(size: int, tmp_path: Path):
+@pytest.mark.guarantee("input-validation")
+async def test_bad_input_never_reaches_the_log(size: int, tmp_path: Path):
     """Whatever is wrong with a request, it is rejected with the name of the field, and the log is
     unchanged."""
     async with serving(size, tmp_path) as members:
@@ -41,7 +42,8 @@ async def test_36_bad_input_never_reaches_the_log(size: int, tmp_path: Path):
         assert leader.node.replica.standing.last_index == before
 
 
-async def test_37_an_exceeded_limit_is_named_in_the_error(size: int, tmp_path: Path):
+@pytest.mark.guarantee("explicit-limits")
+async def test_an_exceeded_limit_is_named_in_the_error(size: int, tmp_path: Path):
     """A request over a limit is rejected with the limit's name, harms nothing that exists, and
     succeeds once there is room."""
     limits = few(streams_per_connection=3, leases=4, leases_reserve=0)

@@ -76,7 +76,8 @@ class Crew:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_44_a_barrier_never_waits_for_a_lost_member(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("barriers")
+def test_a_barrier_never_waits_for_a_lost_member(member: AnyMembers, seed: int):
     """Through joins, leaves, losses and restarts, a barrier passes exactly when all members have
     arrived, and members that wait for one that is gone are notified."""
     crew = Crew(member, seed)
@@ -108,7 +109,8 @@ def test_44_a_barrier_never_waits_for_a_lost_member(member: AnyMembers, seed: in
     assert min(passed, changed) > SIZE
 
 
-async def test_45_a_part_has_one_owner(size: int, tmp_path: Path):
+@pytest.mark.guarantee("exclusive-parts")
+async def test_a_part_has_one_owner(size: int, tmp_path: Path):
     """While processes join and leave, no two work on the same part; in the end the last one has
     all."""
     owners: Counter[int] = Counter()

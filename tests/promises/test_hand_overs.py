@@ -38,7 +38,8 @@ def passes(member: AnyMembers, session: int, token: int) -> bool:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_46_a_hand_over_leaves_no_gap_in_leadership(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("gapless-hand-over")
+def test_a_hand_over_leaves_no_gap_in_leadership(member: AnyMembers, seed: int):
     """However a leader that was asked to leave ends, its successor has a live token from that
     revision on, and the old token is void."""
     rng = random.Random(seed)

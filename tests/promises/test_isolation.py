@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from coordinator.api.reading import fresh
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol import auth
@@ -19,7 +21,8 @@ from tests.api.people import ROOT, allow, ask
 from tests.promises.members import serving
 
 
-async def test_56_the_data_of_another_team_changes_no_answer(size: int, tmp_path: Path):
+@pytest.mark.guarantee("user-isolation")
+async def test_the_data_of_another_team_changes_no_answer(size: int, tmp_path: Path):
     """Every member answers a user the same before and after hidden objects were created."""
     async with serving(size, tmp_path) as members:
         first = members[0]

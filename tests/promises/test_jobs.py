@@ -20,7 +20,8 @@ JOB = ("default", "schema")
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_42_one_run_leaves_one_outcome(member: AnyMembers, seed: int) -> None:
+@pytest.mark.guarantee("jobs-finish-once")
+def test_one_run_leaves_one_outcome(member: AnyMembers, seed: int) -> None:
     """Through arrivals, departures, deaths, late requests and restarts, one run is live at a time,
     only that run leaves an outcome, and a finished job is not run again until it is forgotten."""
     rng = random.Random(seed)
@@ -72,7 +73,8 @@ def test_42_one_run_leaves_one_outcome(member: AnyMembers, seed: int) -> None:
 
 
 @pytest.mark.process
-async def test_42_a_job_runs_once_despite_broken_connections(size: int, tmp_path: Path) -> None:
+@pytest.mark.guarantee("jobs-finish-once")
+async def test_a_job_runs_once_despite_broken_connections(size: int, tmp_path: Path) -> None:
     """Although connections break all the time, each job is done once, and all get its outcome."""
     rng, runs = random.Random(41), []
 

@@ -16,7 +16,8 @@ COUNT = 3
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_47_a_latch_opens_when_all_have_arrived(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("latches")
+def test_a_latch_opens_when_all_have_arrived(member: AnyMembers, seed: int):
     """For any order and number of arrivals, and across restarts, a latch is open from the last
     arrival to the next reset, even for a waiter that checks only now and then."""
     rng = random.Random(seed)

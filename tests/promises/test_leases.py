@@ -33,7 +33,8 @@ SERVICE = ("default", "web", "one")
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_17_nothing_expires_early(seed: int):
+@pytest.mark.guarantee("no-early-expiry")
+def test_nothing_expires_early(seed: int):
     """A lease that is renewed at any member now and then, while leaders lose power, pause or are
     cut off, lives at least for its TTL from the last acknowledged renewal."""
 
@@ -86,7 +87,8 @@ def test_17_nothing_expires_early(seed: int):
 
 
 @pytest.mark.parametrize("heartbeat_ms", [10, 10_000])
-def test_18_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):
+@pytest.mark.guarantee("eventual-expiry")
+def test_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):
     """Leases of any length end within a second of their TTL, however rare heartbeats are."""
 
     async def scene(members: VirtualCluster) -> None:
@@ -113,7 +115,8 @@ def test_18_an_unrenewed_lease_expires_in_time(size: int, heartbeat_ms: int):
     play(scene, size)
 
 
-def test_18_leases_expire_despite_repeated_leader_pauses():
+@pytest.mark.guarantee("eventual-expiry")
+def test_leases_expire_despite_repeated_leader_pauses():
     """A little of every pause counts against a lease, so that none lives forever."""
     member, pauses = SteppedMember(), 0
     member.grant(5, 2000)
@@ -126,7 +129,8 @@ def test_18_leases_expire_despite_repeated_leader_pauses():
         member.settle()
 
 
-def test_19_a_process_that_was_replaced_changes_nothing(member: AnyMembers):
+@pytest.mark.guarantee("instance-ownership")
+def test_a_process_that_was_replaced_changes_nothing(member: AnyMembers):
     """An earlier process's updates to an instance are rejected; an operator's maintenance outlasts
     new processes, new sessions and the absence of the instance."""
     member.upgrade()

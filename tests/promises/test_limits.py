@@ -91,7 +91,8 @@ class Crowd:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_50_all_clients_together_keep_to_the_rate(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("shared-rate-limits")
+def test_all_clients_together_keep_to_the_rate(member: AnyMembers, seed: int):
     """Through arrivals, deaths and changes of leader, no interval uses more than the burst plus its
     refill; and refilled units are used, in request order."""
     crowd = Crowd(member, seed)

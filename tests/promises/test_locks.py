@@ -101,7 +101,8 @@ def passes(queue: Queue, token: int, session: int) -> bool:
 
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [1, 2])
-def test_11_only_the_current_fencing_token_is_live(member: AnyMembers, kind: str, seed: int):
+@pytest.mark.guarantee("fencing")
+def test_only_the_current_fencing_token_is_live(member: AnyMembers, kind: str, seed: int):
     """Whatever holders do, tokens grow, and only the current holder's token lets a write through,
     also after restarts."""
     queue, grants = Queue(member, kind, seed), [(0, 0)]
@@ -126,7 +127,8 @@ def test_11_only_the_current_fencing_token_is_live(member: AnyMembers, kind: str
 
 @pytest.mark.parametrize("kind", ["locks", "elections"])
 @pytest.mark.parametrize("seed", [3, 4])
-def test_12_locks_are_granted_in_request_order(member: AnyMembers, kind: str, seed: int):
+@pytest.mark.guarantee("fair-queues")
+def test_locks_are_granted_in_request_order(member: AnyMembers, kind: str, seed: int):
     """Through releases, withdrawals and deaths anywhere in the queue, the first remaining contender
     holds it, and the others wait in the order in which they asked."""
     queue = Queue(member, kind, seed)
@@ -165,7 +167,8 @@ class Readers(Queue):
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_11_a_lock_is_either_exclusive_or_shared(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("fencing")
+def test_a_lock_is_either_exclusive_or_shared(member: AnyMembers, seed: int):
     """The lock has either one exclusive holder or only shared ones, and only holders can write. A
     downgrade admits the shared waiters, and ends the old token."""
     queue, tokens, most = Readers(member, seed), dict[int, int](), 0
@@ -191,7 +194,8 @@ def test_11_a_lock_is_either_exclusive_or_shared(member: AnyMembers, seed: int):
 
 
 @pytest.mark.parametrize("seed", [5, 6])
-def test_11_a_transaction_takes_only_a_free_lock(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("fencing")
+def test_a_transaction_takes_only_a_free_lock(member: AnyMembers, seed: int):
     """A transaction under a lock runs in one step exactly when the lock has no holder of either
     kind."""
     queue, made = Readers(member, seed), 0
@@ -208,7 +212,8 @@ def test_11_a_transaction_takes_only_a_free_lock(member: AnyMembers, seed: int):
 
 
 @pytest.mark.parametrize("seed", [3, 4])
-def test_12_readers_do_not_overtake_a_writer(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("fair-queues")
+def test_readers_do_not_overtake_a_writer(member: AnyMembers, seed: int):
     """Readers that come after a writer wait behind it, and are granted together after it."""
     queue, waiting_readers = Readers(member, seed), 0
     for _ in range(60):
@@ -224,7 +229,8 @@ def test_12_readers_do_not_overtake_a_writer(member: AnyMembers, seed: int):
     max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )
 @given(st.integers(1000, 8000), st.randoms(use_true_random=False))
-def test_13_a_holder_notices_its_loss_before_the_next_grant(
+@pytest.mark.guarantee("loss-notification")
+def test_a_holder_notices_its_loss_before_the_next_grant(
     size: int, ttl_ms: int, chance: random.Random
 ):
     """However long renewals and their responses take, and although the holder's clock is slower by
@@ -262,7 +268,8 @@ def check_loss_is_noticed(member: AnyMembers, ttl_ms: int, chance: random.Random
 
 @settings(max_examples=60)
 @given(st.floats(SHORTEST_TTL, 60), st.floats(0, 1), st.randoms(use_true_random=False))
-def test_14_a_short_outage_costs_no_lock(ttl: float, phase: float, chance: random.Random):
+@pytest.mark.guarantee("short-outages")
+def test_a_short_outage_costs_no_lock(ttl: float, phase: float, chance: random.Random):
     """If the cluster is unreachable for a third of the TTL, from any moment, the client retries
     while it still trusts its lock."""
     renewals, policy = LeaseRenewals(), RetryPolicy()
@@ -281,7 +288,8 @@ def test_14_a_short_outage_costs_no_lock(ttl: float, phase: float, chance: rando
 @pytest.mark.process
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("leads", [False, True])
-async def test_14_a_member_that_stops_answering_costs_no_lock(tmp_path: Path, leads: bool):
+@pytest.mark.guarantee("short-outages")
+async def test_a_member_that_stops_answering_costs_no_lock(tmp_path: Path, leads: bool):
     """Clients whose member is stopped, leader or not, keep what they hold for twice the TTL."""
     async with chaos.running(tmp_path) as cluster, AsyncExitStack() as stack:
         leader = await chaos.leader_of(cluster)

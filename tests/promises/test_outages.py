@@ -25,7 +25,8 @@ from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("size", [3, 5])
-def test_26_a_minority_may_fail(size: int):
+@pytest.mark.guarantee("majority-availability")
+def test_a_minority_may_fail(size: int):
     """Whichever members are lost, a majority continues by itself; a minority acknowledges nothing,
     and service resumes when enough members are back."""
 
@@ -60,7 +61,8 @@ def test_26_a_minority_may_fail(size: int):
     play(scene, size)
 
 
-async def test_27_a_backup_holds_every_acknowledged_write(tmp_path: Path):
+@pytest.mark.guarantee("complete-backups")
+async def test_a_backup_holds_every_acknowledged_write(tmp_path: Path):
     """A backup from any member, taken while others write, has every change acknowledged before it;
     a member that can't be sure of that refuses."""
     async with together(tmp_path) as cluster, asyncio.timeout(50):
@@ -89,14 +91,16 @@ async def test_27_a_backup_holds_every_acknowledged_write(tmp_path: Path):
 
 
 @pytest.mark.parametrize("seed", range(1000, 1008))
-def test_28_a_restore_reuses_no_revision_token_or_sequence(seed: int):
+@pytest.mark.guarantee("no-reuse-after-restore")
+def test_a_restore_reuses_no_revision_token_or_sequence(seed: int):
     """However often, and in whatever order, backups are restored, also with several of the restored
     clusters alive at once: no revision, fencing token or sequence repeats or decreases."""
     assert restores(seed) == []
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_29_consumers_resume_after_a_restore(seed: int):
+@pytest.mark.guarantee("consumers-resume-after-restore")
+def test_consumers_resume_after_a_restore(seed: int):
     """Whatever a consumer had read before the restore, it gets every message published since, and a
     gap is reported if it had read more than the backup has."""
     rng, bench = random.Random(seed), Bench()
@@ -126,7 +130,8 @@ async def restore_three(backup: Path, folder: Path) -> Path:
 
 
 @pytest.mark.slow
-async def test_28_restored_members_reuse_no_number(tmp_path: Path):
+@pytest.mark.guarantee("no-reuse-after-restore")
+async def test_restored_members_reuse_no_number(tmp_path: Path):
     """Three members that are restored twice from one backup issue higher revisions, fencing tokens
     and sequences than every cluster before them, whichever member is asked."""
     backup, issued = tmp_path / "backup", list[tuple[int, int, int]]()
@@ -144,7 +149,8 @@ async def test_28_restored_members_reuse_no_number(tmp_path: Path):
 
 
 @pytest.mark.slow
-async def test_29_consumers_resume_at_another_restored_member(tmp_path: Path):
+@pytest.mark.guarantee("consumers-resume-after-restore")
+async def test_consumers_resume_at_another_restored_member(tmp_path: Path):
     """A consumer of a restored cluster gets what was published since, and a gap only if it had read
     past the backup."""
     backup = tmp_path / "backup"

@@ -1,4 +1,4 @@
-"""docs/guarantees.md, the tests of its promises, and the code agree."""
+"""docs/guarantees.md, the tests of its guarantees, and the code agree."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ from tests.promises.figures import CLOCKS_DIFFER, EXPIRY_LATE_SECONDS, SHORTEST_
 from tests.simulation.doubt import LATE_SECONDS
 
 HERE = Path(__file__).parent
-ROW = re.compile(r"^\| (\d+) \| (\*\*.+) \|$", re.MULTILINE)
-TEST = re.compile(r"^(?:async )?def test_(\d\d)_", re.MULTILINE)
+SECTION = re.compile(r"^### (.+)\n((?:(?!#).*\n)+)", re.MULTILINE)
+MARK = re.compile(r"pytest\.mark\.guarantee\('(.+)'\)")
 LINK = re.compile(r"\]\(.*?\)")
 FIGURE = re.compile(r"\d(?:[\d,.]*\d)?(?: (?:ms|s|min|h|KiB|MiB|GiB|%)(?!\w))?")
 
-ONE_MEMBER = {32: "It is about the start of one member from its own files, and an offline restore."}
-"""The promises that need no test on three members, each with the reason."""
+ONE_MEMBER = {"corruption-detection": "It is about one member's own files, and an offline restore."}
+"""The guarantees that need no test on three members, each with the reason."""
 CLUSTER_FIXTURES = {"size", "member", "processes"}
 CLUSTER_CALLS = {"together", "chaos.running", "ClusterProcess", "upgrade_under_load"}
 
@@ -60,70 +60,75 @@ def life_after(seconds: int) -> int:
     return machine.life
 
 
-def figures() -> dict[int, list[str]]:
-    """Return the program's figures, by the number of the promise."""
+def figures() -> dict[str, list[str]]:
+    """Return the program's figures, by the name of the guarantee."""
     config, topic = Config(), Retention()
     assert config.auto_compaction_mode == "periodic"
     assert UNUSED_PART == 8
     sizes = requests.LARGE_RESULT_BYTES_MAX, requests.CLIENT_BYTES_MAX, requests.TABLE_BYTES_MAX
     return {
-        2: [*map(mib, sizes), f"{requests.RECORDS_MAX:,}"],
-        3: [
+        "at-most-once-retries": [*map(mib, sizes), f"{requests.RECORDS_MAX:,}"],
+        "client-tracking": [
             f"{requests.CLIENTS_MAX - requests.CLIENTS_MAX // 4:,}",
             f"{requests.CLIENTS_MAX // requests.SPARED_SHARE:,}",
         ],
-        5: [f"{LATE_SECONDS:g} s"],
-        6: [f"{HOOKS_PER_ENTRY:,}"],
-        10: [config.auto_compaction_retention.replace("h", " h"), mib(config.history_bytes)],
-        13: [f"{margin(100):.0f} %", f"{MARGIN_SECONDS_MIN} s"],
-        14: [f"{SHORTEST_TTL:g} s"],
-        15: [f"{LEAVE_SECONDS:g} s"],
-        16: [f"{SWEEP_SECONDS} s", f"{EXIT_SECONDS:g} s"],
-        18: [f"{EXPIRY_LATE_SECONDS:g} s"],
-        22: [
+        "no-late-writes": [f"{LATE_SECONDS:g} s"],
+        "atomic-transactions": [f"{HOOKS_PER_ENTRY:,}"],
+        "historical-reads": [
+            config.auto_compaction_retention.replace("h", " h"),
+            mib(config.history_bytes),
+        ],
+        "loss-notification": [f"{margin(100):.0f} %", f"{MARGIN_SECONDS_MIN} s"],
+        "short-outages": [f"{SHORTEST_TTL:g} s"],
+        "bounded-release": [f"{LEAVE_SECONDS:g} s"],
+        "release-on-exit": [f"{SWEEP_SECONDS} s", f"{EXIT_SECONDS:g} s"],
+        "eventual-expiry": [f"{EXPIRY_LATE_SECONDS:g} s"],
+        "message-retention": [
             f"{topic.max_age_ms // 3_600_000} h",
             f"{topic.max_messages:,}",
             mib(topic.max_bytes),
         ],
-        25: [f"{clock.STEP_MS // 1000} s", f"{STEADY_MS // 60_000} min"],
-        28: [f"{life_after(1) - life_after(0):,}"],
-        33: [f"{2 * BUSY_MS // 1000} s"],
-        35: [mib(UNUSED_BYTES)],
-        38: [f"{EXPIRY_GRACE_SECONDS:g} s"],
-        42: [f"{OUTCOME_BYTES_MAX >> 10} KiB"],
-        47: [f"{OPENING_KEPT_MS // 1000} s"],
-        48: [f"{_RETAIN_SECONDS:g} s"],
-        50: [f"{SPENDING_SECONDS:g} s"],
-        53: [f"{IDS_MAX:,}"],
-        54: [f"{SILENT_MS // 1000} s"],
+        "clock-correction": [f"{clock.STEP_MS // 1000} s", f"{STEADY_MS // 60_000} min"],
+        "no-reuse-after-restore": [f"{life_after(1) - life_after(0):,}"],
+        "divergence-detection": [f"{2 * BUSY_MS // 1000} s"],
+        "disk-space-reclamation": [mib(UNUSED_BYTES)],
+        "apply-time-authorization": [f"{EXPIRY_GRACE_SECONDS:g} s"],
+        "jobs-finish-once": [f"{OUTCOME_BYTES_MAX >> 10} KiB"],
+        "latches": [f"{OPENING_KEPT_MS // 1000} s"],
+        "consistent-local-copies": [f"{_RETAIN_SECONDS:g} s"],
+        "shared-rate-limits": [f"{SPENDING_SECONDS:g} s"],
+        "message-deduplication": [f"{IDS_MAX:,}"],
+        "at-most-once-requests": [f"{SILENT_MS // 1000} s"],
     }
 
 
+def documented(repository: Path) -> list[tuple[str, str]]:
+    """Return the name and the text of each guarantee; its name is the anchor of its heading."""
+    page = (repository / "docs" / "guarantees.md").read_text(encoding="utf-8")
+    return [(title.lower().replace(" ", "-"), text) for title, text in SECTION.findall(page)]
+
+
 def test_the_documented_figures_match_the_code(repository: Path):
-    """Every figure in the promises equals the one in the code, and none is missing."""
+    """Every figure in the guarantees equals the one in the code, and none is missing."""
+    shown = {name: FIGURE.findall(LINK.sub("]", text)) for name, text in documented(repository)}
+    assert {name: found for name, found in shown.items() if found} == figures()
     page = (repository / "docs" / "guarantees.md").read_text(encoding="utf-8")
-    shown = {int(number): FIGURE.findall(LINK.sub("]", text)) for number, text in ROW.findall(page)}
-    assert {number: found for number, found in shown.items() if found} == figures()
-    assert f"{CLOCKS_DIFFER * 100:g} %" in FIGURE.findall(ROW.sub("", page))
+    assert f"{CLOCKS_DIFFER * 100:g} %" in FIGURE.findall(SECTION.sub("", page))
 
 
-def test_every_promise_has_its_tests(repository: Path):
-    """Each number stands for one promise and has tests named after it, and no test has another
-    number."""
-    page = (repository / "docs" / "guarantees.md").read_text(encoding="utf-8")
-    promised = [int(number) for number, _ in ROW.findall(page)]
-    files = sorted(HERE.glob("test_*.py"))
-    tested = {int(number) for file in files for number in TEST.findall(file.read_text())}
-    assert sorted(promised) == list(range(1, len(promised) + 1))
-    assert tested == set(promised)
+def test_every_guarantee_has_its_tests(repository: Path):
+    """Each guarantee has a unique name and tests marked with it, and no test has another name."""
+    names = [name for name, _ in documented(repository)]
+    assert sorted(names) == sorted({name for name, _ in guarantee_tests()})
 
 
-def promise_tests() -> Iterator[tuple[int, Test]]:
-    """Yield every test of a promise, with the promise's number."""
+def guarantee_tests() -> Iterator[tuple[str, Test]]:
+    """Yield every test of a guarantee, with the guarantee's name."""
     for file in sorted(HERE.glob("test_*.py")):
         for node in ast.parse(file.read_text()).body:
-            if isinstance(node, Test) and (match := re.match(r"test_(\d\d)_", node.name)):
-                yield int(match[1]), node
+            if isinstance(node, Test):
+                marks = (MARK.fullmatch(ast.unparse(each)) for each in node.decorator_list)
+                yield from ((mark[1], node) for mark in marks if mark)
 
 
 def runs_on_a_cluster(test: Test) -> bool:
@@ -154,16 +159,16 @@ def shortcuts(test: Test) -> Iterator[str]:
             yield f"{test.name}: {ast.unparse(node)}"
 
 
-def test_every_promise_is_tested_on_three_members():
-    """Each promise has a test on a cluster, unless it is listed with a reason."""
-    tests = list(promise_tests())
-    on_cluster = {number for number, test in tests if runs_on_a_cluster(test)}
-    assert {number for number, _ in tests} - on_cluster == set(ONE_MEMBER)
+def test_every_guarantee_is_tested_on_three_members():
+    """Each guarantee has a test on a cluster, unless it is listed with a reason."""
+    tests = list(guarantee_tests())
+    on_cluster = {name for name, test in tests if runs_on_a_cluster(test)}
+    assert {name for name, _ in tests} - on_cluster == set(ONE_MEMBER)
 
 
-def test_no_promise_test_takes_a_shortcut():
-    """No test of a promise returns early, skips itself or calls another test."""
-    assert [line for _, test in promise_tests() for line in shortcuts(test)] == []
+def test_no_guarantee_test_takes_a_shortcut():
+    """No test of a guarantee returns early, skips itself or calls another test."""
+    assert [line for _, test in guarantee_tests() for line in shortcuts(test)] == []
 
 
 @pytest.mark.parametrize(

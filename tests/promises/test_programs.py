@@ -66,7 +66,8 @@ def held(observer: sync.Client) -> int:
     )
 
 
-async def test_15_leaving_a_body_does_not_wait_for_the_cluster(
+@pytest.mark.guarantee("bounded-release")
+async def test_leaving_a_body_does_not_wait_for_the_cluster(
     processes: ClusterProcess, observer: sync.Client
 ) -> None:
     """A `with` block ends while no member answers, and what it held is released once they do."""
@@ -95,7 +96,8 @@ async def test_15_leaving_a_body_does_not_wait_for_the_cluster(
 # An interruption may come between creating something and using it.
 @pytest.mark.filterwarnings("ignore:.* was never (asked for|opened):RuntimeWarning")
 @pytest.mark.parametrize("kind", OPENINGS)
-def test_16_an_interrupted_program_leaves_nothing_held(
+@pytest.mark.guarantee("release-on-exit")
+def test_an_interrupted_program_leaves_nothing_held(
     processes: ClusterProcess, observer: sync.Client, kind: str
 ) -> None:
     """Wherever a signal hits a `with` of the sync client, what it acquired is released."""
@@ -114,7 +116,8 @@ def test_16_an_interrupted_program_leaves_nothing_held(
         assert interrupt_everywhere(work, check) > 20
 
 
-def test_16_a_program_that_exits_leaves_nothing_held(
+@pytest.mark.guarantee("release-on-exit")
+def test_a_program_that_exits_leaves_nothing_held(
     processes: ClusterProcess, observer: sync.Client
 ) -> None:
     """What a program still holds when it exits is released, although it closed no client."""

@@ -14,7 +14,8 @@ from tests.promises.members import AnyMembers
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_53_a_message_with_an_id_is_published_once(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("message-deduplication")
+def test_a_message_with_an_id_is_published_once(member: AnyMembers, seed: int):
     """Programs republish their own and each other's messages, at once or for later, and the cluster
     restarts: each message is stored once, with the sequence that all callers got, and none
     early."""

@@ -16,7 +16,8 @@ from tests.support.usage import counters, recount
 QUOTA = 20_000
 
 
-async def test_55_a_quota_stops_only_its_owner(size: int, tmp_path: Path):
+@pytest.mark.guarantee("quota-isolation")
+async def test_a_quota_stops_only_its_owner(size: int, tmp_path: Path):
     """A flood through several members ends within one request of the quota on all of them. Locks
     and deletions go on, and so does another team."""
     settings = {"listen_peer_urls": ("http://127.0.0.1:0",)} if size == 1 else {}

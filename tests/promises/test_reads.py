@@ -25,7 +25,8 @@ def is_new(members: VirtualCluster, old: Host) -> bool:
     return members.cluster.leader not in (None, old)
 
 
-def test_07_reads_see_every_acknowledged_write():
+@pytest.mark.guarantee("linearizable-reads")
+def test_reads_see_every_acknowledged_write():
     """Any member's answer, even from a leader that does not know yet that it is cut off, includes
     every write that was acknowledged before the read."""
 
@@ -58,7 +59,8 @@ def test_07_reads_see_every_acknowledged_write():
     play(scene)
 
 
-def test_08_any_member_answers_without_a_leader():
+@pytest.mark.guarantee("serializable-reads")
+def test_any_member_answers_without_a_leader():
     """An isolated member answers serializable reads, reports for how long it has been isolated, and
     rejects reads that ask for a lower age, also after a restart."""
 
@@ -94,7 +96,8 @@ def test_08_any_member_answers_without_a_leader():
     play(scene)
 
 
-async def test_09_reads_of_one_client_are_monotonic():
+@pytest.mark.guarantee("monotonic-reads")
+async def test_reads_of_one_client_are_monotonic():
     """A client asks every member for a state no older than what it has seen, and a lagging member
     does not answer from its own state."""
     asked: list[Range] = []
@@ -107,7 +110,8 @@ async def test_09_reads_of_one_client_are_monotonic():
             seen = (await client.kv.put("a", "x")).revision
 
 
-def test_09_a_lagging_member_returns_no_stale_state():
+@pytest.mark.guarantee("monotonic-reads")
+def test_a_lagging_member_returns_no_stale_state():
     """A member that is cut off from newer writes refuses, or waits until it has caught up."""
 
     async def scene(members: VirtualCluster) -> None:
@@ -134,7 +138,8 @@ def test_09_a_lagging_member_returns_no_stale_state():
     play(scene)
 
 
-def test_10_past_revisions_are_readable_until_compacted(size: int):
+@pytest.mark.guarantee("historical-reads")
+def test_past_revisions_are_readable_until_compacted(size: int):
     """Every revision can be read as it was until it is compacted; after that the error says so."""
 
     async def scene(members: VirtualCluster) -> None:

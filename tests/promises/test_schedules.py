@@ -26,7 +26,8 @@ DAY_MS = 86_400_000
 
 @pytest.mark.parametrize("tries", [1, 2])
 @pytest.mark.parametrize("seed", [1, 2])
-def test_41_a_planned_time_has_one_run(member: AnyMembers, tries: int, seed: int):
+@pytest.mark.guarantee("one-run-per-planned-time")
+def test_a_planned_time_has_one_run(member: AnyMembers, tries: int, seed: int):
     """With changing leaders, clocks that jump by days in both directions, and workers that die, no
     planned time starts more often than it may, and none is handled a second time."""
     rng = random.Random(seed)

@@ -87,7 +87,8 @@ class Crowd:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_11_held_permits_never_exceed_the_limit(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("fencing")
+def test_held_permits_never_exceed_the_limit(member: AnyMembers, seed: int):
     """The permits held stay within the limit, also after restarts, and only live grants let a write
     through."""
     crowd, most = Crowd(member, seed), 0
@@ -105,7 +106,8 @@ def test_11_held_permits_never_exceed_the_limit(member: AnyMembers, seed: int):
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_12_permits_are_granted_in_request_order(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("fair-queues")
+def test_permits_are_granted_in_request_order(member: AnyMembers, seed: int):
     """No holder has overtaken an earlier waiter, and no waiter waits for permits that are free."""
     crowd = Crowd(member, seed)
     for _ in range(80):

@@ -73,7 +73,8 @@ class Crowd:
 
 
 @pytest.mark.parametrize("seed", [1, 2, 3])
-def test_49_a_lock_set_is_held_entirely_or_not_at_all(member: AnyMembers, seed: int):
+@pytest.mark.guarantee("atomic-lock-sets")
+def test_a_lock_set_is_held_entirely_or_not_at_all(member: AnyMembers, seed: int):
     """However a set loses a lock, and after restarts, either all its locks guard its writes or none
     does, no other owner holds any of them, and the first in the queues holds all."""
     crowd, most = Crowd(member, seed), 0

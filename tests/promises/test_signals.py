@@ -121,7 +121,8 @@ class Server:
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_54_a_request_is_handled_at_most_once(seed: int):
+@pytest.mark.guarantee("at-most-once-requests")
+async def test_a_request_is_handled_at_most_once(seed: int):
     """While servers join, leave and die, and links between members break, "answered" and "not
     handled" are always true, and no request is handled twice."""
     cluster = Cluster(seed)
@@ -179,7 +180,8 @@ async def test_54_a_request_is_handled_at_most_once(seed: int):
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_54_signals_arrive_in_order_and_never_twice(seed: int):
+@pytest.mark.guarantee("at-most-once-requests")
+async def test_signals_arrive_in_order_and_never_twice(seed: int):
     """While links break and readers are slow, a listener gets each sender's signals in order, at
     worst with gaps; a slow listener knows how many it has dropped."""
     cluster = Cluster(seed)
@@ -218,7 +220,8 @@ async def test_54_signals_arrive_in_order_and_never_twice(seed: int):
     assert told == sum(each.lost for one in exchanges for each in one._listeners.values()) > 0
 
 
-async def test_54_requests_and_signals_cross_members_at_most_once(tmp_path: Path):
+@pytest.mark.guarantee("at-most-once-requests")
+async def test_requests_and_signals_cross_members_at_most_once(tmp_path: Path):
     """Between clients of different members whose link breaks, no request is handled twice, every
     outcome is true, and signals keep their order."""
     handled: Counter[bytes] = Counter()

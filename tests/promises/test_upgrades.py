@@ -21,7 +21,8 @@ from tests.support.processes import START_SECONDS
 from tests.support.stepped import MEMBER, SteppedMember
 
 
-def test_30_new_commands_wait_for_the_last_upgrade():
+@pytest.mark.guarantee("rolling-upgrades")
+def test_new_commands_wait_for_the_last_upgrade():
     """Until the last member is upgraded, a newer command is rejected with the names of the members
     still to upgrade, and never reaches the log; everything else keeps working."""
     member = SteppedMember()
@@ -51,7 +52,8 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(300)
-async def test_30_a_rolling_upgrade_loses_nothing(release: Release, tmp_path: Path):
+@pytest.mark.guarantee("rolling-upgrades")
+async def test_a_rolling_upgrade_loses_nothing(release: Release, tmp_path: Path):
     """Three members are upgraded one after the other under load, each kind leading in turn: no call
     fails, nothing is lost or doubled, no session ends."""
     await upgrade_under_load(release, tmp_path)
@@ -61,7 +63,8 @@ async def test_30_a_rolling_upgrade_loses_nothing(release: Release, tmp_path: Pa
 @pytest.mark.process
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("opens", [open_directory, open_backup])
-def test_31_data_of_earlier_releases_opens_intact(opens, release: Release, tmp_path: Path):
+@pytest.mark.guarantee("data-compatibility")
+def test_data_of_earlier_releases_opens_intact(opens, release: Release, tmp_path: Path):
     """The data directory of an earlier release, whose process was killed, opens complete with this
     one, and so does a backup."""
     opens(release, tmp_path)
@@ -70,7 +73,8 @@ def test_31_data_of_earlier_releases_opens_intact(opens, release: Release, tmp_p
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.timeout(300)
-def test_31_three_members_open_the_data_of_the_last_release(tmp_path: Path):
+@pytest.mark.guarantee("data-compatibility")
+def test_three_members_open_the_data_of_the_last_release(tmp_path: Path):
     """After all members of the last release were killed, each serves their data with this one."""
     release = unpack(max(FORMATS), tmp_path / "released")
     cluster = ClusterProcess(tmp_path, options=release.options)

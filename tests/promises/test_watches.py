@@ -30,7 +30,8 @@ def break_off(client: Client, rng: random.Random) -> None:
         socket.abort(ConnectionLost("by a test"))
 
 
-async def test_20_a_watch_sees_every_change_once(size: int, tmp_path: Path):
+@pytest.mark.guarantee("complete-watches")
+async def test_a_watch_sees_every_change_once(size: int, tmp_path: Path):
     """With its connection broken again and again, a watch reports each change once, in order, and
     those of one transaction in one revision; if its history is compacted, it gets an error."""
     rng = random.Random(1)
@@ -66,7 +67,8 @@ async def test_20_a_watch_sees_every_change_once(size: int, tmp_path: Path):
                 await anext(watch)
 
 
-async def test_21_a_subscription_sees_every_message_once(size: int, tmp_path: Path):
+@pytest.mark.guarantee("complete-subscriptions")
+async def test_a_subscription_sees_every_message_once(size: int, tmp_path: Path):
     """With its connection broken again and again, a subscription gets each message of its topics
     once, in revision order; messages that retention removed first are reported."""
     rng = random.Random(2)
@@ -103,7 +105,8 @@ async def test_21_a_subscription_sees_every_message_once(size: int, tmp_path: Pa
                 await anext(subscription)
 
 
-def test_22_messages_are_kept_for_their_maximum_age(member: AnyMembers):
+@pytest.mark.guarantee("message-retention")
+def test_messages_are_kept_for_their_maximum_age(member: AnyMembers):
     """Whatever wall clocks say, a message is removed no earlier than the maximum age of its topic,
     and no later than an eighth of that, or a second, afterwards."""
     rng, age_ms = random.Random(3), 16_000
@@ -135,7 +138,8 @@ def test_22_messages_are_kept_for_their_maximum_age(member: AnyMembers):
     assert not kept(), "an expired message is deleted once it is not the newest"
 
 
-async def test_23_streams_outlive_the_loss_of_the_leader(tmp_path: Path):
+@pytest.mark.guarantee("stream-failover")
+async def test_streams_outlive_the_loss_of_the_leader(tmp_path: Path):
     """Without a leader, watches and subscriptions stay open and report that they are stalled; then
     they continue, and have missed nothing."""
     async with together(tmp_path, apis()) as cluster, asyncio.timeout(50):

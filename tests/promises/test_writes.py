@@ -41,7 +41,8 @@ def ask(node: Node, body: Any, **who: Any) -> list[Outcome]:
     return outcomes
 
 
-def test_01_an_acknowledged_write_survives():
+@pytest.mark.guarantee("durable-writes")
+def test_an_acknowledged_write_survives():
     """Acknowledged writes survive repeated power cuts of all machines at the moment of the
     acknowledgement, and the loss of one disk as well."""
 
@@ -66,7 +67,8 @@ def test_01_an_acknowledged_write_survives():
     play(scene)
 
 
-def test_02_a_retry_is_applied_once():
+@pytest.mark.guarantee("at-most-once-retries")
+def test_a_retry_is_applied_once():
     """A change that is sent to every member, even after its leader is gone, is applied once, and
     every retry gets the outcome of the first try."""
 
@@ -93,7 +95,8 @@ def test_02_a_retry_is_applied_once():
 
 
 @pytest.mark.parametrize("over", [False, True])
-def test_02_large_results_are_kept_up_to_their_bounds(member: AnyMembers, over: bool):
+@pytest.mark.guarantee("at-most-once-retries")
+def test_large_results_are_kept_up_to_their_bounds(member: AnyMembers, over: bool):
     """A retry gets the result of its first try, within the documented bounds; beyond them it learns
     that the change was applied, and at which revision. Nothing is applied twice."""
     member.upgrade()
@@ -114,9 +117,8 @@ def test_02_large_results_are_kept_up_to_their_bounds(member: AnyMembers, over: 
     assert CLIENT_BYTES_MAX >= 4 * LARGE_RESULT_BYTES_MAX
 
 
-def test_03_a_connected_client_is_never_evicted(
-    member: AnyMembers, monkeypatch: pytest.MonkeyPatch
-):
+@pytest.mark.guarantee("client-tracking")
+def test_a_connected_client_is_never_evicted(member: AnyMembers, monkeypatch: pytest.MonkeyPatch):
     """However many clients connect and leave, a connected one stays known, and a disconnected one
     stays known until three quarters of the bound have connected after it."""
     most = 80
@@ -146,7 +148,8 @@ def test_03_a_connected_client_is_never_evicted(
     assert not known(2)
 
 
-def test_04_a_write_reported_as_not_applied_never_appears():
+@pytest.mark.guarantee("definite-failures")
+def test_a_write_reported_as_not_applied_never_appears():
     """While members are cut off and rejoin, no write that was rejected as not applied ever appears,
     and every acknowledged one does."""
 
@@ -197,7 +200,8 @@ def test_04_a_write_reported_as_not_applied_never_appears():
 
 
 @pytest.mark.parametrize("stands", ["at a member alone", "in the log of the leader"])
-def test_05_a_write_in_doubt_is_decided_before_later_writes(stands: str):
+@pytest.mark.guarantee("no-late-writes")
+def test_a_write_in_doubt_is_decided_before_later_writes(stands: str):
     """With the other members unreachable for a minute, an abandoned change is either never applied
     or, if it is in a log, decided before any later write."""
 
@@ -230,7 +234,8 @@ def test_05_a_write_in_doubt_is_decided_before_later_writes(stands: str):
     play(scene)
 
 
-def test_06_transactions_and_session_ends_are_atomic(member: AnyMembers):
+@pytest.mark.guarantee("atomic-transactions")
+def test_transactions_and_session_ends_are_atomic(member: AnyMembers):
     """A transaction that fails at any of its operations leaves no trace, and a session ends in one
     revision with everything attached to it."""
     for session in (5, 6):

@@ -1,4 +1,4 @@
-"""What a released version stored opens, whole, with today's program: promise 31."""
+"""The current program opens everything that a released version has stored."""
 
 from __future__ import annotations
 

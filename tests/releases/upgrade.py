@@ -1,4 +1,4 @@
-"""Members of a released version become today's one by one, and nobody notices: promise 30."""
+"""A rolling upgrade from a released version fails no call and ends no session."""
 
 from __future__ import annotations
 
