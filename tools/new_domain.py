@@ -46,9 +46,9 @@ async def use_widgets(widgets: Widgets) -> None:
 GLOSSARY = """\
 ## Widgets
 
-| word | meaning |
+| Term | Meaning |
 | --- | --- |
-| **widgets** | About. |
+| **Widgets** | About. |
 
 """
 
@@ -123,8 +123,8 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     "tests/simulation/README.md": (
         (r"^\| [a-z ]+ \| \d+ \| \d+ \|\n", "| remove another widget | 1 | 1 |\n"),
     ),
-    "README.md": (
-        (r"\[schedules\]\(docs/reference/schedules.md\)", ", [widgets](docs/reference/widgets.md)"),
+    "docs/README.md": (
+        (r"\[schedules\]\(reference/schedules.md\)", ", [widgets](reference/widgets.md)"),
     ),
     "docs/glossary.md": ((r"^(?=## Services and topics)", GLOSSARY),),
     "docs/reference/coordctl.md": ((r"^(?=## Elections)", COMMANDS),),

@@ -23,7 +23,7 @@ from coordinator_sdk import sync
 from coordinator_sdk.testing import running
 from tests.dashboard.browser import headless, tab_of
 from tests.support.waiting import block_until
-from tools.manual.navigation import SECTIONS, navigation
+from tools.manual.navigation import CONTENTS, listed_pages, navigation
 from tools.manual.pages import ROOT, SITE, write_pages
 from tools.manual.sdk_pages import public_names, write_sdk
 from tools.manual.settings_page import write_settings
@@ -44,14 +44,13 @@ def places(entries: object) -> Iterator[str]:
 
 
 def test_every_page_is_in_the_navigation_once(tmp_path: Path) -> None:
-    """Each page appears in the navigation once, in one of the known sections."""
+    """Each page appears in the navigation once, and the table of contents lists every guide."""
     pages = write_pages(tmp_path)
     assert "# Locks" in (tmp_path / "docs/reference/locks.md").read_text(encoding="utf-8")
     entries = navigation(pages, {})
-    assert [title for entry in entries for title in entry] == list(SECTIONS)
     assert sorted(places(entries)) == sorted(map(str, pages))
-    paths = {str(path).removeprefix("docs/") for page in pages for path in (page, page.parent)}
-    assert {entry for listed in SECTIONS.values() for entry in listed} <= paths
+    guides = {page for page in pages if page.parts[0] == "docs" and page.parent.name != "adr"}
+    assert guides.difference(*listed_pages().values()) == {CONTENTS}
 
 
 def test_every_public_name_is_on_a_page(tmp_path: Path) -> None:

@@ -7,7 +7,6 @@ folder; a server on a free port is named by ``COORDINATOR_ENDPOINTS``.
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 import threading
@@ -47,35 +46,6 @@ def files_of(page: Path, folder: Path, url: str = f"http://{DEFAULT_ADDRESS}") -
     for name, text in files.items():
         (folder / name).write_text(text.replace(DEFAULT_ADDRESS, url.removeprefix("http://")))
     return list(files)
-
-
-def test_the_first_calls_do_what_they_print(
-    server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
-) -> None:
-    """The first calls do what they print, with and without `await`, and over HTTP."""
-    names = files_of(repository / "docs/howto/first-calls.md", tmp_path)
-    assert names == ["first_calls.py", "first_calls_sync.py", "curl.sh"]
-    printed = run(tmp_path, environment, "first_calls.py").splitlines()
-    assert printed[0] == "instances: ['10.0.0.5:8080']"
-    assert printed[1].startswith("held with fencing token ")
-    assert printed[2].startswith("leading with token ")
-    assert printed[3] == "message: builds.finished 1 b'{\"id\": 1}'"
-    printed = run(tmp_path, environment, "first_calls_sync.py").splitlines()
-    assert printed[0] == "instances: ['10.0.0.5:8080']"
-    assert printed[2] == "message: builds.finished 1 b'{\"id\": 1}'"
-
-    if shutil.which("curl") is None:
-        pytest.skip("CURL IS NOT INSTALLED: the page's shell block can't be run")
-    done = subprocess.run(
-        ["bash", "-eu", "curl.sh"],
-        cwd=tmp_path,
-        env=environment,
-        capture_output=True,
-        text=True,
-        timeout=30,
-    )
-    assert done.returncode == 0, done.stderr
-    assert "hello" in done.stdout
 
 
 def test_a_service_is_called_by_name(
@@ -222,9 +192,9 @@ def test_the_program_about_rate_limits_runs(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """A call takes tokens, and returns those it did not use."""
-    assert files_of(repository / "docs/reference/limits.md", tmp_path) == ["budget.py"]
+    assert files_of(repository / "docs/reference/rate-limits.md", tmp_path) == ["budget.py"]
     printed = run(tmp_path, environment, "budget.py")
-    assert printed == "200 of 1200 were used, the rest is there for others\n"
+    assert printed == "used 200 of 1200 tokens\n"
 
 
 def test_the_program_about_keys_runs(
@@ -235,8 +205,8 @@ def test_the_program_about_keys_runs(
     assert run(tmp_path, environment, "keys.py").splitlines() == [
         "was b'red' is b'blue'",
         "changed: True",
-        "['shop/colour', 'shop/open', 'shop/size']",
-        "put b'shop/colour' b'red'",
+        "['shop/color', 'shop/open', 'shop/size']",
+        "put b'shop/color' b'red'",
     ]
 
 
@@ -313,10 +283,12 @@ def test_every_linked_address_of_a_member_is_served(
 def test_without_a_server_the_error_says_what_to_do(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
-    """With no server, the first calls name the URL they tried and how to start one."""
+    """With no server, the first programs name the URL they tried and how to start one."""
     url = f"http://127.0.0.1:{free_port()}"
     environment["COORDINATOR_ENDPOINTS"] = url
-    for name in files_of(repository / "docs/howto/first-calls.md", tmp_path)[:2]:
+    files_of(repository / "README.md", tmp_path)
+    files_of(repository / "docs/getting-started.md", tmp_path)
+    for name in ("quickstart.py", "order.py"):
         done = subprocess.run(
             [sys.executable, name], cwd=tmp_path, env=environment, capture_output=True, text=True
         )
@@ -404,21 +376,30 @@ def test_the_watch_resumes_where_it_stopped(
 def test_getting_started(repository: Path, tmp_path: Path, environment: dict[str, str]) -> None:
     """The service registers itself, takes an order, and the second worker follows the first."""
     names = files_of(repository / "docs/getting-started.md", tmp_path)
-    assert names == ["orders.py", "order.py", "worker.py"]
-    environment["PORT"] = str(free_port())
+    assert names == ["orders.py", "order.py", "worker.py", "curl.sh"]
+    environment["PORT"] = str(port := free_port())
     with (
         Background(tmp_path, environment, "orders.py") as service,
         Background(tmp_path, environment, "worker.py") as first,
     ):
-        first.until("holds orders-worker")
+        first.until("holds the lock with token")
         service.until("Uvicorn running")
         with Client(environment["COORDINATOR_ENDPOINTS"]) as client:
             block_until("the service", lambda: client.services.discover("orders"))
         assert run(tmp_path, environment, "order.py") == '{"item":"bread","sequence":1}\n'
-        first.until("settled 1 bread")
+        first.until("processed 1 bread")
         with Background(tmp_path, environment, "worker.py") as second:
-            second.until("waits for orders-worker")
+            second.until("is waiting for the lock")
             first.kill()
             run(tmp_path, environment, "order.py")
-            assert "settled 1" not in second.until("settled 2 bread")
+            assert "processed 1" not in second.until("processed 2 bread")
+        listed = subprocess.check_output(["bash", "-eu", "curl.sh"], cwd=tmp_path, env=environment)
+        assert [one["port"] for one in json.loads(listed)["instances"]] == [port]
+        page = (repository / "docs/getting-started.md").read_text(encoding="utf-8")
+        printed = [
+            run(tmp_path, environment, "-m", "coordinator.cli.coordctl", *command.split())
+            for command in re.findall(r"^\$ coordctl (.+)$", page, re.MULTILINE)
+        ]
+        expected = (str(port), "orders-worker", "orders/position\n2", "bread")
+        assert all(part in text for part, text in zip(expected, printed, strict=True)), printed
         assert "Finished" in service.stop()

@@ -43,7 +43,7 @@ def server_requirements() -> list[Requirement]:
 def test_upper_bounds_match_their_documented_reasons() -> None:
     """The server's dependencies with an upper bound are those whose internals the page lists."""
     page = (ROOT / "docs/adr/README.md").read_text(encoding="utf-8")
-    table = page.partition("| with an upper bound |")[2].partition("\n\n")[0]
+    table = page.partition("| Dependency with an upper bound |")[2].partition("\n\n")[0]
     explained = set(re.findall(r"^\| `([^`]+)` \|", table, re.MULTILINE))
     bounded = {
         needed.name
