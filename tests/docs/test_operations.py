@@ -15,6 +15,7 @@ from coordinator.state.machine.machine import Machine
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.requests import StreamRequest
 from tests.releases.released import FORMATS as RELEASED
+from tests.support.reference_pages import page_name
 from tools.errors_page import tree
 
 OPERATIONS = re.compile(
@@ -91,6 +92,6 @@ def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None
         if kind in REQUESTS
     }
     assert (3, "latches") in needed
-    pages = {module: f"reference/{module}.md" for _, module in needed}
+    pages = {module: f"reference/{page_name(module)}.md" for _, module in needed}
     pages["auth"] = "howto/authentication.md"
     assert {(f, module) for f, module in needed if pages[module] not in rows[f]} == set()

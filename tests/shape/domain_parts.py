@@ -1,5 +1,7 @@
 """The files and folders that every domain has."""
 
+from tests.support.reference_pages import page_name
+
 NOT_LISTED = {"discovery"}
 """Domains that nobody can list: whoever knows a token may use it."""
 
@@ -14,6 +16,6 @@ def parts(name: str) -> list[str]:
         f"sdk/coordinator_sdk/{name}.py",
         f"sdk/coordinator_sdk/protocol/{name}.py",
         f"tests/domains/{name}/",
-        f"docs/reference/{name}.md",
+        f"docs/reference/{page_name(name)}.md",
         *([] if name in NOT_LISTED else [f"dashboards/web/src/panels/{name}/panel.ts"]),
     ]

@@ -19,11 +19,13 @@ import pytest_asyncio
 from coordinator.domains import apis
 from coordinator.state.permissions.commands import WITHOUT_NAME, WITHOUT_NAMESPACE
 from coordinator_sdk import ApiKey, Client, NotFound, Password, PermissionDenied
+from tests.support.reference_pages import page_name
 from tests.support.users import PASSWORD, guarded
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 REFERENCE = Path(__file__).parents[3] / "docs" / "reference"
+TABLE = re.compile(r"^\| Task \| Required .*\n((?:\|.*\n)+)", re.MULTILINE)
 NAME = "own"
 Feature = Callable[[Client, Client], Awaitable[None]]
 FEATURES: dict[tuple[str, str], Feature] = {}
@@ -38,9 +40,9 @@ def feature(page: str, purpose: str) -> Callable[[Feature], Feature]:
 def documented_roles() -> dict[tuple[str, str], list[str]]:
     """Read the tables under the heading Permissions of all reference pages."""
     return {
-        (page.stem, purpose): re.findall(r"`(.+?)`", needs)
+        (page.stem, purpose.lower()): re.findall(r"`(.+?)`", needs)
         for page in REFERENCE.glob("*.md")
-        for table in re.findall(r"\| to \| a role needs \|\n((?:\|.*\n)+)", page.read_text())
+        for table in TABLE.findall(page.read_text())
         for purpose, needs in re.findall(r"^\| (.+) \| (`.+) \|$", table, re.MULTILINE)
     }
 
@@ -67,7 +69,7 @@ async def _discover(user: Client, root: Client) -> None:
         assert (await user.cluster.blame(domain="services", name=NAME)).lines
 
 
-@feature("services", "manage permanent instances and those of other users")
+@feature("services", "manage permanent or other users' instances")
 async def _operate_services(user: Client, root: Client) -> None:
     await user.services.register_permanent(NAME, instance="db", address="127.0.0.1")
     await user.services.deregister(NAME, "db")
@@ -110,7 +112,7 @@ async def _observe(user: Client, root: Client) -> None:
         await history(user, "elections")
 
 
-@feature("elections", "make a leader hand over")
+@feature("elections", "request a hand-over")
 async def _hand_over(user: Client, root: Client) -> None:
     async with root.elections.lead(NAME):
         with pytest.raises(NotFound, match="nobody waits"):  # So it was authorized.
@@ -162,7 +164,7 @@ async def _operate_group(user: Client, root: Client) -> None:
 
 @feature(
     "consumers",
-    "remove a group that the same user has created, unless another user has made it hold",
+    "remove your own group, unless another user set `hold`",
 )
 async def _remove_own_group(user: Client, root: Client) -> None:
     await user.consumers.set("g", NAME)
@@ -170,7 +172,7 @@ async def _remove_own_group(user: Client, root: Client) -> None:
     assert not await root.consumers.list()
 
 
-@feature("consumers", "list dead letters, and replay or drop them")
+@feature("consumers", "list, replay and drop dead letters")
 async def _operate_letters(user: Client, root: Client) -> None:
     await root.topics.publish(NAME, b"1")
     async with root.topics.consume(NAME, group="g", start="earliest") as consumer:
@@ -221,7 +223,7 @@ async def _resize_semaphore(user: Client, root: Client) -> None:
     await user.semaphores.remove(NAME)
 
 
-@feature("groups", "join a group, and use its barriers")
+@feature("groups", "join a group and use its barriers")
 async def _join(user: Client, root: Client) -> None:
     async with user.groups.join(NAME, size=1) as member:
         await member.barrier("one")
@@ -304,37 +306,37 @@ async def _operate_schedules(user: Client, root: Client) -> None:
     await user.schedules.remove(NAME)
 
 
-@feature("limits", "take units")
+@feature("rate-limits", "take units")
 async def _take(user: Client, root: Client) -> None:
     async with user.limits.rate(NAME, 100).take(5) as used:
         used.actual(7)
 
 
-@feature("limits", "inspect limits")
+@feature("rate-limits", "inspect rate limits")
 async def _inspect_limits(user: Client, root: Client) -> None:
     await _take(root, root)
     assert await user.limits.get(NAME)
 
 
-@feature("limits", "resize or remove a limit")
+@feature("rate-limits", "resize or remove a rate limit")
 async def _operate_limits(user: Client, root: Client) -> None:
     await user.limits.resize(NAME, 5)
     await user.limits.remove(NAME)
 
 
-@feature("sessions", "open, list and close own sessions")
+@feature("sessions", "open, list and close your own sessions")
 async def _open_session(user: Client, root: Client) -> None:
     async with user.sessions.open(ttl=30) as session:
         assert [info.session for info in await user.sessions.list()] == [session.id]
 
 
-@feature("sessions", "inspect the sessions of other users")
+@feature("sessions", "inspect other users' sessions")
 async def _inspect_sessions(user: Client, root: Client) -> None:
     async with root.sessions.open(ttl=30) as session:
         assert (await user.sessions.get(session.id)).actor == "root"
 
 
-@feature("sessions", "end the session of another user")
+@feature("sessions", "close another user's session")
 async def _end_session(user: Client, root: Client) -> None:
     session = await root.sessions.open(ttl=30)
     await user.sessions.end(session.id)
@@ -370,7 +372,7 @@ async def _write_keys(user: Client, root: Client) -> None:
         await user.kv.delete(NAME)
 
 
-@feature("config", "follow a document, and read its history and authors")
+@feature("config", "follow a document and read its history")
 async def _follow_config(user: Client, root: Client) -> None:
     await root.config.put(NAME, {"a": 1})
     async with user.config.follow(NAME, dict) as config:
@@ -419,7 +421,7 @@ async def run_with(url: str, run: Feature, actions: list[str]) -> None:
 async def test_every_documented_role_has_a_feature() -> None:
     """Pages and tests name the same rows, and every domain has a page with such a table."""
     assert set(documented_roles()) == set(FEATURES)
-    assert {api.domain.name for api in apis()} <= {page for page, _ in FEATURES}
+    assert {page_name(api.domain.name) for api in apis()} <= {page for page, _ in FEATURES}
 
 
 @pytest.mark.parametrize("row", FEATURES, ids=": ".join)
