@@ -1,1 +1,1 @@
-"""Example programs: a small order system, and a cluster on one machine."""
+"""Example programs, including an order system and a three-member local cluster."""

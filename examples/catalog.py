@@ -1,4 +1,4 @@
-"""A service with prices: `PORT=8001 uvicorn examples.catalog:app --port 8001`."""
+"""A service that serves prices: `PORT=8001 uvicorn examples.catalog:app --port 8001`."""
 
 import os
 
@@ -15,5 +15,5 @@ app = FastAPI(lifespan=coordinated(service="catalog", port=int(os.environ.get("P
 async def price(item: str) -> dict[str, str | int]:
     """Return the price of an item."""
     if item not in PRICES:
-        raise HTTPException(404, f"there is no {item}")
+        raise HTTPException(404, f"unknown item: {item}")
     return {"item": item, "price": PRICES[item]}

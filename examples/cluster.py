@@ -1,6 +1,6 @@
-"""`make cluster`: three members on this machine, their logs in one view, until Ctrl-C.
+"""`make cluster`: run three members on this machine and show their logs until Ctrl-C.
 
-If a member exits, that is reported and the others keep running. Try it: kill one by its pid.
+If a member exits, the others keep running. Kill one by its pid to see a failover.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ class Member:
 
     @property
     def url(self) -> str:
-        """Where clients connect."""
+        """The URL for clients."""
         return f"http://127.0.0.1:{self.port}"
 
     @property
     def peer_url(self) -> str:
-        """Where the other members connect."""
+        """The URL for the other members."""
         return f"http://127.0.0.1:{self.port + 1}"
 
     def flags(self, members: list[Member]) -> list[str]:
@@ -61,7 +61,7 @@ class Member:
 
 
 def taken_port(members: list[Member]) -> int | None:
-    """Return a port of the members that is already in use, if any."""
+    """Return the first of the members' ports that is already in use, if any."""
     for port in (member.port + offset for member in members for offset in (0, 1)):
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -73,7 +73,7 @@ def taken_port(members: list[Member]) -> int | None:
 
 
 def say(text: str, member: Member | None = None, bold: bool = False) -> None:
-    """Print a line, prefixed with the member's name; in colour on a terminal."""
+    """Print a line, prefixed with the member's name and colored on a terminal."""
     label = f"{member.name} | " if member is not None else ""
     if sys.stdout.isatty():
         if member is not None:
@@ -101,7 +101,7 @@ async def show_log(member: Member) -> None:
         say(line.decode("utf-8", "replace").rstrip("\n"), member)
     status = await member.process.wait()
     how = signal.Signals(-status).name if status < 0 else f"status {status}"
-    say(f"has ended: {how}", member, bold=True)
+    say(f"exited: {how}", member, bold=True)
 
 
 def is_ready(member: Member) -> bool:
@@ -113,7 +113,7 @@ def is_ready(member: Member) -> bool:
 
 
 async def introduce(members: list[Member]) -> None:
-    """Wait until all are ready, then print commands to try."""
+    """Wait until all members are ready, then print commands to try."""
     starting = list(members)
     while starting:
         starting = [member for member in starting if not await asyncio.to_thread(is_ready, member)]
@@ -123,12 +123,12 @@ async def introduce(members: list[Member]) -> None:
     for line in (
         f"{SIZE} members are ready: {endpoints}",
         f"pids: {pids}",
-        "Try, in another terminal:",
+        "Try these commands in another terminal:",
         f"  export COORDINATOR_ENDPOINTS={endpoints}",
         "  .venv/bin/coordctl endpoint status --cluster",
         "  .venv/bin/coordctl member list",
         "  .venv/bin/coordctl put greeting hello",
-        "Kill one by its pid and watch the others go on. Ctrl-C stops all.",
+        "Kill a member by its pid to see a failover. Ctrl-C stops the cluster.",
     ):
         say(line, bold=True)
 
@@ -160,7 +160,7 @@ async def run(members: list[Member]) -> int:
         ended = asyncio.gather(*(task for member in members for task in member.log_tasks))
         await asyncio.wait((stopping, ended), return_when=asyncio.FIRST_COMPLETED)
         if not interrupted.is_set():
-            say("No member is left.", bold=True)
+            say("All members have exited.", bold=True)
             return 1
         say("Stopping.", bold=True)
         return 0
@@ -171,9 +171,9 @@ async def run(members: list[Member]) -> int:
 
 
 def main() -> int:
-    """Run the members until Ctrl-C, SIGTERM or the end of the last one."""
+    """Run the members until Ctrl-C, SIGTERM or the last member's exit."""
     parser = argparse.ArgumentParser(prog="python -m examples.cluster", description=__doc__)
-    parser.add_argument("--port", type=int, default=2379, help="of the first member")
+    parser.add_argument("--port", type=int, default=2379, help="the first member's client port")
     parser.add_argument("--data-dir", type=Path, default=Path(".data"))
     args = parser.parse_args()
     folder = args.data_dir / "cluster"
@@ -184,12 +184,12 @@ def main() -> int:
     port = taken_port(members)
     if port is not None:
         say(
-            f"Port {port} is in use: stop what holds it (`lsof -i :{port}`), or take other ports, "
+            f"Port {port} is in use: stop its process (`lsof -i :{port}`), or choose other ports, "
             f"as in `make cluster PORT={args.port + 1000}`."
         )
         return 1
     folder.mkdir(parents=True, exist_ok=True)
-    say(f"Starting {SIZE} members, data in {folder}; their logs follow.", bold=True)
+    say(f"Starting {SIZE} members with their data in {folder}.", bold=True)
     return asyncio.run(run(members))
 
 

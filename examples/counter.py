@@ -1,6 +1,6 @@
-"""A cron job for several hosts: `python -m examples.counter`, as often as you like.
+"""A cron job for several hosts. Start any number of copies with `python -m examples.counter`.
 
-Every planned time is counted once in the whole fleet, by any one of the running processes.
+Each planned time is recorded once, by one of the running processes.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ client = Client()
 
 @client.schedules.every(os.environ.get("EVERY", "10s"), "counter", overlap="wait", tries=2, ttl=3)
 async def count(run: ScheduledRun) -> None:
-    """Record which process served this planned time; refused if the run was lost."""
+    """Record which process ran this planned time. The write is rejected if the run was lost."""
     await client.kv.put(f"counted/{run.planned:%Y-%m-%dT%H:%M:%S}", str(os.getpid()), guard=run)
 
 
@@ -21,7 +21,7 @@ async def main() -> None:
     """Wait for runs until the program is stopped."""
     async with client:
         await client.schedules.ready()
-        print("standing ready", flush=True)
+        print("ready", flush=True)
         await asyncio.Event().wait()
 
 

@@ -14,7 +14,7 @@ orders = coordinated(service="orders", port=int(os.environ.get("PORT", "8100")))
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, httpx.AsyncClient]]:
-    """Call the catalog by its name for as long as the application runs."""
+    """Provide an HTTP client that calls services by name."""
     async with (
         orders(app),
         httpx.AsyncClient(transport=orders.client.services.transport()) as http,
@@ -27,7 +27,7 @@ app = FastAPI(lifespan=lifespan)
 
 @app.post("/orders/{item}")
 async def place(item: str, request: Request) -> dict[str, str | int]:
-    """Take an order at the price of the catalog."""
+    """Place an order at the catalog's price."""
     answer = await request.state.http.get(f"http://catalog/prices/{item}")
     answer.raise_for_status()
     return {"item": item, "to_pay": answer.json()["price"]}

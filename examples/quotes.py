@@ -1,7 +1,7 @@
-"""Requests and signals: `python -m examples.quotes`, as often as you like.
+"""Requests and signals. Start any number of copies with `python -m examples.quotes`.
 
-Each request for a price goes to one of the processes. New prices are signals: current listeners
-get them, and they are not stored.
+Each price request goes to one of the processes. Price changes are sent as signals, which reach
+the current listeners and are not stored.
 
     coordctl topic request price honey
     coordctl topic listen 'quote.*'

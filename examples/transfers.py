@@ -1,6 +1,6 @@
 """Threads move money between accounts; locks let only one thread at a time use an account.
 
-Start as many of these as you like, on any machine: `python -m examples.transfers`.
+Start any number of copies, on any machine, with `python -m examples.transfers`.
 """
 
 import random
@@ -24,7 +24,7 @@ def balance(account: str) -> int:
 
 
 def transfer(source: str, target: str, amount: int) -> None:
-    """Move money if there is enough; the guard refuses the write if the locks were lost."""
+    """Move money if the balance allows it. The write is rejected if the locks were lost."""
     with client.locks.all(f"account/{source}", f"account/{target}") as held:
         if balance(source) >= amount:
             debit = ops.put(f"accounts/{source}", str(balance(source) - amount))
@@ -33,7 +33,7 @@ def transfer(source: str, target: str, amount: int) -> None:
 
 
 def work(_: int) -> None:
-    """Do some transfers between accounts drawn at random."""
+    """Make transfers between random accounts."""
     for _ in range(TRANSFERS_PER_THREAD):
         source, target = random.sample(ACCOUNTS, 2)
         transfer(source, target, random.randint(1, 20))

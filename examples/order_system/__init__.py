@@ -1,14 +1,14 @@
-"""A small order system of several processes, held together by a coordinator.
+"""A small order system whose processes cooperate through Coordinator.
 
 - ``web``: two FastAPI instances of the service ``orders``. They register, report their health,
-  take orders over HTTP and publish them to the topic ``orders.created``. On SIGTERM they
+  accept orders over HTTP and publish them to the topic ``orders.created``. On SIGTERM they
   drain before they exit.
 - ``worker``: a pool of three processes, which share the orders as the consumer group
-  ``settlement``. Whatever happens to them, each order is settled once.
-- ``scheduler``: two processes; the elected one reports the settled orders every second. Every
-  write carries the fencing token of its term.
-- ``customer``: finds the instances and orders from them.
-- ``viewer``: prints what happens, live.
+  ``settlement``. Each order is settled once, even if a worker crashes.
+- ``scheduler``: two processes, of which the leader reports the settled orders every second.
+  Every write carries the leader's fencing token.
+- ``customer``: discovers the instances and places orders.
+- ``viewer``: prints events as they happen.
 
-``python -m examples.order_system`` starts them all against a running coordinator.
+``python -m examples.order_system`` starts all of them against a running server.
 """

@@ -1,4 +1,4 @@
-"""Starts the order system against a running coordinator, and stops it cleanly."""
+"""Starts the order system against a running server, and stops it cleanly."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ Processes = dict[str, asyncio.subprocess.Process]
 
 
 async def find_coordinator() -> str:
-    """Check that a coordinator is reachable; return its address."""
+    """Connect to a server and return its address."""
     async with Client(connect_timeout=3) as client:
         return client.endpoint
 
@@ -58,18 +58,18 @@ async def end(processes: Processes) -> None:
     await asyncio.wait(waiting, timeout=END_SECONDS)
     for name, process in processes.items():
         if process.returncode is None:
-            print(f"{name} does not end; killing it", flush=True)
+            print(f"{name} did not exit in time; killing it", flush=True)
             process.kill()
     await asyncio.gather(*waiting)
 
 
 async def report_exits(processes: Processes, stop: asyncio.Event) -> None:
-    """Report each part that exits by itself; stop the demo when all have."""
+    """Report each part that exits unexpectedly, and stop the demo once all parts have exited."""
 
     async def report(name: str, process: asyncio.subprocess.Process) -> None:
         code = await process.wait()
         if not stop.is_set():
-            how = f"was killed by signal {-code}" if code < 0 else f"ended with status {code}"
+            how = f"was killed by signal {-code}" if code < 0 else f"exited with status {code}"
             print(f"{name:<12} {how}", flush=True)
 
     await asyncio.gather(*(report(name, process) for name, process in processes.items()))
@@ -86,10 +86,10 @@ async def demo(seconds: float | None) -> int:
         address = await find_coordinator()
     except ConnectFailed as error:
         print(f"{error}", file=sys.stderr)
-        print("Start one in another terminal with `make run`,", file=sys.stderr)
-        print("or name another one: COORDINATOR_ENDPOINTS=http://host:port", file=sys.stderr)
+        print("Start a server in another terminal with `make run`,", file=sys.stderr)
+        print("or set COORDINATOR_ENDPOINTS=http://host:port", file=sys.stderr)
         return 1
-    print(f"The order system on {address}; open it in a browser. Ctrl-C ends it.", flush=True)
+    print(f"Open {address} in a browser to watch the order system. Ctrl-C stops it.", flush=True)
     processes: Processes = {}
     try:
         for name, module in PARTS.items():
@@ -102,12 +102,12 @@ async def demo(seconds: float | None) -> int:
         stop.set()
         reporting.cancel()
     finally:
-        print("ending", flush=True)
+        print("stopping", flush=True)
         await end({name: process for name, process in processes.items() if name not in LAST})
         await end({name: process for name, process in processes.items() if name in LAST})
     codes = {name: process.returncode for name, process in processes.items()}
     failed = [f"{name}: {code}" for name, code in codes.items() if code and code > 0]
-    print("all parts have ended" + (f"; failed: {', '.join(failed)}" if failed else ""), flush=True)
+    print("all parts stopped" + (f"; failed: {', '.join(failed)}" if failed else ""), flush=True)
     return 1 if failed else 0
 
 
@@ -115,11 +115,11 @@ def main() -> int:
     """Read the command line and run."""
     parser = argparse.ArgumentParser(
         prog="python -m examples.order_system",
-        description="An order system of several processes. The address of the coordinator comes "
+        description="Run an order system with several processes. The server's address comes "
         "from COORDINATOR_ENDPOINTS.",
     )
     parser.add_argument(
-        "--seconds", type=float, default=None, help="how long to run; until Ctrl-C unless given"
+        "--seconds", type=float, default=None, help="how long to run (default: until Ctrl-C)"
     )
     return asyncio.run(demo(parser.parse_args().seconds))
 

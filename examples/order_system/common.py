@@ -20,12 +20,12 @@ SETTLED = "orders.settled"
 REPORTS = "reports"
 
 ORDER_ID = "order"
-"""The header of CREATED that has the order's id."""
+"""The header of a CREATED message that contains the order ID."""
 
 REPORT_KEY = "demo/report"
 """The number of the last report."""
 SETTLED_PREFIX = "demo/settled/"
-"""Prefix of the receipts: one key per order id."""
+"""The key prefix for receipts, with one key per order ID."""
 
 TTL_SECONDS = 3.0
 """How soon a killed process is replaced; raise it if processes must survive longer pauses."""
@@ -37,13 +37,13 @@ def say(text: str) -> None:
 
 
 def name() -> str:
-    """This part's name; holders and candidates show it as their application."""
+    """Return this part's name, which the cluster shows as its application."""
     return os.environ.get("COORDINATOR_APPLICATION", "part")
 
 
 @contextlib.asynccontextmanager
 async def stopping() -> AsyncIterator[asyncio.Event]:
-    """Yield an event that is set on SIGINT or SIGTERM, or when the parent is gone."""
+    """Yield an event that is set on SIGINT or SIGTERM, or when the parent process exits."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -54,7 +54,7 @@ async def stopping() -> AsyncIterator[asyncio.Event]:
 
 @contextlib.asynccontextmanager
 async def ending_with_parent(end: Callable[[], None]) -> AsyncIterator[None]:
-    """Call ``end`` when the parent is gone."""
+    """Call ``end`` when the parent process exits."""
     parent = os.getppid()
 
     async def watch_parent() -> None:
@@ -72,7 +72,7 @@ async def ending_with_parent(end: Callable[[], None]) -> AsyncIterator[None]:
 
 
 async def until_stopped(work: Callable[[Client], Awaitable[None]]) -> None:
-    """Connect, and do the work of a part until it is stopped."""
+    """Connect, and run a part until it is stopped."""
     async with stopping() as stop, Client() as client:
         working = asyncio.ensure_future(work(client))
         stopped = asyncio.ensure_future(stop.wait())
@@ -85,7 +85,7 @@ async def until_stopped(work: Callable[[Client], Awaitable[None]]) -> None:
 
 
 def run(work: Callable[[Client], Awaitable[None]]) -> None:
-    """Run a part: the main function of each module."""
+    """Run a part; each module calls this as its entry point."""
     reason: BaseException | None = None
     try:
         asyncio.run(until_stopped(work))

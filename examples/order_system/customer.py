@@ -17,7 +17,7 @@ PAUSE_SECONDS = 0.4
 
 
 async def work(client: Client) -> None:
-    """Order for ever; a failed order is retried with the same id."""
+    """Place orders indefinitely, retrying each failed order with the same ID."""
     async with httpx.AsyncClient(transport=client.services.transport()) as http:
         while True:
             order = {"id": uuid.uuid4().hex[:12], "item": random.choice(ITEMS)}
@@ -27,7 +27,7 @@ async def work(client: Client) -> None:
                     answer.raise_for_status()
                     break
                 except httpx.HTTPError as error:
-                    common.say(f"nobody took {order['id']}: {error}")
+                    common.say(f"order {order['id']} failed: {error}")
                     await asyncio.sleep(PAUSE_SECONDS)
             await asyncio.sleep(PAUSE_SECONDS * random.uniform(0.5, 1.5))
 

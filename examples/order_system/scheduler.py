@@ -13,8 +13,8 @@ PAUSE_SECONDS = 1.0
 
 
 async def work(client: Client) -> None:
-    """Stand for election, again and again."""
-    common.say("stands for election")
+    """Campaign, and campaign again whenever the leadership is lost."""
+    common.say("is campaigning")
     while True:
         try:
             async with client.elections.lead(
@@ -25,12 +25,12 @@ async def work(client: Client) -> None:
         except ClusterMismatch:
             raise
         except CoordinatorError as error:
-            common.say(f"leads no more: {error}")
+            common.say(f"lost the leadership: {error}")
             await asyncio.sleep(PAUSE_SECONDS)
 
 
 async def lead(client: Client, term: Leadership) -> None:
-    """Report for as long as the leadership lasts; a stale leader's writes are refused."""
+    """Report for as long as the leadership lasts; a stale leader's writes are rejected."""
     while True:
         last = await client.kv.get(common.REPORT_KEY)
         number = int(last.value) + 1 if last else 1

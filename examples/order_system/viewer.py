@@ -1,4 +1,4 @@
-"""Prints what happens, live: orders, reports, instances, leaders."""
+"""Prints orders, reports, instance changes and leader changes as they happen."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def instances(client: Client) -> None:
                 why = f" ({instance.status_reason})" if instance.status_reason else ""
                 show(symbol, f"instance {name} is {instance.status}{why}", "cyan")
         for name in previous.keys() - now.keys():
-            show("✕", f"instance {name} is gone", "yellow")
+            show("✕", f"instance {name} was removed", "yellow")
         previous = now
 
 
@@ -76,7 +76,7 @@ async def leaders(client: Client) -> None:
     token = 0
     async for change in client.elections.observe(common.ELECTION):
         if change.leader is None:
-            show("◇", "nobody schedules", "yellow")
+            show("◇", "the schedulers have no leader", "yellow")
         elif change.leader.token != token:
             token = change.leader.token
             value = change.leader.value.decode(errors="replace")
@@ -84,7 +84,7 @@ async def leaders(client: Client) -> None:
 
 
 async def work(client: Client) -> None:
-    """Show everything at once."""
+    """Follow all four streams concurrently."""
     async with asyncio.TaskGroup() as group:
         for follower in (orders, reports, instances, leaders):
             group.create_task(follower(client))

@@ -1,4 +1,4 @@
-"""An instance of the service ``orders``: takes orders over HTTP.
+"""An instance of the service ``orders``, which accepts orders over HTTP.
 
 It registers on a free port, reports its health once a second, and drains on SIGTERM.
 """
@@ -29,7 +29,7 @@ BACKLOG_MAX = 50
 
 
 class Order(BaseModel):
-    """What a customer sends. Sending an id again does not create a second order."""
+    """A customer's order. Sending the same ID again does not create a second order."""
 
     id: str = Field(min_length=1, max_length=64)
     item: str = Field(min_length=1, max_length=100)
@@ -37,7 +37,7 @@ class Order(BaseModel):
 
 
 def build(port: int) -> FastAPI:
-    """Make the application that is served at a port."""
+    """Create the application for the given port."""
     service = coordinated(
         service=common.SERVICE,
         port=port,
@@ -60,7 +60,7 @@ def build(port: int) -> FastAPI:
 
     @app.post("/orders", status_code=201)
     async def place(order: Order) -> dict[str, Any]:
-        """Take an order: it is durable once published, and deduplicated by its id."""
+        """Accept an order. It is durable once published, and is deduplicated by its ID."""
         message = json.dumps(order.model_dump())
         headers = {common.ORDER_ID: order.id, "taken-by": common.name()}
         try:
@@ -68,7 +68,7 @@ def build(port: int) -> FastAPI:
                 common.CREATED, message, headers=headers, id=order.id
             )
         except AlreadyExists as error:
-            raise HTTPException(409, f"order {order.id} is another one") from error
+            raise HTTPException(409, f"a different order has the ID {order.id}") from error
         return {"id": order.id, "sequence": published.sequence, "by": common.name()}
 
     @app.get("/orders/{order_id}")
@@ -86,7 +86,7 @@ def build(port: int) -> FastAPI:
 
 
 async def backlog(client: Client) -> int:
-    """Count the orders that wait to be settled."""
+    """Count the unsettled orders."""
     try:
         group = await client.consumers.get(common.WORKERS)
         positions = await client.consumers.positions(common.WORKERS)
@@ -96,7 +96,7 @@ async def backlog(client: Client) -> int:
 
 
 async def report_health(service: coordinated) -> None:
-    """Set the instance's status by the backlog, once a second."""
+    """Update the instance's status from the backlog once a second."""
     while True:
         await asyncio.sleep(1)
         if service.registration is None:
@@ -105,7 +105,7 @@ async def report_health(service: coordinated) -> None:
             waiting = await backlog(service.client)
             status = "warning" if waiting > BACKLOG_MAX else "passing"
             if status != service.registration.status:
-                reason = f"{waiting} orders wait" if status == "warning" else ""
+                reason = f"{waiting} orders are waiting" if status == "warning" else ""
                 await service.registration.set_status(status, reason)
 
 
@@ -114,7 +114,7 @@ def main() -> None:
     with socket.socket() as listener, contextlib.suppress(KeyboardInterrupt):
         listener.bind(("127.0.0.1", 0))
         port = listener.getsockname()[1]
-        common.say(f"serves http://127.0.0.1:{port}")
+        common.say(f"is serving on http://127.0.0.1:{port}")
         config = uvicorn.Config(build(port), log_level="warning", timeout_graceful_shutdown=2)
         uvicorn.Server(config).run(sockets=[listener])
 

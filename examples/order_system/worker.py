@@ -1,6 +1,6 @@
-"""A worker of the pool: settles the orders that its consumer group delivers to it.
+"""A worker that settles the orders that its consumer group delivers to it.
 
-Every order is settled exactly once, whatever happens to the workers: the receipt commits together
+Every order is settled exactly once, even if a worker crashes. The receipt commits together
 with the order's acknowledgement, and only while this worker still holds the order.
 """
 
@@ -18,8 +18,8 @@ SECONDS_PER_ORDER = 0.03
 
 
 async def work(client: Client) -> None:
-    """Settle orders, side by side with the other workers."""
-    common.say("waits for orders")
+    """Settle orders in parallel with the other workers."""
+    common.say("is waiting for orders")
     async with client.topics.consume(
         common.CREATED, group=common.WORKERS, ttl=common.TTL_SECONDS
     ) as orders:

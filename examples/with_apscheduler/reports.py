@@ -1,4 +1,4 @@
-"""A scheduler that works in one process of the fleet, and the others stand by."""
+"""Runs a scheduler in the elected process while the others stand by."""
 
 import signal
 import sys
@@ -12,7 +12,7 @@ from coordinator_sdk.sync import Client
 
 client = Client()
 scheduler = BackgroundScheduler(
-    jobstores={"default": SQLAlchemyJobStore("sqlite:///jobs.db")},  # a database that all share
+    jobstores={"default": SQLAlchemyJobStore("sqlite:///jobs.db")},  # Use a shared database.
     job_defaults={"misfire_grace_time": 3600},
 )
 
@@ -22,7 +22,7 @@ def report():
 
 
 def main():
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # leaves the `with`, so another one leads
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())  # Resign on shutdown.
     scheduler.start(paused=True)
     while True:
         try:
@@ -32,7 +32,7 @@ def main():
                 scheduler.resume()
                 print("leads", flush=True)
                 term.lost.wait()
-        except CoordinatorError as error:  # The leadership is lost, or the cluster is unreachable.
+        except CoordinatorError as error:  # Leadership lost, or cluster unreachable.
             print(error, flush=True)
         finally:
             scheduler.pause()

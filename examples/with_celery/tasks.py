@@ -1,4 +1,4 @@
-"""Tasks that take turns in the whole fleet, and a schedule for its one beat."""
+"""Celery tasks with cluster-wide concurrency limits."""
 
 import time
 
@@ -9,7 +9,7 @@ from coordinator_sdk.sync import Client
 
 app = Celery("shop", broker="redis://127.0.0.1")
 app.conf.beat_schedule = {"hourly": {"task": "tasks.report", "schedule": 3600}}
-client = Client()  # each worker process connects at its first call
+client = Client()  # Each worker connects on its first call.
 
 
 @app.task(soft_time_limit=50, time_limit=60, autoretry_for=[AcquireTimeout], retry_backoff=True)
@@ -19,6 +19,6 @@ def report():
 
 
 @app.task
-@client.locks.semaphore("gpu", limit=2)  # two at a time
+@client.locks.semaphore("gpu", limit=2)
 def render(picture):
     client.kv.put(f"pictures/{picture}", "rendered")

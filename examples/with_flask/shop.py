@@ -1,4 +1,4 @@
-"""Invoice numbers without gaps, whichever worker gives them out."""
+"""Issues consecutive invoice numbers across all workers."""
 
 from flask import Flask
 
@@ -6,7 +6,7 @@ from coordinator_sdk import CoordinatorError
 from coordinator_sdk.sync import Client
 
 app = Flask(__name__)
-client = Client()  # each worker connects at its first call
+client = Client()  # Each worker connects on its first call.
 
 
 @app.post("/invoices")

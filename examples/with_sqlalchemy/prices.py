@@ -1,4 +1,4 @@
-"""Only the newest holder of a lock can change prices in the database."""
+"""Only the lock's newest holder can change prices."""
 
 from sqlalchemy import create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
@@ -20,12 +20,12 @@ class Price(Base):
 
 fences = Fences(Base.metadata)
 engine = create_engine("sqlite:///shop.db")
-Base.metadata.create_all(engine)  # or a migration: Alembic sees the table of fences
+Base.metadata.create_all(engine)  # Alembic also detects the fence table.
 
 
 def set_price(held, cents):
     with Session(engine) as session, session.begin():
-        fences.guard(session, held)  # first of all in the transaction
+        fences.guard(session, held)  # Call this first in the transaction.
         session.merge(Price(item="bread", cents=cents))
 
 
@@ -36,6 +36,6 @@ with client.locks.lock("prices") as lock:
 with client.locks.lock("prices") as lock:
     set_price(lock, 300)
 try:
-    set_price(stale, 199)  # the first holder stood still, and wakes up now
+    set_price(stale, 199)  # The first holder resumes after a pause.
 except GuardFailed as error:
     print(error)

@@ -1,4 +1,4 @@
-"""Tasks of Taskiq that the workers of a fleet share, without a broker of their own."""
+"""Taskiq tasks with Coordinator as the broker."""
 
 import asyncio
 

@@ -314,8 +314,25 @@ def test_the_cron_job_runs_once(
     """The cron job works on its first start and not on its second."""
     names = files_of(repository / "docs/howto/cron.md", tmp_path)
     assert names == ["scheduled.py", "nightly.py"]
-    assert "report written" in run(tmp_path, environment, "nightly.py")
-    assert run(tmp_path, environment, "nightly.py") == "has run today\n"
+    working, written = run(tmp_path, environment, "nightly.py").splitlines()
+    assert working == "writing the report"
+    assert run(tmp_path, environment, "nightly.py").splitlines() == [written]
+
+
+def test_a_waiting_host_takes_over_the_cron_job(
+    repository: Path, tmp_path: Path, environment: dict[str, str]
+) -> None:
+    """The day's run is not lost if its host is killed after another host has started."""
+    files_of(repository / "docs/howto/cron.md", tmp_path)
+    program = (tmp_path / "nightly.py").read_text()
+    hung = program.replace("return socket.gethostname()", "__import__('signal').pause()")
+    assert hung != program
+    (tmp_path / "hung.py").write_text(hung)
+    with Background(tmp_path, environment, "-u", "hung.py") as first:
+        first.until("writing the report")
+        with Background(tmp_path, environment, "-u", "nightly.py") as second:
+            first.kill()
+            assert "writing the report" in second.until("report written by")
 
 
 def test_the_schedule_runs(
@@ -324,7 +341,7 @@ def test_the_schedule_runs(
     """The scheduled program waits, and writes its report when it is asked to run now."""
     files_of(repository / "docs/howto/cron.md", tmp_path)
     with Background(tmp_path, environment, "scheduled.py") as program:
-        program.until("standing ready")
+        program.until("ready")
         with Client(server.url) as client:
             planned = client.schedules.run("nightly-report")
             program.until("written: report of ")

@@ -42,7 +42,7 @@ def test_three_members_with_one_log_view(repository: Path, tmp_path: Path) -> No
 
     try:
         urls = [f"http://127.0.0.1:{port + step}" for step in (0, 10, 20)]
-        block_until("three members", lambda: shows(r"Ctrl-C stops all\.$"))
+        block_until("three members", lambda: shows(r"Ctrl-C stops the cluster\.$"))
         for name in ("m1", "m2", "m3"):  # What they log may come later.
             block_until(f"the log of {name}", partial(shows, rf"^{name} \| .*serving "))
         printed = log.read_text()
@@ -57,14 +57,14 @@ def test_three_members_with_one_log_view(repository: Path, tmp_path: Path) -> No
             pid = re.search(r"pids: m1 (\d+),", printed)
             assert pid is not None
             os.kill(int(pid[1]), signal.SIGKILL)
-            block_until("the end of m1", lambda: shows(r"^m1 \| has ended: SIGKILL$"))
+            block_until("the end of m1", lambda: shows(r"^m1 \| exited: SIGKILL$"))
             client.kv.put("greeting", "still here")
         process.send_signal(signal.SIGINT)
         assert process.wait(30) == 0
     finally:
         process.terminate()
         process.wait()
-    assert re.search(r"^m3 \| has ended: status 0$", log.read_text(), re.MULTILINE)
+    assert re.search(r"^m3 \| exited: status 0$", log.read_text(), re.MULTILINE)
     assert (tmp_path / "data/cluster/m2").is_dir()
 
 

@@ -198,7 +198,7 @@ async def test_the_demo_exits_cleanly_on_ctrl_c(whole_demo: Demo, client: Client
     assert all(statuses[-2:] == ["draining", "gone"] for statuses in shown.values()), shown
     assert len(pids) == 9
     assert [pid for pid in pids.values() if is_alive(pid)] == []
-    assert demo.output.endswith("all parts have ended\n")
+    assert demo.output.endswith("all parts stopped\n")
 
 
 @pytest.mark.slow
@@ -266,7 +266,7 @@ def test_the_demo_ends_when_its_time_is_up(
         assert demo.ends() == 0, demo.output
     finally:
         demo.kill()
-    assert "all parts have ended" in demo.output
+    assert "all parts stopped" in demo.output
 
 
 @pytest.mark.slow

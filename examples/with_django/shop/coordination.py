@@ -1,7 +1,7 @@
-"""The client that all parts of the shop use."""
+"""The project's shared client."""
 
 from django.conf import settings
 
 from coordinator_sdk.sync import Client
 
-client = Client(settings.COORDINATOR)  # each process connects at its first call
+client = Client(settings.COORDINATOR)  # Each process connects on its first call.

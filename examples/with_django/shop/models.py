@@ -1,4 +1,4 @@
-"""What the shop stores."""
+"""The shop's models."""
 
 from django.db import models
 

@@ -1,10 +1,10 @@
-"""The shop's settings; everything else is as Django has it."""
+"""The shop's settings. All others keep Django's defaults."""
 
 import os
 
 COORDINATOR = os.environ.get("COORDINATOR_ENDPOINTS", "http://127.0.0.1:2379")
 
-SECRET_KEY = os.environ.get("SECRET_KEY", "only for trying it out")
+SECRET_KEY = os.environ.get("SECRET_KEY", "for development only")
 ALLOWED_HOSTS = ["localhost", "127.0.0.1"]
 DATABASES = {
     "default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db", "ATOMIC_REQUESTS": True}

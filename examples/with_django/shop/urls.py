@@ -1,4 +1,4 @@
-"""Invoice numbers without gaps, whichever worker gives them out."""
+"""Issues consecutive invoice numbers across all workers."""
 
 from django.db import transaction
 from django.http import JsonResponse
@@ -9,13 +9,13 @@ from .coordination import client
 from .models import Invoice
 
 
-@csrf_exempt  # programs ask, not forms
-@transaction.non_atomic_requests  # ATOMIC_REQUESTS would commit after the lock is released
+@csrf_exempt  # This is an API, not a form.
+@transaction.non_atomic_requests  # ATOMIC_REQUESTS would commit after the lock is released.
 @client.locks.lock("invoices", timeout=5)
 @transaction.atomic
 def invoice(request):
-    made = Invoice.objects.create(number=Invoice.objects.count() + 1)
-    return JsonResponse({"number": made.number})
+    created = Invoice.objects.create(number=Invoice.objects.count() + 1)
+    return JsonResponse({"number": created.number})
 
 
 urlpatterns = [path("invoices", invoice)]

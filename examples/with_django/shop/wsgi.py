@@ -1,4 +1,4 @@
-"""What gunicorn and uWSGI serve."""
+"""The WSGI entry point for gunicorn and uWSGI."""
 
 import os
 

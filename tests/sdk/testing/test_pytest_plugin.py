@@ -42,7 +42,8 @@ def test_the_project_of_the_page_passes(project: pytest.Pytester, repository: Pa
     """The tests that the page shows pass in a fresh folder, without a conftest."""
     files = blocks(repository / "docs/howto/testing.md")
     assert list(files) == ["test_orders.py", "test_reports.py", "test_shop.py"]
-    for name, text in (files | blocks(repository / "docs/howto/flask.md")).items():
+    files["shop.py"] = blocks(repository / "docs/howto/web-frameworks.md")["shop.py"]
+    for name, text in files.items():
         (project.path / name).write_text(text)
     project.runpytest_inprocess("-p", "no:cacheprovider").assert_outcomes(passed=6)
 

@@ -1,4 +1,4 @@
-"""Invoices."""
+"""Creates the invoice table."""
 
 from django.db import migrations, models
 

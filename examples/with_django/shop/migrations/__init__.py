@@ -1,1 +1,1 @@
-"""How the shop's tables came to be."""
+"""The shop's database migrations."""

@@ -1,1 +1,1 @@
-"""Commands of the shop."""
+"""The shop's management commands."""

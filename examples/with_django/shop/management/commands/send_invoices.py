@@ -1,4 +1,4 @@
-"""Send what was not sent yet, once, from whichever hosts cron starts it."""
+"""Sends each unsent invoice once, even if cron starts the command on several hosts."""
 
 from django.core.management.base import BaseCommand
 
