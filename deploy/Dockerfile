@@ -1,10 +1,10 @@
 # docker build --tag coordinator --file deploy/Dockerfile .
-# Another base: --build-arg PYTHON_IMAGE=python:3.12-slim
+# To use another base image: --build-arg PYTHON_IMAGE=python:3.12-slim
 ARG PYTHON_IMAGE=python:3.13-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS build
 WORKDIR /usr/src/coordinator
-# The dependencies have a layer of their own, which stays cached when the source changes.
+# The dependencies have their own layer, which stays cached when the source changes.
 COPY requirements.lock ./
 RUN python -m venv --without-pip /opt/coordinator \
     && python -m pip --python /opt/coordinator/bin/python install --no-cache-dir \
@@ -21,19 +21,19 @@ RUN sh tools/venv.sh run \
 FROM ${PYTHON_IMAGE}
 RUN install --directory --mode=0700 --owner=10001 --group=10001 /var/lib/coordinator
 COPY --from=build /opt/coordinator /opt/coordinator
-# An address that others reach is refused unless one of these is set: COORDINATOR_REQUIRE_AUTH or
+# The member listens on a non-loopback address only if you set COORDINATOR_REQUIRE_AUTH or
 # COORDINATOR_INSECURE_OPEN.
 ENV PATH=/opt/coordinator/bin:$PATH \
     PYTHONDONTWRITEBYTECODE=1 \
     COORDINATOR_DATA_DIR=/var/lib/coordinator/data \
     COORDINATOR_LISTEN_CLIENT_URLS=http://[::]:2379
-# A number, so that Kubernetes can see that it is not root.
+# The ID is numeric so that Kubernetes can verify that the user is not root.
 USER 10001:10001
 WORKDIR /var/lib/coordinator
 VOLUME /var/lib/coordinator
 EXPOSE 2379 2380
 STOPSIGNAL SIGTERM
-# COORDINATOR_ENDPOINTS, COORDINATOR_CACERT and the like point the check at another address, or turn on TLS.
+# Set COORDINATOR_ENDPOINTS to check another address, and COORDINATOR_CACERT to use TLS.
 HEALTHCHECK --interval=30s --timeout=10s --start-period=60s \
     CMD ["coordctl", "endpoint", "ready"]
 ENTRYPOINT ["coordinator"]

@@ -4,12 +4,12 @@
 # Clients on this machine: COORDINATOR_ENDPOINTS=http://localhost:12379,http://localhost:22379,http://localhost:32379
 # Dashboard http://localhost:12379 · Prometheus http://localhost:9090 · Grafana http://localhost:3000
 #
-# Every container in this network may do everything: let nothing else join it, and publish no port beyond this machine.
+# Every container on this network has full access. Do not attach other containers or expose the ports to other machines.
 name: coordinator
 
 x-member: &member
   image: coordinator
-  # member-a builds the image; it is in no registry.
+  # member-a builds the image, which is not in any registry.
   pull_policy: never
   restart: unless-stopped
   read_only: true

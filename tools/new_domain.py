@@ -128,7 +128,9 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "docs/glossary.md": ((r"^(?=## Services and topics)", GLOSSARY),),
     "docs/reference/coordctl.md": ((r"^(?=## Elections)", COMMANDS),),
-    "docs/operating.md": ((rf"^\| {FORMAT} \| [^|]+ \| ", "[widgets](reference/widgets.md), "),),
+    "docs/howto/upgrade.md": (
+        (rf"^\| {FORMAT} \| [^|]+ \| ", "[Widgets](../reference/widgets.md), "),
+    ),
     "docs/dashboard.md": (
         (r"^\| Topics \|.*\n", "| Widgets | all of them, and who changed them | | yes |\n"),
     ),
@@ -216,7 +218,7 @@ def make(root: Path, name: str, about: str = WHAT) -> list[str]:
 
 def release_of_format(root: Path) -> str:
     """Return the earlier release that has the current format; empty if there is none."""
-    page = (root / "docs/operating.md").read_text(encoding="utf-8")
+    page = (root / "docs/howto/upgrade.md").read_text(encoding="utf-8")
     row = re.search(rf"^\| {FORMAT} \| ([\d.]+) \|", page, re.MULTILINE)
     return row[1] if row and row[1] != __version__ else ""
 

@@ -1,5 +1,5 @@
-# A pod that logs in with its service account, and prints who it is. Copy its variables, mounts
-# and volumes into your own pods. The ConfigMap coordinator-ca holds the CA of the members.
+# A pod that logs in with its service account, and prints its identity. Copy its variables, mounts
+# and volumes into your own pods. The ConfigMap coordinator-ca holds the members' CA.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -36,7 +36,7 @@ spec:
         capabilities:
           drop: [ALL]
       volumeMounts:
-        # Without `subPath`, which would keep the first token for ever.
+        # Do not use `subPath`, which prevents token rotation.
         - name: coordinator
           mountPath: /var/run/secrets/coordinator
           readOnly: true

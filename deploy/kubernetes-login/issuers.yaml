@@ -17,7 +17,7 @@ metadata:
 data:
   issuers.toml: |
     [kubernetes]
-    # The field `issuer` of: kubectl get --raw /.well-known/openid-configuration
+    # Use the `issuer` field from: kubectl get --raw /.well-known/openid-configuration
     issuer = "https://kubernetes.default.svc.cluster.local"
     audience = "coordinator"
     jwks-url = "https://kubernetes.default.svc/openid/v1/jwks"

@@ -1,4 +1,4 @@
-# A patch for the members' StatefulSet or Deployment: `kubectl patch --patch-file`.
+# Apply this patch to the members' StatefulSet or Deployment with `kubectl patch --patch-file`.
 spec:
   template:
     spec:
@@ -19,7 +19,7 @@ spec:
             sources:
               - configMap:
                   name: coordinator-issuers
-              # For the API server, which shows its keys only to authenticated clients.
+              # The API server serves its public keys only to authenticated clients.
               - serviceAccountToken:
                   path: token
                   expirationSeconds: 3600

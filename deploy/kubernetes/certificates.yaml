@@ -1,7 +1,7 @@
-# Certificates by cert-manager. Without it, make the secrets coordinator-tls and coordinator-peer-tls yourself,
+# Certificates issued by cert-manager. Without it, create the secrets coordinator-tls and coordinator-peer-tls yourself,
 # each with tls.crt, tls.key and ca.crt. `default` is the namespace.
 #
-# Members trust every certificate signed by coordinator-peer-ca: let it sign nothing else.
+# Members trust every certificate signed by coordinator-peer-ca, so do not use that CA for anything else.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -77,7 +77,7 @@ spec:
   ca:
     secretName: coordinator-peer-ca
 ---
-# The certificate that members present to each other, both when dialling and when accepting.
+# The certificate that members present to each other, on both incoming and outgoing connections.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

@@ -1,5 +1,5 @@
-# Three members, each with a volume of its own. Clients reach them at
-#   https://coordinator-0.coordinator.default.svc:2379 and so on, `default` being the namespace.
+# Three members, each with its own volume. Clients reach them at
+#   https://coordinator-0.coordinator.default.svc:2379 and so on, where `default` is the namespace.
 apiVersion: v1
 kind: Service
 metadata:
@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/name: coordinator
 spec:
   clusterIP: None
-  # Members find each other before they are ready, and without a leader they still answer reads.
+  # Members must find each other before they are ready, and serve serializable reads without a leader.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: coordinator
@@ -37,7 +37,7 @@ metadata:
 spec:
   serviceName: coordinator
   replicas: 3
-  # No member is ready before a majority runs.
+  # No member becomes ready until a majority is running.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -67,7 +67,7 @@ spec:
               app.kubernetes.io/name: coordinator
       containers:
         - name: coordinator
-          # Where your nodes pull the image from.
+          # Set this to the image in your registry.
           image: coordinator:0.6.0
           args:
             - serve
@@ -77,7 +77,7 @@ spec:
             - --allowed-hosts=coordinator.$(POD_NAMESPACE).svc
             - --cert-file=/etc/coordinator/tls/tls.crt
             - --key-file=/etc/coordinator/tls/tls.key
-            # Until `coordctl auth init` the members accept clients only from their own pods.
+            # Until you run `coordctl auth init`, the members accept clients only from their own pods.
             - --require-auth
             - --listen-peer-urls=https://[::]:2380
             - --initial-advertise-peer-urls=https://$(POD_NAME).coordinator.$(POD_NAMESPACE).svc:2380
@@ -102,7 +102,7 @@ spec:
                 coordinator-0=https://coordinator-0.coordinator.$(POD_NAMESPACE).svc:2380,
                 coordinator-1=https://coordinator-1.coordinator.$(POD_NAMESPACE).svc:2380,
                 coordinator-2=https://coordinator-2.coordinator.$(POD_NAMESPACE).svc:2380
-            # For coordctl in the pod.
+            # These variables configure coordctl inside the pod.
             - name: COORDINATOR_ENDPOINTS
               value: https://localhost:2379
             - name: COORDINATOR_CACERT
@@ -112,7 +112,7 @@ spec:
               containerPort: 2379
             - name: peer
               containerPort: 2380
-          # A member answers once the cluster has had a leader.
+          # A member starts responding after the first leader election.
           startupProbe:
             httpGet: &livez
               path: /livez

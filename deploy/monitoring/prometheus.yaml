@@ -8,7 +8,7 @@ scrape_configs:
     static_configs:
       - targets: ["member-a:2379", "member-b:2379", "member-c:2379"]
 
-  # Every service instance that is registered with the tag `metrics`.
+  # This job scrapes every service instance that has the `metrics` tag.
   - job_name: services
     http_sd_configs:
       - url: http://member-a:2379/v1/discovery/prometheus?tag=metrics

@@ -1,15 +1,15 @@
-# Two replicas on a PostgreSQL, which holds all durable data:
+# Two replicas and a PostgreSQL server, which holds all durable data:
 #   POSTGRES_PASSWORD=... docker compose --file deploy/postgres/compose.yaml up --build --detach
 #
 # Clients on this machine: COORDINATOR_ENDPOINTS=http://localhost:12379,http://localhost:22379
 # Dashboard http://localhost:12379
 #
-# Every container in this network may do everything: let nothing else join it, and publish no port beyond this machine.
+# Every container on this network has full access. Do not attach other containers or expose the ports to other machines.
 name: coordinator-postgres
 
 x-replica: &replica
   image: coordinator
-  # replica-a builds the image; it is in no registry.
+  # replica-a builds the image, which is not in any registry.
   pull_policy: never
   restart: unless-stopped
   read_only: true
@@ -18,7 +18,7 @@ x-replica: &replica
   stop_grace_period: 60s
   ulimits:
     nofile: 65536
-  # A copy of the state, which is read from PostgreSQL when it is missing.
+  # This directory caches the state. A replica reloads it from PostgreSQL if it is missing.
   tmpfs: ["/var/lib/coordinator:uid=10001,gid=10001,mode=0700"]
   depends_on:
     postgres:

@@ -1,6 +1,6 @@
-# Three replicas without volumes, on an existing PostgreSQL. Clients reach them at
-#   https://coordinator.default.svc:2379, `default` being the namespace.
-# The secret coordinator-postgres has the keys `url` and `password`.
+# Three replicas without volumes, on an existing PostgreSQL server. Clients reach them at
+#   https://coordinator.default.svc:2379, where `default` is the namespace.
+# The secret coordinator-postgres must have the keys `url` and `password`.
 apiVersion: v1
 kind: Service
 metadata:
@@ -63,7 +63,7 @@ spec:
               app.kubernetes.io/name: coordinator
       containers:
         - name: coordinator
-          # Where your nodes pull the image from.
+          # Set this to the image in your registry.
           image: coordinator:0.6.0
           args:
             - serve
@@ -74,7 +74,7 @@ spec:
             - --advertise-client-urls=https://coordinator.$(POD_NAMESPACE).svc:2379
             - --cert-file=/etc/coordinator/tls/tls.crt
             - --key-file=/etc/coordinator/tls/tls.key
-            # Until `coordctl auth init` the replicas accept clients only from their own pods.
+            # Until you run `coordctl auth init`, the replicas accept clients only from their own pods.
             - --require-auth
           env:
             - name: POD_NAME
@@ -90,7 +90,7 @@ spec:
                 secretKeyRef:
                   name: coordinator-postgres
                   key: url
-            # For coordctl in the pod.
+            # These variables configure coordctl inside the pod.
             - name: COORDINATOR_ENDPOINTS
               value: https://localhost:2379
             - name: COORDINATOR_CACERT
@@ -109,7 +109,7 @@ spec:
             httpGet: *livez
             timeoutSeconds: 5
             failureThreshold: 6
-          # Without PostgreSQL all replicas fail the check `leader` at once, but they still answer
+          # If PostgreSQL is unreachable, all replicas fail the `leader` check. They still serve
           # serializable reads, so that check must not take them out of the Service.
           readinessProbe:
             httpGet:
@@ -137,7 +137,7 @@ spec:
               mountPath: /etc/coordinator/postgres
               readOnly: true
       volumes:
-        # A copy of the state, which is read from PostgreSQL when it is missing.
+        # This directory caches the state. A replica reloads it from PostgreSQL if it is missing.
         - name: copy
           emptyDir: {}
         - name: tls

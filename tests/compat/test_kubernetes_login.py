@@ -141,7 +141,7 @@ def test_a_pod_logs_in_by_the_manuals_steps(kubernetes: Kubernetes, repository: 
     """The pod gets its role; the default token is refused; a deleted pod's token stays valid."""
     page = (repository / "docs/howto/kubernetes-login.md").read_text()
     kubernetes.kubectl("apply", "--filename", "deploy/kubernetes/coordinator.yaml")
-    for words, shown in steps_of(page, "Let the members trust Kubernetes"):
+    for words, shown in steps_of(page, "Trust the Kubernetes issuer"):
         assert kubernetes.kubectl(*words[1:]).startswith(shown.partition(" ...")[0].strip())
     context = dialling_context(kubernetes.ca)
     anonymous = httpx.get(f"{kubernetes.url}/openid/v1/jwks", verify=context, trust_env=False)

@@ -177,6 +177,6 @@ def test_each_alert_says_what_to_do(repository: Path, rules: dict[str, Any]) -> 
         assert all(notes[part] for part in ("summary", "description", "action"))
         page, _, anchor = notes["page"].partition("#")
         text = (repository / "docs" / page).read_text(encoding="utf-8")
-        headings = [title.lower() for title in re.findall(r"^## (\w+)$", text, re.MULTILINE)]
+        headings = [title.lower() for title in re.findall(r"^### (\w+)$", text, re.MULTILINE)]
         assert anchor in headings, name
     assert sorted(headings) == sorted(name.lower() for name in rules)

@@ -87,12 +87,9 @@ def _typed(page: Path, folder: Path, names: Sequence[str], before: str, after: s
 
 
 def signs(page: Path, heading: str) -> list[str]:
-    """Give what is seen in coordctl and in logs, as the table of a section quotes it."""
+    """Return the output of coordctl and of logs, as a section quotes it."""
     section = page.read_text().partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
-    rows = re.findall(
-        r"^\| (?:`coordctl|the member's log)[^|]*\| ([^|]*) \|$", section, re.MULTILINE
-    )
-    quoted = [sign for row in rows for sign in re.findall(r"`([^`]+)`", row)]
+    quoted: list[str] = re.findall(r"(?: reports|rate in the)\s`([^`]+)`", section)
     assert quoted, heading
     return quoted
 
@@ -100,9 +97,9 @@ def signs(page: Path, heading: str) -> list[str]:
 @pytest.mark.parametrize(
     ("heading", "names"),
     [
-        ("Lost quorum", ["lost_quorum", "lost_quorum_mend"]),
-        ("Lost member", ["lost_member", "lost_member_mend"]),
-        ("Runaway client", ["runaway_client", "runaway_client_find", "runaway_client_mend"]),
+        ("Lost quorum", ["lost_quorum", "lost_quorum_fix"]),
+        ("Lost member", ["lost_member", "lost_member_fix"]),
+        ("Runaway client", ["runaway_client", "runaway_client_find", "runaway_client_fix"]),
     ],
 )
 def test_a_drill_ends_with_all_members_serving(
@@ -123,8 +120,8 @@ def test_a_lone_survivor_rebuilds_the_cluster(page: Path, tmp_path: Path) -> Non
 def test_a_corrupt_member_is_replaced(page: Path, tmp_path: Path) -> None:
     """A member with a damaged log says so and does not start; replaced, it serves again."""
     look = "coordctl doctor; rm -r .data/c\n"
-    mend = blocks(page)["lost_member_mend.sh"]
-    printed = typed(page, tmp_path, "corrupt_member", after=look + mend + SERVES)
+    fix = blocks(page)["lost_member_fix.sh"]
+    printed = typed(page, tmp_path, "corrupt_member", after=look + fix + SERVES)
     assert [sign for sign in signs(page, "Corrupt member") if sign not in printed] == [], printed
 
 
@@ -134,7 +131,7 @@ def test_a_corrupt_member_is_replaced(page: Path, tmp_path: Path) -> None:
 def test_a_full_disk_alarm_clears_by_itself(page: Path, tmp_path: Path) -> None:
     """A full disk raises the alarm, which clears once there is space."""
     try:
-        printed = typed(page, tmp_path, "full_disk", "full_disk_mend")
+        printed = typed(page, tmp_path, "full_disk", "full_disk_fix")
     finally:
         unmount(tmp_path / ".data/disk")
     assert [sign for sign in signs(page, "Full disk") if sign not in printed] == [], printed
@@ -175,7 +172,7 @@ def test_a_wrong_clock_is_reported(page: Path, tmp_path: Path) -> None:
 
 def test_a_wrong_deletion_is_undone(page: Path, tmp_path: Path) -> None:
     """The deleted keys are back, and later writes are gone."""
-    names = ("wrong_deletion", "wrong_deletion_find", "wrong_deletion_mend")
+    names = ("wrong_deletion", "wrong_deletion_find", "wrong_deletion_fix")
     printed = typed(page, tmp_path, *names, after="echo; echo now; coordctl get shop/ --prefix")
     assert printed.rstrip().endswith("now\nshop/1\ntea\nshop/2\njam"), printed
     assert "2 keys come back" in printed

@@ -12,6 +12,7 @@ from coordinator.api.registry import Operation
 from coordinator.domains import DOMAINS, apis
 from coordinator.operations import sessions
 from coordinator.state.machine.machine import Machine
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol import REQUESTS
 from coordinator_sdk.protocol.requests import StreamRequest
 from tests.releases.released import FORMATS as RELEASED
@@ -80,11 +81,9 @@ def test_the_protocol_names_every_stream(repository: Path) -> None:
 def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None:
     """The row of a format links to the page of each domain with a request that needs that
     format."""
-    page = (repository / "docs/operating.md").read_text(encoding="utf-8")
+    page = (repository / "docs/howto/upgrade.md").read_text(encoding="utf-8")
     rows = {int(number): row for number, row in FORMATS.findall(page.partition("## Formats")[2])}
-    assert {
-        number: commit for number, commit in RELEASED.items() if commit in rows[number]
-    } == RELEASED
+    assert rows.keys() == {*RELEASED, FORMAT}
     needed = {
         (format, kind.__module__.rpartition(".")[2])
         for used, format in Machine(DOMAINS).since.items()
@@ -93,5 +92,5 @@ def test_each_format_links_to_the_domains_that_need_it(repository: Path) -> None
     }
     assert (3, "latches") in needed
     pages = {module: f"reference/{page_name(module)}.md" for _, module in needed}
-    pages["auth"] = "howto/authentication.md"
+    pages["auth"] = "(authentication.md"
     assert {(f, module) for f, module in needed if pages[module] not in rows[f]} == set()

@@ -22,7 +22,7 @@ FORMATS = {
     4: "3cdea4b1b7dbd81af42e397dd1fdbda756faa00e",
     5: "e5f7af20660a1c90876314520ab4d3d9532e0e44",
 }
-"""Format of the cluster → a commit that knows no later one; docs/operating.md has them, too."""
+"""For each cluster format, a commit that supports no later format."""
 
 
 @dataclass(frozen=True)

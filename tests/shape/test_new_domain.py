@@ -45,8 +45,8 @@ def test_structs_are_named_in_the_singular() -> None:
 
 def test_an_already_released_format_is_detected(tmp_path: Path) -> None:
     """The generator detects whether a released version already has the domain's format."""
-    page = tmp_path / "docs" / "operating.md"
-    page.parent.mkdir()
+    page = tmp_path / "docs" / "howto" / "upgrade.md"
+    page.parent.mkdir(parents=True)
     for version, release in (("0.0.1", "0.0.1"), (__version__, "")):
         page.write_text(f"| {FORMAT} | {version} | topics | |\n", encoding="utf-8")
         assert release_of_format(tmp_path) == release

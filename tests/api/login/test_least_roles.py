@@ -342,12 +342,12 @@ async def _end_session(user: Client, root: Client) -> None:
     await user.sessions.end(session.id)
 
 
-@feature("discovery", "create a token")
+@feature("cluster-bootstrap", "create a token")
 async def _new_token(user: Client, root: Client) -> None:
     await user.discovery.new(1)
 
 
-@feature("discovery", "register a member, and read the token")
+@feature("cluster-bootstrap", "register a member and read the token")
 async def _join_token(user: Client, root: Client) -> None:
     token = await root.discovery.new(1)
     await user.discovery.register(token, 1, "a", ["http://127.0.0.1:1"])

@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import sys
 import tempfile
-from datetime import UTC, datetime
 from pathlib import Path
 
 from tests.bench.measure import Idleness, machine_facts
@@ -43,23 +42,23 @@ def cost_table(costs: Costs) -> list[str]:
     """Give what one of each costs."""
 
     def write(name: str, cost: Write, who: str) -> str:
-        spent = f"{number(cost.alone_us)} µs; {number(cost.together_us)} µs among many"
+        spent = f"{number(cost.alone_us)} µs; {number(cost.together_us)} µs batched"
         return f"| {name} | {spent} | | {who} |"
 
     client = f"{number(costs.client_us)} µs/s | {number(costs.client_kb)} kB"
     return [
-        "| one more | CPU | memory | of |",
+        "| Item | CPU | Memory | Cost applies to |",
         "| --- | --- | --- | --- |",
-        f"| member | | {costs.base_mb:.0f} MB | itself |",
-        f"| client with its session (TTL {TTL:g} s) | {client} | the member that it has |",
-        f"| the same | {number(costs.renew_us)} µs/s | | the leader |",
-        f"| instance of a service | | {number(costs.instance_kb)} kB | every member |",
-        f"| watch of a service | | {number(costs.watch_kb)} kB | the member of the client |",
-        f"| change of an instance | {number(costs.change_us)} µs | | every member |",
-        f"| … and for each who watches | {number(costs.told_us)} µs | | the member of the client |",
-        write("write", costs.put, "the leader"),
-        write("… and for each other member", costs.confirm, "the leader"),
-        write("the same", costs.follow, "every other member"),
+        f"| Idle member | | {costs.base_mb:.0f} MB | That member |",
+        f"| Client with a session (TTL {TTL:g} s) | {client} | The client's member |",
+        f"| Session renewals | {number(costs.renew_us)} µs/s | | The leader |",
+        f"| Service instance | | {number(costs.instance_kb)} kB | Every member |",
+        f"| Service watch | | {number(costs.watch_kb)} kB | The client's member |",
+        f"| Instance change | {number(costs.change_us)} µs | | Every member |",
+        f"| Notification, per watcher | {number(costs.told_us)} µs | | The client's member |",
+        write("Write", costs.put, "The leader"),
+        write("Replication, per follower", costs.confirm, "The leader"),
+        write("Replicated write", costs.follow, "Every follower"),
     ]
 
 
@@ -67,8 +66,8 @@ def fleet_table(costs: Costs) -> list[str]:
     """Give the cluster that each fleet needs."""
     lines = [
         (
-            "| processes | services | watches | changes/s | writes/s | groups × members "
-            "| busy | memory |"
+            "| Processes | Services | Watches | Changes/s | Writes/s | Clusters × members "
+            "| CPU (one core) | Memory |"
         ),
         "| --- | --- | --- | --- | --- | --- | --- | --- |",
     ]
@@ -99,15 +98,15 @@ def page_part(costs: Costs, expected: Load, measured: Load, facts: str) -> str:
     """Give the part of the page that a measurement writes."""
     checked = CHECKED
     compared = (
-        f"The model, compared with one member and {checked.processes:,} clients that have "
-        f"{checked.watches:,} watches, {checked.changes:g} changes and {checked.puts:g} writes a "
-        f"second: it expects {expected.leader:.0%} of a core and {expected.memory_mb:.0f} MB, "
-        f"measured were {measured.leader:.0%} and {measured.memory_mb:.0f} MB."
+        f"For one member with {checked.processes:,} clients, {checked.watches:,} watches, "
+        f"{checked.changes:g} changes/s and {checked.puts:g} writes/s, the model predicts "
+        f"{expected.leader:.0%} of a core and {expected.memory_mb:.0f} MB. "
+        f"The measured usage was {measured.leader:.0%} and {measured.memory_mb:.0f} MB."
     )
     room = (
-        f"No member has to do more than {BUSY_MAX:.0%} of a core or has more than "
-        f"{MEMORY_MB_MAX / 1000:g} GB, so that there is room for bursts, and for the clients of a "
-        "member that is lost."
+        f"These estimates keep each member below {BUSY_MAX:.0%} of a core and "
+        f"{MEMORY_MB_MAX / 1000:g} GB, which leaves headroom for bursts and failover. "
+        "They are calculated from the following costs:"
     )
     parts = [BEGIN, "", *fleet_table(costs), "", room, "", *cost_table(costs), "", facts]
     return "\n".join([*parts, "", compared, "", END])
@@ -130,7 +129,7 @@ def main(argv: list[str]) -> int:
         expected, measured = check(scratch, each, arguments.part)
     others = idleness.others_percent(0.0)
     facts = (
-        f"Measured {datetime.now(UTC):%Y-%m-%d} on {machine['cores']} cores of {machine['cpu']}, "
+        f"The costs were measured on {machine['cores']} cores of {machine['cpu']}, "
         f"{machine['system']}, {machine['python']}."
     )
     part = page_part(each, expected, measured, facts)

@@ -130,9 +130,9 @@ def test_a_pods_lease_can_be_shared_like_a_users(member: SteppedMember) -> None:
 def test_the_manual_states_the_limits(repository: Path) -> None:
     """The figures on the page are those of the code."""
     page = (repository / "docs/howto/authentication.md").read_text(encoding="utf-8")
-    assert f"Beyond {USER_LOGOUTS_MAX} unexpired ones of a user, or {ALL_LOGOUTS_MAX} of" in page
-    assert f"There can be {RULES_MAX:,}." in page
-    assert f"each further issuer, at most {ISSUERS_MAX}." in page
+    assert f"{USER_LOGOUTS_MAX} unexpired logouts each and {ALL_LOGOUTS_MAX:,} in total" in page
+    assert f"A cluster can have {RULES_MAX:,} rules." in page
+    assert f"up to {ISSUERS_MAX} additional issuers" in page
 
 
 def test_nothing_is_stored_for_a_pod(member: SteppedMember) -> None:
