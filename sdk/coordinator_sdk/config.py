@@ -84,15 +84,15 @@ class Configuration(ClientPart):
             model: A dataclass, a pydantic model, a `msgspec.Struct`, or ``dict``.
             disk: A folder in which to store the document too, so that the process can start while
                 the cluster is unreachable. Processes may share it.
-            defaults: Whether to fall back to the defaults of ``model`` also if the cluster is
-                unreachable and nothing is on disk, or if no version is valid.
-            instance: Name of this instance, which decides whether it takes part in a trial; best
-                kept stable across restarts. Defaults to the host name.
+            defaults: Whether to fall back to the defaults of ``model`` when the cluster is
+                unreachable and nothing is on disk, or when no version is valid.
+            instance: Name of this instance, which decides whether it takes part in a trial. Keep it
+                stable across restarts. Defaults to the host name.
             on_change: Called with each new value. An ordinary function runs in its own thread, an
                 asynchronous one in the client's event loop.
 
         Returns:
-            To be awaited, or used in ``async with``.
+            The live document. Await it, or use it in ``async with``.
 
         Raises:
             NotFound: There is no document, and a field of ``model`` has no default.
@@ -161,7 +161,7 @@ class Configuration(ClientPart):
 
         Raises:
             Conflict: The document's revision is not ``if_revision``.
-            InvalidRequest: The value does not match its own type, or can't be written as JSON.
+            InvalidRequest: The value does not match its own type, or cannot be written as JSON.
             NotFound: This is a trial, and there is no document for the other instances.
         """
         kind = DocumentType(dict if isinstance(value, dict) else type(value), "value")
@@ -279,8 +279,8 @@ class Configuration(ClientPart):
             limit: Maximum number of versions.
 
         Returns:
-            The versions since the document was created, as far as the history or the archive
-            reaches back. Author and time are left out if they are compacted, or if the client lacks
+            The versions since the document was created, limited to those in the history or the
+                archive. Author and time are omitted if they are compacted, or if the client lacks
             the permission to see them.
         """
         check_non_negative_int(limit, "limit")

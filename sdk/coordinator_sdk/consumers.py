@@ -142,6 +142,8 @@ class Consumers(Grants[ConsumerGroupInfo]):
     async def oldest_waiting(self, name: str) -> OldestWaiting | None:
         """Return the oldest message that is unread or due for redelivery, or None.
 
+        If many messages await redelivery, only those at the front of the queue are examined.
+
         Args:
             name: Name of the group.
 

@@ -44,7 +44,7 @@ class Leadership(Replaceable):
     cancelled, and ``async with`` raises `LeadershipLost`. Pass ``guard=term`` to writes that only
     the leader may make.
 
-    An operator who wants another leader, say for a deployment, can ask this one to leave: see
+    An operator can ask the leader to step down, for example before a deployment; see
     `asked_to_leave` and `Elections.hand_over`.
 
     For short work that all processes do in turn, use a `Lock` instead.
@@ -64,7 +64,7 @@ class Leadership(Replaceable):
         return self._value
 
     async def campaign(self, timeout: Duration | None = None) -> Self:
-        """Stand for election, and wait until elected.
+        """Become a candidate, and wait until elected.
 
         Args:
             timeout: Maximum seconds to wait; 0 to try once. None uses the timeout passed to
@@ -152,7 +152,7 @@ class Elections(HandsOver[ElectionInfo]):
         every: Duration = CHECK_EVERY,
         failures: int = CHECK_FAILURES,
     ) -> Leadership:
-        """Stand for election; nothing is sent until the campaign starts.
+        """Create a candidacy; nothing is sent until the campaign starts.
 
         Example::
 

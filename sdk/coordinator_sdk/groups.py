@@ -1,4 +1,4 @@
-"""Groups: ranked members that meet at barriers, and are notified when one of them is lost."""
+"""Groups: ranked participants that meet at barriers and are notified of losses."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Groups(Grants[GroupInfo]):
         reason: str = "",
         session: OpenSession | None = None,
     ) -> GroupMember:
-        """Create a member of a group; nothing is sent until it joins.
+        """Create a participant in a group; nothing is sent until it joins.
 
         Example::
 
@@ -58,19 +58,19 @@ class Groups(Grants[GroupInfo]):
 
         Args:
             name: Name of the group.
-            size: Number of members. None of them starts before the group is complete; extra members
-                wait in reserve to replace those that leave. All programs must pass the same value,
-                or `LimitDiffers` is raised. With 0 the group has any size, and every join or leave
-                starts a new generation.
-            timeout: How long to wait until the group is complete; 0 asks the cluster once, and None
+            size: Number of participants. None of them starts before the group is complete; extra
+                participants wait in reserve to replace those that leave. All programs must pass the
+                same value, or `LimitDiffers` is raised. With 0 the group has any size, and every
+                join or leave starts a new generation.
+            timeout: How long to wait until the group is complete; 0 checks once, and None
                 waits forever.
-            ttl: Seconds after which the cluster removes an unresponsive member.
-            owner: Name of the member within the session; by default unique to this object.
+            ttl: Seconds after which the cluster removes an unresponsive participant.
+            owner: Name of the participant within the session; by default unique to this object.
             reason: Why it joins; shown to operators.
             session: The session that holds it; by default the client's shared session for ``ttl``.
 
         Returns:
-            The member, which has not joined yet: use it in ``async with``.
+            The participant, which has not joined yet: use it in ``async with``.
 
         Raises:
             InvalidRequest: ``size`` is out of range.
@@ -117,7 +117,7 @@ class Groups(Grants[GroupInfo]):
     def latch(
         self, name: str, parties: int | Iterable[str], *, expire_after: Duration | None = None
     ) -> Latch:
-        """Create a latch, a gate that opens for good once all parties arrive; nothing is sent yet.
+        """Create a latch, which opens permanently once all parties arrive; nothing is sent yet.
 
         Example::
 
@@ -139,15 +139,15 @@ class Groups(Grants[GroupInfo]):
         return Latch(self, name, parties, expire_after)
 
     async def remove(self, name: str, ticket: str, reason: str) -> GroupResult:
-        """Remove a member, such as one that hangs, from its group; it is notified at once.
+        """Remove a participant, such as one that hangs, from its group; it is notified at once.
 
         Args:
             name: Name of the group.
-            ticket: The member's ticket, as returned by `get`.
-            reason: Explanation for the member and for the history.
+            ticket: The participant's ticket, as returned by `get`.
+            reason: Explanation for the participant and for the history.
 
         Raises:
-            NotFound: No member has this ticket.
+            NotFound: No participant has this ticket.
         """
         change = await self._link.call(GroupRemove(self._namespace, name, ticket, reason))
         if not change.changed:

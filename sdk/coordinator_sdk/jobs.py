@@ -476,8 +476,8 @@ class Jobs(Grants[JobInfo]):
                 requires one.
             timeout: Maximum seconds to wait while another process runs the job; 0 does not wait,
                 None waits forever. It does not limit the work in this process.
-            ttl: Seconds after which the cluster takes the job from an unresponsive process.
-            time_limit: Seconds after which the work in this process is cancelled and has failed.
+            ttl: Seconds after which the cluster revokes the run of an unresponsive process.
+            time_limit: Seconds after which the work in this process is cancelled and fails.
             expire_after: Seconds for which the outcome or error of this call's run is kept; by
                 default until `forget`.
 
@@ -490,7 +490,7 @@ class Jobs(Grants[JobInfo]):
             JobLost: This process was disconnected while it ran the job.
             TimeoutError: The work took longer than ``time_limit``.
             ClientClosed: The client is being closed, and no running handler made the call.
-            WouldDeadlock: The work asks for its own job.
+            WouldDeadlock: The work calls `once` for its own job.
             InvalidRequest: ``work`` is not a function of the right kind, or this client has used
                 the name with another function.
         """

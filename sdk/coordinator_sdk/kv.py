@@ -89,12 +89,12 @@ class KV(ClientPart):
             guard: A held lock or leadership; the write is refused if it is no longer held.
 
         Returns:
-            The revision of the write, and the previous record if asked for.
+            The revision of the write, and the previous record if requested.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was written.
             LeaseNotFound: There is no such lease.
-            NoSpace: The quota is used up.
+            NoSpace: The quota is exhausted.
             OutcomeUnknown: No answer came; it may have been written.
         """
         body = Put(
@@ -184,10 +184,10 @@ class KV(ClientPart):
             max_create_revision: Only records created at or before this revision.
             serializable: See `get`.
             max_staleness: See `get`.
-            system: Read the records of locks, services and the like instead of user keys.
+            system: Read the internal records, such as those of locks, instead of user keys.
 
         Returns:
-            The records, their total number, and whether ``limit`` cut any off.
+            The records, their total number, and whether ``limit`` truncated the result.
 
         Raises:
             Compacted: ``revision`` has been compacted.
@@ -240,7 +240,7 @@ class KV(ClientPart):
             guard: See `put`.
 
         Returns:
-            The number of deleted keys, and their records if asked for.
+            The number of deleted keys, and their records if requested.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was deleted.
@@ -322,7 +322,7 @@ class KV(ClientPart):
             resync: What to do if the next events have been compacted: False raises `Compacted`;
                 True continues with *synthetic* events that lead from the last state seen to the
                 current one.
-            system: Watch the records of locks, services and the like instead of user keys.
+            system: Watch the internal records, such as those of locks, instead of user keys.
             credit: How many events the server may send ahead of the reader.
 
         Returns:

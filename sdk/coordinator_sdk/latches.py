@@ -37,8 +37,8 @@ class Latch:
     """A gate that opens once all parties have arrived, and stays open; created by `Groups.latch`.
 
     Arriving and waiting are separate: a process calls `arrive` when it is ready and `wait` when it
-    needs the others, and many do both. An arrival outlives its process. If a lost process must hold
-    the others up, use the barriers of `Groups.join` instead.
+    needs the others, and many do both. An arrival outlives its process. If a lost process must
+    block the others, use the barriers of `Groups.join` instead.
 
     Attributes:
         name: Its name.
@@ -80,7 +80,7 @@ class Latch:
             How many parties have ``arrived`` so far, and how many are needed.
 
         Raises:
-            LimitDiffers: The latch was declared with another count or other parties.
+            LimitDiffers: The latch was declared with a different count or different parties.
             InvalidRequest: The latch has named parties, and this is not one of them.
             UpgradeNeeded: ``expire_after`` is set, and a member runs a release without it.
         """
@@ -105,11 +105,11 @@ class Latch:
         A waiter is released when the latch opens, even if it is reset right afterwards.
 
         Args:
-            timeout: How long to wait; 0 asks the cluster once.
+            timeout: How long to wait; 0 checks once.
 
         Raises:
             AcquireTimeout: Some parties are still missing; see ``coordctl latch show``.
-            LimitDiffers: The latch was declared with another count or other parties.
+            LimitDiffers: The latch was declared with a different count or different parties.
         """
         timeout = check_timeout(timeout)
         deadline = deadline_after(timeout)
@@ -168,7 +168,7 @@ class Latches(Grants[LatchInfo]):
         return await self._link.call(LatchReset(self._namespace, name))
 
     async def remove(self, name: str) -> LatchResult:
-        """Remove a latch with its arrivals; the next arrival creates it anew, as after `reset`.
+        """Remove a latch with its arrivals; the next arrival creates it again, as after `reset`.
 
         Returns:
             A result whose ``changed`` is false if there was no such latch.

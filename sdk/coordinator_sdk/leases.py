@@ -31,8 +31,8 @@ class Lease:
 
     Attributes:
         id: Its id, which `KV.put` takes as ``lease``.
-        ttl: Seconds that it outlives its last renewal.
-        lost: Set when the lease has ended, or may have expired.
+        ttl: Seconds from its last renewal until it expires.
+        lost: Set when the lease was revoked, or may have expired.
     """
 
     def __init__(self, leases: Leases, id: int, ttl: float) -> None:
@@ -53,15 +53,15 @@ class Lease:
         """Renew it once, and return its new TTL in seconds.
 
         Raises:
-            LeaseNotFound: It has ended.
+            LeaseNotFound: It has expired or been revoked.
         """
         return await self._leases.keepalive(self.id)
 
     async def revoke(self) -> LeaseRevokeResult:
-        """End the lease and delete its keys, in one revision.
+        """Revoke the lease and delete its keys, in one revision.
 
         Raises:
-            LeaseNotFound: It has ended already.
+            LeaseNotFound: It has already expired or been revoked.
         """
         self._stop_renewing()
         return await self._leases.revoke(self.id)
@@ -109,12 +109,12 @@ class Leases(ClientPart):
         """Create a lease.
 
         Args:
-            ttl: Seconds that it outlives its last renewal.
+            ttl: Seconds from its last renewal until it expires.
             lease: The id to use; 0 lets the cluster choose.
-            keepalive: Whether to renew it in the background, every third of the TTL.
+            keepalive: Whether to renew it in the background, three times per TTL.
 
         Returns:
-            To be awaited, or used in ``async with``, which revokes it at the end.
+            The lease. Await it, or use it in ``async with`` to revoke it on exit.
 
         Raises:
             AlreadyExists: The id is taken.
@@ -124,7 +124,7 @@ class Leases(ClientPart):
         return warn_if_unused(opening)
 
     async def revoke(self, lease: int) -> LeaseRevokeResult:
-        """End a lease and delete its keys, in one revision.
+        """Revoke a lease and delete its keys, in one revision.
 
         Raises:
             LeaseNotFound: There is no such lease.

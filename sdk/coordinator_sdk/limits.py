@@ -85,11 +85,10 @@ class Budget:
     """A rate-limited resource that all clients share, such as model tokens or API calls.
 
     Created by `RateLimits.rate`. Any number of tasks can use one object. Units that a task takes
-    are deducted for all clients, and refill over time. Waiters are served in the order in which
-    they asked.
+    are deducted for all clients, and refill over time. Waiters are served in request order.
 
     Attributes:
-        name: Name of the limit.
+        name: Name of the rate limit.
     """
 
     def __init__(self, limits: RateLimits, name: str, pace: LimitRate, away: str) -> None:
@@ -113,8 +112,8 @@ class Budget:
 
         Raises:
             InvalidRequest: ``units`` is invalid; on entry, if it is more than the burst.
-            AcquireTimeout: On entry, if the units were not free in time. Its ``retry_after`` says
-                in how many seconds they are expected to be, given other waiters and excess use.
+            AcquireTimeout: On entry, if the units were not available in time. Its ``retry_after``
+                estimates the wait in seconds, allowing for other waiters and excess use.
         """
         check_units("units", units, 1, UNITS_MAX)  # Only the cluster knows the burst in force.
         return warn_if_unused(Used(self, units, check_timeout(timeout)))
@@ -178,7 +177,7 @@ class RateLimits(Grants[LimitInfo]):
                 used.actual(await call_model())
 
         Args:
-            name: Name of the limit.
+            name: Name of the rate limit.
             rate: Units refilled every ``per`` seconds. All programs must pass the same value, or
                 `LimitDiffers` is raised; `resize` changes it while they run.
             per: The period in seconds, up to a day.
@@ -209,7 +208,7 @@ class RateLimits(Grants[LimitInfo]):
         resize, or `remove`.
 
         Args:
-            name: Name of the limit; it need not be in use.
+            name: Name of the rate limit; it need not be in use.
             rate: Units refilled every ``per`` seconds.
             per: The period in seconds, up to a day.
             burst: How many unused units can accumulate; ``rate`` by default.
@@ -224,10 +223,10 @@ class RateLimits(Grants[LimitInfo]):
         )
 
     async def remove(self, name: str) -> LimitResult:
-        """Remove a limit, such as a resized one; the next request sets its rate, and finds it full.
+        """Remove a rate limit; the next request recreates it with a full burst.
 
         Returns:
-            The result; ``changed`` is False if there was no such limit.
+            The result; ``changed`` is False if there was no such rate limit.
 
         Raises:
             Conflict: It has open batches or waiters.

@@ -112,7 +112,7 @@ class LiveConfig(Generic[T]):
 
         Args:
             revision: The revision of the change, as returned by `Configuration.put`.
-            timeout: Seconds to wait at most; None for no limit.
+            timeout: Maximum seconds to wait; None for no limit.
 
         Raises:
             Stale: The timeout has expired.

@@ -84,7 +84,7 @@ class _Acquirable(Grant):
     _factory: Callable[[], Self]
 
     async def acquire(self, timeout: Duration | None = None) -> Self:
-        """Acquire it, waiting in the queue if necessary.
+        """Acquire the lock or permits, waiting in the queue if necessary.
 
         Args:
             timeout: Maximum seconds to wait; 0 to try once. None uses the timeout that this object
@@ -102,7 +102,7 @@ class _Acquirable(Grant):
         return self
 
     async def try_acquire(self) -> bool:
-        """Acquire it only if that is possible without waiting.
+        """Acquire the lock or permits only if no waiting is needed.
 
         Returns:
             True if it was acquired, False if others hold it.
@@ -136,7 +136,7 @@ class _Acquirable(Grant):
         )
 
     async def release(self, *, wait: bool = True) -> None:
-        """Release it; the next waiter is granted it in the same revision.
+        """Release the lock or permits; the next waiter is granted in the same revision.
 
         Args:
             wait: Whether to wait for the cluster's confirmation. If False, the request is sent
@@ -156,11 +156,10 @@ class Lock(_Acquirable, Replaceable):
     """A cluster-wide lock, held by one owner at a time or shared by several.
 
     Create one with `Locks.lock` and use it in ``async with``: it is acquired on entry and released
-    on exit, whatever happens in between. The lock is fair: waiters get it in the order in which
-    they asked.
+    on exit, whatever happens in between. The lock is fair: waiters acquire it in request order.
 
-    With ``shared=True``, several owners (readers, say) hold it together. Without it, one owner (a
-    writer) holds it exclusively, and can downgrade to a shared lock with `share`.
+    With ``shared=True``, several owners, such as readers, hold it together. Without it, one owner
+    (a writer) holds it exclusively, and can downgrade to a shared lock with `share`.
 
     Unlike a local lock, this one can be lost while you hold it: if the process is paused, the
     cluster is unreachable for longer than the TTL, or an operator releases it. Then `lost` is set,
@@ -187,7 +186,7 @@ class Lock(_Acquirable, Replaceable):
     async def share(self) -> None:
         """Downgrade an exclusive lock to a shared one.
 
-        No other writer can get the lock in between, so a writer can go on to read what it wrote.
+        No other writer can get the lock in between, so a writer can safely read what it wrote.
         The shared waiters ahead of the first exclusive waiter are granted it in the same revision.
         The lock gets a new `token`; writes still in flight with the old one are refused.
 
@@ -234,9 +233,9 @@ class Lock(_Acquirable, Replaceable):
 
             await client.locks.lock("stock/7").txn(success=[ops.put("stock/7", "3")])
 
-        If nobody holds the lock or waits for it, this takes one request and one revision. Otherwise
+        If the lock has no holder or waiter, this takes one request and one revision. Otherwise
         it waits in the queue like `acquire`, and the transaction is guarded by the lock. Either
-        way, nobody else holds the lock at the revision of the transaction.
+        way, no other owner holds the lock at the revision of the transaction.
 
         Args:
             compare: Conditions, made with `coordinator_sdk.ops`, that must all hold.
@@ -320,9 +319,9 @@ class Lock(_Acquirable, Replaceable):
 class LockSet(Lock):
     """Several locks that are acquired atomically, all or none; created by `Locks.all`.
 
-    Use it like a `Lock`, in ``async with``. A waiting set holds none of its locks until it gets all
-    of them, in the order of asking, so two sets never deadlock. The locks also end together: losing
-    one loses all, so ``guard=held`` proves that all are held.
+    Use it like a `Lock`, in ``async with``. A waiting set holds none of its locks until all of them
+    are granted, in request order, so two sets never deadlock. The locks are also released or lost
+    together, so ``guard=held`` proves that all are held.
 
     ``held["a"]`` is the guard of a single lock, with its ``token``.
 
@@ -492,7 +491,7 @@ class Semaphore(_Acquirable):
     """One or more permits of a cluster-wide semaphore; created by `Locks.semaphore`.
 
     Use it like a `Lock`, in ``async with``: the permits are acquired on entry and released on exit.
-    Waiters are served in the order in which they asked, however many permits they want. Permits can
+    Waiters are served in request order, regardless of how many permits they need. Permits can
     be lost like a lock, and have their own fencing token for ``guard=``.
 
     One object is one owner, so create one for each task that needs permits.
@@ -707,7 +706,7 @@ class Locks(HandsOver[LockInfo]):
     async def force_release(
         self, name: str, reason: str, *, token: int = 0, ticket: str = ""
     ) -> LockReleaseResult:
-        """Take a lock away from its holder, or from all who share it; they are notified at once.
+        """Revoke a lock from its holders, and notify them immediately.
 
         Args:
             name: Name of the lock.

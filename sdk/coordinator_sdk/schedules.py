@@ -1,4 +1,4 @@
-"""Schedules: functions that one process of the whole fleet runs at each planned time."""
+"""Schedules: functions that exactly one process runs at each planned time."""
 
 from __future__ import annotations
 
@@ -293,7 +293,7 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         ttl: Duration = DEFAULT_TTL,
         time_limit: Duration | None = None,
     ) -> Callable[[FunctionT], FunctionT]:
-        """Run a function at each planned time, in one process of the whole fleet.
+        """Run a function at each planned time, in exactly one process.
 
         Example::
 
@@ -312,11 +312,11 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
             name: Name of the schedule; the same in every process.
             zone: Time zone of the cron expression, and of `ScheduledRun.planned`. It does not
                 affect the times of an interval.
-            overlap: What to do if the previous run is still going at a planned time: ``"skip"``
+            overlap: What to do if the previous run is still active at a planned time: ``"skip"``
                 skips the new run, ``"wait"`` starts it afterwards.
             late: How long after its planned time a run may still start. Of several runs
-                missed during an outage, only the latest is made up.
-            tries: How often a run may start. With 1 it is never restarted. With more, another
+                missed during an outage, only the latest still runs.
+            tries: How many times a run may start. With 1 it is never restarted. With more, another
                 process takes over if the running one is lost. An exception is not retried.
             keep: Number of past runs to keep, at most 100.
             ttl: How long an unresponsive process keeps its run.
@@ -376,7 +376,7 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         return datetime.fromtimestamp(result.planned_ms / 1000, UTC)
 
     async def pause(self, name: str) -> ScheduleResult:
-        """Skip planned times, also waiting ones, until `resume`; a run in progress continues.
+        """Skip waiting and future runs until `resume`; a run in progress continues.
 
         Raises:
             NotFound: There is no such schedule.
@@ -384,7 +384,7 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
         return await self._link.call(SchedulePause(self._namespace, name))
 
     async def resume(self, name: str) -> ScheduleResult:
-        """Continue with the next planned time; those skipped meanwhile are not made up.
+        """Continue with the next planned time; skipped times do not run later.
 
         Raises:
             NotFound: There is no such schedule.

@@ -55,7 +55,7 @@ class Semaphores(Grants[SemaphoreInfo]):
         return await self._link.call(SemaphoreRemove(self._namespace, name))
 
     async def force_release(self, name: str, ticket: str, reason: str) -> SemaphoreResult:
-        """Take permits away from a holder, which is notified at once, or remove a waiter.
+        """Revoke a holder's permits and notify it immediately, or remove a waiter.
 
         Args:
             name: Name of the semaphore.

@@ -98,8 +98,8 @@ class Services(Listing[ServiceSummary]):
             service: Name of the service.
             address: The address at which it listens.
             port: The port at which it listens.
-            ttl: Seconds after which the cluster removes an instance whose process has died.
-            tags: Labels to find it by.
+            ttl: Seconds until the cluster removes an instance whose process has died.
+            tags: Labels for filtering in `discover`.
             metadata: Further information, as pairs of strings.
             zone: The zone in which it runs.
             version: The version of its software.
@@ -109,12 +109,12 @@ class Services(Listing[ServiceSummary]):
             status: Its initial status.
             check: A health check: a function without arguments, which fails if it raises, returns
                 False or takes longer than half of ``every``. While it fails, the instance is
-                ``critical`` and gets no traffic. One that is not asynchronous runs in a thread.
+                ``critical`` and gets no traffic. A synchronous function runs in a thread.
             every: Seconds between checks.
-            failures: Consecutive failed checks after which the instance is ``critical``. One is
-                enough for the check that runs before the registration.
+            failures: Consecutive failed checks after which the instance is ``critical``. If the
+                initial check fails, it starts as ``critical``.
             successes: Consecutive passed checks after which it gets traffic again. One is enough
-                if only the check before the registration has failed.
+                if only the initial check has failed.
             probe: A health check from `coordinator_sdk.probes` that the cluster runs itself, if its
                 operator allows that. An instance registered as ``critical`` gets traffic once the
                 probe passes.
@@ -163,14 +163,14 @@ class Services(Listing[ServiceSummary]):
         status: str = PASSING,
         probe: Http | Tcp | Grpc | None = None,
     ) -> ServiceRegisterResult:
-        """Register an external service, which stays until `deregister`; needs ``service:operate``.
+        """Register an external service, kept until `deregister`; requires ``service:operate``.
 
         Args:
             service: Name of the service.
             instance: Its id. Registering the same id again replaces the registration.
             address: The address at which it listens.
             port: The port at which it listens.
-            tags: Labels to find it by.
+            tags: Labels for filtering in `discover`.
             metadata: Further information, as pairs of strings.
             zone: The zone in which it runs.
             version: The version of its software.
@@ -244,10 +244,10 @@ class Services(Listing[ServiceSummary]):
             zone: Only instances in this zone.
             version: Only instances of this version.
             statuses: Only instances with one of these statuses, ``["*"]`` for all. Defaults to
-                those that take traffic: ``passing`` and ``warning``.
+                those that accept traffic: ``passing`` and ``warning``.
             revision: Read as of this revision; 0 for the latest.
             serializable: Let any member answer from its local state, with or without a leader;
-                `Client.age` tells how stale that may be.
+                `Client.age` reports how stale the answer may be.
             max_staleness: With ``serializable``, the maximum staleness in seconds; 0 for no bound.
 
         Returns:
@@ -322,10 +322,10 @@ class Services(Listing[ServiceSummary]):
             tags: Only instances that have all of these tags are called.
             version: Only instances of this version are called.
             trust_env: Whether to use the environment's certificates and, for hosts that are not
-                services, its proxies. A transport can't see this option of its httpx client.
+                services, its proxies. A transport cannot see this option of its httpx client.
 
         Returns:
-            The transport. If no instance can take a request, it raises an error that is both a
+            The transport. If no instance can accept a request, it raises an error that is both a
             `NoInstance` and an ``httpx.ConnectError``.
         """
         from .transports import ServiceTransport
@@ -351,7 +351,8 @@ class Services(Listing[ServiceSummary]):
             async with client.services.channel("payments") as channel:
                 await PaymentsStub(channel).GetBalance(request)
 
-        `Cache.picker` chooses an instance for each call, and another if the first can't be reached.
+        `Cache.picker` chooses an instance for each call, and another if the first cannot be
+        reached.
 
         Args:
             service: Name of the service.
@@ -377,7 +378,7 @@ class Services(Listing[ServiceSummary]):
     ) -> ServiceResult:
         """Set the status of any instance, as an operator.
 
-        ``passing`` withdraws what an operator has set; a failing check or probe still counts.
+        ``passing`` clears the operator's status; a failing check or probe still counts.
 
         Args:
             service: Name of the service.

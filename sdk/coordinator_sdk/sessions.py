@@ -89,7 +89,7 @@ class Session:
 
     @property
     def ttl(self) -> float:
-        """Seconds that the session outlives its last renewal."""
+        """Seconds from the session's last renewal until it expires."""
         return self._renewal.ttl
 
     @property
@@ -108,7 +108,7 @@ class Session:
         return self._renewal.trusted(now())
 
     async def close(self) -> None:
-        """End the session, and release everything attached to it at once.
+        """Close the session, and release everything attached to it at once.
 
         Does nothing if it has already ended. Without an answer within 5 s, it expires with its TTL.
 
@@ -212,7 +212,7 @@ OpenedT = TypeVar("OpenedT", bound="contextlib.AbstractAsyncContextManager[Any]"
 
 
 class Opening(WarnsIfUnused, Generic[OpenedT]):
-    """Something to open, with ``await`` or with ``async with``."""
+    """A session or lease that is opened with ``await`` or with ``async with``."""
 
     _may_be_kept = False
 
@@ -334,11 +334,11 @@ class Sessions:
                     ...
 
         Args:
-            ttl: Seconds that it outlives its last renewal. It is renewed every third of that time.
+            ttl: Seconds from its last renewal until it expires. It is renewed three times per TTL.
             metadata: Shown to operators.
 
         Returns:
-            To be awaited, or used in ``async with``, which closes it at the end.
+            The session. Await it, or use it in ``async with`` to close it on exit.
 
         Raises:
             InvalidRequest: The cluster rejected the TTL.
@@ -346,7 +346,7 @@ class Sessions:
         return warn_if_unused(Opening("session", lambda: self._open(ttl, metadata)))
 
     async def get(self, session: int) -> SessionInfo:
-        """Read a session of any client.
+        """Read any client's session.
 
         Raises:
             SessionNotFound: There is no session with this id.
@@ -354,9 +354,9 @@ class Sessions:
         return await self._link.call(SessionGet(session))
 
     async def end(self, session: int) -> LeaseRevokeResult:
-        """End a session of any client; everything attached to it is released in the same revision.
+        """Close any client's session; everything attached to it is released in the same revision.
 
-        Its client finds out at its next renewal or guarded write.
+        Its client detects this at its next renewal or guarded write.
 
         Raises:
             SessionNotFound: There is no session with this id.
@@ -423,7 +423,7 @@ class Sessions:
             return
 
     async def close(self, within: Duration) -> None:
-        """End every session of this client, waiting at most ``within`` seconds."""
+        """Close every session of this client, waiting at most ``within`` seconds."""
         within = to_seconds(within, "within")
         successor, self._next = self._next, None
         if successor is not None:

@@ -30,14 +30,15 @@ RETRY_SECONDS = 0.5
 
 @lru_cache(maxsize=2)
 def division(parts: int, members: int) -> tuple[frozenset[int], ...]:
-    """Divide numbered parts evenly among members, so that few move when the membership changes.
+    """Divide numbered parts evenly among participants, so that a join or leave moves few of them.
 
-    Each additional member takes its share from the members that have the most. So a join moves no
-    part between the other members, and a leave moves only the leaver's parts and those of the last
-    member. Every client computes this itself, so all must get the same result.
+    Each additional participant takes its share from the participants that have the most. So a join
+    moves no part between the other participants, and a leave moves only the leaver's parts and
+    those of the last participant. Every client computes this itself, so all must get the same
+    result.
 
     Returns:
-        The parts of each member, by rank; members beyond the number of parts get none.
+        The parts of each participant, by rank; participants beyond the number of parts get none.
     """
     shares = [list(range(parts))]
     sizes = [(-parts, 0)]  # A heap of (-size, rank): the largest share comes first.

@@ -526,10 +526,10 @@ class SignalCalls(ClientPart):
 
         Raises:
             NotServed: The topic has no server; raised at once.
-            Unavailable: Until the timeout no server was found, and some member was out of reach.
+            Unavailable: No server was found before the timeout, and a member was unreachable.
             AnswerFailed: The server raised an error.
             AnswerTimeout: No answer came in time; the server may still be working on it.
-            OutcomeUnknown: A connection broke, or the server has gone; the request may have been
+            OutcomeUnknown: A connection broke, or the server was lost; the request may have been
                 handled.
         """
         if to_seconds(timeout, "timeout") == 0:

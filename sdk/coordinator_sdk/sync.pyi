@@ -155,7 +155,7 @@ class LiveConfig(Generic[T]):
 
         Args:
             revision: The revision of the change, as returned by `Configuration.put`.
-            timeout: Seconds to wait at most; None for no limit.
+            timeout: Maximum seconds to wait; None for no limit.
 
         Raises:
             Stale: The timeout has expired.
@@ -297,6 +297,8 @@ class Consumers:
     def oldest_waiting(self, name: str) -> OldestWaiting | None:
         """Return the oldest message that is unread or due for redelivery, or None.
 
+        If many messages redelivery, only those at the front of the queue are examined.
+
         Args:
             name: Name of the group.
 
@@ -421,7 +423,7 @@ class ReceivedMessage:
         payload: Its content.
         headers: Its metadata.
         published_ms: When it was published, by the cluster's clock.
-        tries: How often consumers of the group have started on it before.
+        tries: The number of earlier attempts to handle it.
         token: Its fencing token; a redelivery of the same message has a higher one.
         lost: Set if this consumer loses it before it is settled.
     """
@@ -506,7 +508,7 @@ class ReceivedMessage:
         """The topic that it was published to."""
     @property
     def tries(self) -> int:
-        """How often consumers of the group have started on it before."""
+        """The number of earlier attempts to handle it."""
 
 class Listener:
     """An iterator over the signals sent while it is open; created by `Topics.listen`."""
@@ -644,7 +646,7 @@ class Session:
     def alive(self) -> bool:
         """Whether the session is certainly alive at this moment."""
     def close(self) -> None:
-        """End the session, and release everything attached to it at once.
+        """Close the session, and release everything attached to it at once.
 
         Does nothing if it has already ended. Without an answer within 5 s, it expires with its TTL.
 
@@ -668,15 +670,15 @@ class Session:
         """``connected``, ``suspended`` (no connection, but still alive) or ``lost``."""
     @property
     def ttl(self) -> float:
-        """Seconds that the session outlives its last renewal."""
+        """Seconds from the session's last renewal until it expires."""
 
 class Lease:
     """A lease of this client.
 
     Attributes:
         id: Its id, which `KV.put` takes as ``lease``.
-        ttl: Seconds that it outlives its last renewal.
-        lost: Set when the lease has ended, or may have expired.
+        ttl: Seconds from its last renewal until it expires.
+        lost: Set when the lease was revoked, or may have expired.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -689,39 +691,39 @@ class Lease:
         """Renew it once, and return its new TTL in seconds.
 
         Raises:
-            LeaseNotFound: It has ended.
+            LeaseNotFound: It has expired or been revoked.
         """
     @property
     def lost(self) -> Signal:
-        """Set when the lease has ended, or may have expired."""
+        """Set when the lease was revoked, or may have expired."""
     def revoke(self) -> LeaseRevokeResult:
-        """End the lease and delete its keys, in one revision.
+        """Revoke the lease and delete its keys, in one revision.
 
         Raises:
-            LeaseNotFound: It has ended already.
+            LeaseNotFound: It has already expired or been revoked.
         """
     @property
     def state(self) -> str:
         """``connected``, ``suspended`` or ``lost``; ``idle`` if it is not kept alive."""
     @property
     def ttl(self) -> float:
-        """Seconds that it outlives its last renewal."""
+        """Seconds from its last renewal until it expires."""
 
 class Registration:
     """One registered instance; created by `Services.register`.
 
     It stays registered until it is deregistered: if its session is lost, it registers again as soon
-    as the cluster can be reached, even if that was restored or has lost its data. It stops only if
-    another process registers the same id, or somebody removes the instance; see `gone`.
+    as the cluster is reachable, even if the cluster was restored or has lost its data. It stops
+    only if another process registers the same id, or the instance is removed; see `gone`.
 
     Attributes:
         state: ``new``, ``registered``, ``lost`` (registering again), ``deregistered``,
-            ``replaced`` (another process has the id now) or ``removed`` (by somebody else).
+            ``replaced`` (another process has the id now) or ``removed`` (by another client).
         gone: Set when it was replaced or removed; also logged as a warning of
             ``coordinator_sdk``.
         reason_gone: Why ``gone`` was set; empty until then.
         revision: The revision of the last registration.
-        registrations: How often it was registered.
+        registrations: How many times it was registered.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -744,7 +746,7 @@ class Registration:
         """Why ``gone`` was set; empty until then."""
     @property
     def registrations(self) -> int:
-        """How often it was registered."""
+        """How many times it was registered."""
     @property
     def revision(self) -> int:
         """The revision of the last registration."""
@@ -769,7 +771,7 @@ class Registration:
     @property
     def state(self) -> str:
         """``new``, ``registered``, ``lost`` (registering again), ``deregistered``, ``replaced``
-        (another process has the id now) or ``removed`` (by somebody else).
+        (another process has the id now) or ``removed`` (by another client).
         """
     @property
     def status(self) -> str:
@@ -781,9 +783,9 @@ class Registration:
         metadata: Mapping[str, str] | None = None,
         weight: int | None = None,
     ) -> None:
-        """Change the instance while it runs; whatever is omitted stays as it is.
+        """Change the instance while it runs; omitted fields are unchanged.
 
-        The changes outlast a lost session. While the instance is registering again, this waits.
+        The changes survive a lost session. While the instance is registering again, this waits.
         It has no effect while another process has taken over the id.
 
         Args:
@@ -820,7 +822,7 @@ class Lock:
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def acquire(self, timeout: Duration | None = None) -> Self:
-        """Acquire it, waiting in the queue if necessary.
+        """Acquire the lock or permits, waiting in the queue if necessary.
 
         Args:
             timeout: Maximum seconds to wait; 0 to try once. None uses the timeout that this object
@@ -838,8 +840,8 @@ class Lock:
     def asked_to_leave(self) -> LeaveRequest:
         """Whether a hand-over was requested: true once `hand_over` has been called for it.
 
-        Leave the body soon; the successor then takes over in the same revision. A holder that stays
-        beyond the time allowed loses it.
+        Exit the block soon; the successor then takes over in the same revision. A holder that
+        exceeds the deadline loses the grant.
         """
     def check(self) -> None:
         """Raise unless it is still held; this only reads the clock, and sends nothing.
@@ -872,7 +874,7 @@ class Lock:
     def reason_lost(self) -> str:
         """Why it was lost; empty until then."""
     def release(self, *, wait: bool = True) -> None:
-        """Release it; the next waiter is granted it in the same revision.
+        """Release the lock or permits; the next waiter is granted in the same revision.
 
         Args:
             wait: Whether to wait for the cluster's confirmation. If False, the request is sent
@@ -888,7 +890,7 @@ class Lock:
     def share(self) -> None:
         """Downgrade an exclusive lock to a shared one.
 
-        No other writer can get the lock in between, so a writer can go on to read what it wrote.
+        No other writer can get the lock in between, so a writer can safely read what it wrote.
         The shared waiters ahead of the first exclusive waiter are granted it in the same revision.
         The lock gets a new `token`; writes still in flight with the old one are refused.
 
@@ -906,9 +908,9 @@ class Lock:
         """Whether it is acquired in shared mode."""
     @property
     def token(self) -> int:
-        """The fencing token, which rises with every grant; 0 while it is not held."""
+        """The fencing token, which increases with every grant; 0 while it is not held."""
     def try_acquire(self) -> bool:
-        """Acquire it only if that is possible without waiting.
+        """Acquire the lock or permits only if no waiting is needed.
 
         Returns:
             True if it was acquired, False if others hold it.
@@ -928,9 +930,9 @@ class Lock:
 
             client.locks.lock("stock/7").txn(success=[ops.put("stock/7", "3")])
 
-        If nobody holds the lock or waits for it, this takes one request and one revision. Otherwise
+        If the lock has no holder or waiter, this takes one request and one revision. Otherwise
         it waits in the queue like `acquire`, and the transaction is guarded by the lock. Either
-        way, nobody else holds the lock at the revision of the transaction.
+        way, no other owner holds the lock at the revision of the transaction.
 
         Args:
             compare: Conditions, made with `coordinator_sdk.ops`, that must all hold.
@@ -951,9 +953,9 @@ class Lock:
 class LockSet(Lock):
     """Several locks that are acquired atomically, all or none; created by `Locks.all`.
 
-    Use it like a `Lock`, in ``with``. A waiting set holds none of its locks until it gets all
-    of them, in the order of asking, so two sets never deadlock. The locks also end together: losing
-    one loses all, so ``guard=held`` proves that all are held.
+    Use it like a `Lock`, in ``with``. A waiting set holds none of its locks until all of them
+    are granted, in request order, so two sets never deadlock. The locks are also released or lost
+    together, so ``guard=held`` proves that all are held.
 
     ``held["a"]`` is the guard of a single lock, with its ``token``.
 
@@ -970,7 +972,7 @@ class Semaphore:
     """One or more permits of a cluster-wide semaphore; created by `Locks.semaphore`.
 
     Use it like a `Lock`, in ``with``: the permits are acquired on entry and released on exit.
-    Waiters are served in the order in which they asked, however many permits they want. Permits can
+    Waiters are served in request order, regardless of how many permits they need. Permits can
     be lost like a lock, and have their own fencing token for ``guard=``.
 
     One object is one owner, so create one for each task that needs permits.
@@ -984,7 +986,7 @@ class Semaphore:
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def acquire(self, timeout: Duration | None = None) -> Self:
-        """Acquire it, waiting in the queue if necessary.
+        """Acquire the lock or permits, waiting in the queue if necessary.
 
         Args:
             timeout: Maximum seconds to wait; 0 to try once. None uses the timeout that this object
@@ -1035,7 +1037,7 @@ class Semaphore:
     def reason_lost(self) -> str:
         """Why it was lost; empty until then."""
     def release(self, *, wait: bool = True) -> None:
-        """Release it; the next waiter is granted it in the same revision.
+        """Release the lock or permits; the next waiter is granted in the same revision.
 
         Args:
             wait: Whether to wait for the cluster's confirmation. If False, the request is sent
@@ -1050,9 +1052,9 @@ class Semaphore:
         """
     @property
     def token(self) -> int:
-        """The fencing token, which rises with every grant; 0 while it is not held."""
+        """The fencing token, which increases with every grant; 0 while it is not held."""
     def try_acquire(self) -> bool:
-        """Acquire it only if that is possible without waiting.
+        """Acquire the lock or permits only if no waiting is needed.
 
         Returns:
             True if it was acquired, False if others hold it.
@@ -1078,11 +1080,11 @@ class Leadership:
     def asked_to_leave(self) -> LeaveRequest:
         """Whether a hand-over was requested: true once `hand_over` has been called for it.
 
-        Leave the body soon; the successor then takes over in the same revision. A holder that stays
-        beyond the time allowed loses it.
+        Exit the block soon; the successor then takes over in the same revision. A holder that
+        exceeds the deadline loses the grant.
         """
     def campaign(self, timeout: Duration | None = None) -> Self:
-        """Stand for election, and wait until elected.
+        """Become a candidate, and wait until elected.
 
         Args:
             timeout: Maximum seconds to wait; 0 to try once. None uses the timeout passed to
@@ -1143,7 +1145,7 @@ class Leadership:
         """
     @property
     def token(self) -> int:
-        """The fencing token, which rises with every grant; 0 while it is not held."""
+        """The fencing token, which increases with every grant; 0 while it is not held."""
     @property
     def value(self) -> bytes:
         """The value that this candidate proclaims."""
@@ -1161,7 +1163,7 @@ class GroupMember:
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
     def barrier(self, name: str = "", *, timeout: Duration | None = None) -> None:
-        """Wait until all members have reached this barrier.
+        """Wait until all participants have reached this barrier.
 
         Example::
 
@@ -1169,19 +1171,20 @@ class GroupMember:
                 train(epoch, member.rank, member.size)
                 member.barrier(f"epoch-{epoch}")
 
-        All members must reach the same barriers in the same order. Finish with a barrier, because a
-        member that leaves early changes the membership for the others.
+        All participants must reach the same barriers in the same order. Finish with a barrier,
+        because a participant that leaves early changes the membership for the others.
 
         Args:
-            name: All members must pass the same name; this detects members that are out of step.
-            timeout: How long to wait; 0 asks the cluster once. A member that times out still counts
+            name: All participants must pass the same name; this detects participants that are out
+                of step.
+            timeout: How long to wait; 0 checks once. A participant that times out still counts
                 as arrived, and can resume waiting with the same call.
 
         Raises:
-            GenerationChanged: A member joined or left before all had arrived.
-            AcquireTimeout: Some members are still missing; ``coordctl group show`` lists them.
+            GenerationChanged: A participant joined or left before all had arrived.
+            AcquireTimeout: Some participants are still missing; ``coordctl group show`` lists them.
             Conflict: The others wait at a barrier with another name.
-            WouldDeadlock: Another task is already waiting at a barrier with this member.
+            WouldDeadlock: Another task is already waiting at a barrier with this participant.
         """
     @property
     def changed(self) -> Signal:
@@ -1198,7 +1201,7 @@ class GroupMember:
         """
     @property
     def generation(self) -> int:
-        """Rises with every change of membership; the same for all members."""
+        """Increases with every change of membership; the same for all participants."""
     def guard(self) -> Guard:
         """Return the proof that it is held, for `KV.put` and other writes."""
     @property
@@ -1223,7 +1226,7 @@ class GroupMember:
     def reason_lost(self) -> str:
         """Why it was lost; empty until then."""
     def regroup(self, *, timeout: Duration | None = None) -> None:
-        """Continue with the current members, waiting until there are enough of them.
+        """Continue with the current participants, waiting until there are enough of them.
 
         Example::
 
@@ -1242,21 +1245,21 @@ class GroupMember:
             timeout: How long to wait; 0 does not wait.
 
         Raises:
-            AcquireTimeout: Some members are still missing.
+            AcquireTimeout: Some participants are still missing.
         """
     @property
     def size(self) -> int:
-        """The number of members."""
+        """The number of participants."""
     @property
     def token(self) -> int:
-        """The fencing token, which rises with every grant; 0 while it is not held."""
+        """The fencing token, which increases with every grant; 0 while it is not held."""
 
 class Latch:
     """A gate that opens once all parties have arrived, and stays open; created by `Groups.latch`.
 
     Arriving and waiting are separate: a process calls `arrive` when it is ready and `wait` when it
-    needs the others, and many do both. An arrival outlives its process. If a lost process must hold
-    the others up, use the barriers of `Groups.join` instead.
+    needs the others, and many do both. An arrival outlives its process. If a lost process must
+    block the others, use the barriers of `Groups.join` instead.
 
     Attributes:
         name: Its name.
@@ -1274,7 +1277,7 @@ class Latch:
             How many parties have ``arrived`` so far, and how many are needed.
 
         Raises:
-            LimitDiffers: The latch was declared with another count or other parties.
+            LimitDiffers: The latch was declared with a different count or different parties.
             InvalidRequest: The latch has named parties, and this is not one of them.
             UpgradeNeeded: ``expire_after`` is set, and a member runs a release without it.
         """
@@ -1293,11 +1296,11 @@ class Latch:
         A waiter is released when the latch opens, even if it is reset right afterwards.
 
         Args:
-            timeout: How long to wait; 0 asks the cluster once.
+            timeout: How long to wait; 0 checks once.
 
         Raises:
             AcquireTimeout: Some parties are still missing; see ``coordctl latch show``.
-            LimitDiffers: The latch was declared with another count or other parties.
+            LimitDiffers: The latch was declared with a different count or different parties.
         """
 
 class OwnParts(dict[int, Lock]):
@@ -1368,7 +1371,7 @@ class ScheduledRun:
         """Why it was lost; empty until then."""
     @property
     def token(self) -> int:
-        """The fencing token, which rises with every grant; 0 while it is not held."""
+        """The fencing token, which increases with every grant; 0 while it is not held."""
     @property
     def tries(self) -> int:
         """The number of this try, starting at 1."""
@@ -1407,7 +1410,7 @@ class Run:
         """Why it was lost; empty until then."""
     @property
     def token(self) -> int:
-        """The fencing token, which rises with every grant; 0 while it is not held."""
+        """The fencing token, which increases with every grant; 0 while it is not held."""
 
 class Used:
     """Units taken for the duration of an ``with``; created by `Budget.take`.
@@ -1443,7 +1446,7 @@ class Budget:
     def __exit__(self, *exc: object) -> None: ...
     @property
     def name(self) -> str:
-        """Name of the limit."""
+        """Name of the rate limit."""
     def take(self, units: int = 1, *, timeout: Duration | None = None) -> Used:
         """Take units for a call, waiting until enough are available.
 
@@ -1458,8 +1461,8 @@ class Budget:
 
         Raises:
             InvalidRequest: ``units`` is invalid; on entry, if it is more than the burst.
-            AcquireTimeout: On entry, if the units were not free in time. Its ``retry_after`` says
-                in how many seconds they are expected to be, given other waiters and excess use.
+            AcquireTimeout: On entry, if the units were not available in time. Its ``retry_after``
+                estimates the wait in seconds, allowing for other waiters and excess use.
         """
 
 class KeyWatch:
@@ -1735,7 +1738,7 @@ class KV:
             guard: See `put`.
 
         Returns:
-            The number of deleted keys, and their records if asked for.
+            The number of deleted keys, and their records if requested.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was deleted.
@@ -1789,12 +1792,12 @@ class KV:
             guard: A held lock or leadership; the write is refused if it is no longer held.
 
         Returns:
-            The revision of the write, and the previous record if asked for.
+            The revision of the write, and the previous record if requested.
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was written.
             LeaseNotFound: There is no such lease.
-            NoSpace: The quota is used up.
+            NoSpace: The quota is exhausted.
             OutcomeUnknown: No answer came; it may have been written.
         """
     def range(
@@ -1835,10 +1838,10 @@ class KV:
             max_create_revision: Only records created at or before this revision.
             serializable: See `get`.
             max_staleness: See `get`.
-            system: Read the records of locks, services and the like instead of user keys.
+            system: Read the internal records, such as those of locks, instead of user keys.
 
         Returns:
-            The records, their total number, and whether ``limit`` cut any off.
+            The records, their total number, and whether ``limit`` truncated the result.
 
         Raises:
             Compacted: ``revision`` has been compacted.
@@ -1902,7 +1905,7 @@ class KV:
             resync: What to do if the next events have been compacted: False raises `Compacted`;
                 True continues with *synthetic* events that lead from the last state seen to the
                 current one.
-            system: Watch the records of locks, services and the like instead of user keys.
+            system: Watch the internal records, such as those of locks, instead of user keys.
             credit: How many events the server may send ahead of the reader.
 
         Returns:
@@ -1915,12 +1918,12 @@ class Leases:
         """Create a lease.
 
         Args:
-            ttl: Seconds that it outlives its last renewal.
+            ttl: Seconds from its last renewal until it expires.
             lease: The id to use; 0 lets the cluster choose.
-            keepalive: Whether to renew it in the background, every third of the TTL.
+            keepalive: Whether to renew it in the background, three times per TTL.
 
         Returns:
-            To be used in ``with``, which revokes it at the end.
+            The lease. Await it, or use it in ``with`` to revoke it on exit.
 
         Raises:
             AlreadyExists: The id is taken.
@@ -1935,7 +1938,7 @@ class Leases:
     def list(self) -> builtins.list[LeaseInfo]:
         """List all leases of the cluster, except sessions."""
     def revoke(self, lease: int) -> LeaseRevokeResult:
-        """End a lease and delete its keys, in one revision.
+        """Revoke a lease and delete its keys, in one revision.
 
         Raises:
             LeaseNotFound: There is no such lease.
@@ -1953,15 +1956,15 @@ class Sessions:
         followed: The number of registrations that follow their own state through a stream.
     """
     def end(self, session: int) -> LeaseRevokeResult:
-        """End a session of any client; everything attached to it is released in the same revision.
+        """Close any client's session; everything attached to it is released in the same revision.
 
-        Its client finds out at its next renewal or guarded write.
+        Its client detects this at its next renewal or guarded write.
 
         Raises:
             SessionNotFound: There is no session with this id.
         """
     def get(self, session: int) -> SessionInfo:
-        """Read a session of any client.
+        """Read any client's session.
 
         Raises:
             SessionNotFound: There is no session with this id.
@@ -1978,11 +1981,11 @@ class Sessions:
                     ...
 
         Args:
-            ttl: Seconds that it outlives its last renewal. It is renewed every third of that time.
+            ttl: Seconds from its last renewal until it expires. It is renewed three times per TTL.
             metadata: Shown to operators.
 
         Returns:
-            To be used in ``with``, which closes it at the end.
+            The session. Await it, or use it in ``with`` to close it on exit.
 
         Raises:
             InvalidRequest: The cluster rejected the TTL.
@@ -2007,7 +2010,8 @@ class Services:
             with client.services.channel("payments") as channel:
                 PaymentsStub(channel).GetBalance(request)
 
-        `Cache.picker` chooses an instance for each call, and another if the first can't be reached.
+        `Cache.picker` chooses an instance for each call, and another if the first cannot be
+        reached.
 
         Args:
             service: Name of the service.
@@ -2051,10 +2055,10 @@ class Services:
             zone: Only instances in this zone.
             version: Only instances of this version.
             statuses: Only instances with one of these statuses, ``["*"]`` for all. Defaults to
-                those that take traffic: ``passing`` and ``warning``.
+                those that accept traffic: ``passing`` and ``warning``.
             revision: Read as of this revision; 0 for the latest.
             serializable: Let any member answer from its local state, with or without a leader;
-                `Client.age` tells how stale that may be.
+                `Client.age` reports how stale the answer may be.
             max_staleness: With ``serializable``, the maximum staleness in seconds; 0 for no bound.
 
         Returns:
@@ -2110,8 +2114,8 @@ class Services:
             service: Name of the service.
             address: The address at which it listens.
             port: The port at which it listens.
-            ttl: Seconds after which the cluster removes an instance whose process has died.
-            tags: Labels to find it by.
+            ttl: Seconds until the cluster removes an instance whose process has died.
+            tags: Labels for filtering in `discover`.
             metadata: Further information, as pairs of strings.
             zone: The zone in which it runs.
             version: The version of its software.
@@ -2121,12 +2125,12 @@ class Services:
             status: Its initial status.
             check: A health check: a function without arguments, which fails if it raises, returns
                 False or takes longer than half of ``every``. While it fails, the instance is
-                ``critical`` and gets no traffic. One that is not asynchronous runs in a thread.
+                ``critical`` and gets no traffic. A synchronous function runs in a thread.
             every: Seconds between checks.
-            failures: Consecutive failed checks after which the instance is ``critical``. One is
-                enough for the check that runs before the registration.
+            failures: Consecutive failed checks after which the instance is ``critical``. If the
+                initial check fails, it starts as ``critical``.
             successes: Consecutive passed checks after which it gets traffic again. One is enough
-                if only the check before the registration has failed.
+                if only the initial check has failed.
             probe: A health check from `coordinator_sdk.probes` that the cluster runs itself, if its
                 operator allows that. An instance registered as ``critical`` gets traffic once the
                 probe passes.
@@ -2153,14 +2157,14 @@ class Services:
         status: str = "passing",
         probe: Http | Tcp | Grpc | None = None,
     ) -> ServiceRegisterResult:
-        """Register an external service, which stays until `deregister`; needs ``service:operate``.
+        """Register an external service, kept until `deregister`; requires ``service:operate``.
 
         Args:
             service: Name of the service.
             instance: Its id. Registering the same id again replaces the registration.
             address: The address at which it listens.
             port: The port at which it listens.
-            tags: Labels to find it by.
+            tags: Labels for filtering in `discover`.
             metadata: Further information, as pairs of strings.
             zone: The zone in which it runs.
             version: The version of its software.
@@ -2177,7 +2181,7 @@ class Services:
     ) -> ServiceResult:
         """Set the status of any instance, as an operator.
 
-        ``passing`` withdraws what an operator has set; a failing check or probe still counts.
+        ``passing`` clears the operator's status; a failing check or probe still counts.
 
         Args:
             service: Name of the service.
@@ -2220,10 +2224,10 @@ class Services:
             tags: Only instances that have all of these tags are called.
             version: Only instances of this version are called.
             trust_env: Whether to use the environment's certificates and, for hosts that are not
-                services, its proxies. A transport can't see this option of its httpx client.
+                services, its proxies. A transport cannot see this option of its httpx client.
 
         Returns:
-            The transport. If no instance can take a request, it raises an error that is both a
+            The transport. If no instance can accept a request, it raises an error that is both a
             `NoInstance` and an ``httpx.ConnectError``.
         """
     def watch(
@@ -2288,7 +2292,7 @@ class Locks:
     def force_release(
         self, name: str, reason: str, *, token: int = 0, ticket: str = ""
     ) -> LockReleaseResult:
-        """Take a lock away from its holder, or from all who share it; they are notified at once.
+        """Revoke a lock from its holders, and notify them immediately.
 
         Args:
             name: Name of the lock.
@@ -2452,7 +2456,7 @@ class Semaphores:
     Permits are acquired with `Locks.semaphore`.
     """
     def force_release(self, name: str, ticket: str, reason: str) -> SemaphoreResult:
-        """Take permits away from a holder, which is notified at once, or remove a waiter.
+        """Revoke a holder's permits and notify it immediately, or remove a waiter.
 
         Args:
             name: Name of the semaphore.
@@ -2586,7 +2590,7 @@ class Elections:
         every: Duration = 5.0,
         failures: int = 3,
     ) -> Leadership:
-        """Stand for election; nothing is sent until the campaign starts.
+        """Create a candidacy; nothing is sent until the campaign starts.
 
         Example::
 
@@ -2711,8 +2715,8 @@ class Jobs:
                 requires one.
             timeout: Maximum seconds to wait while another process runs the job; 0 does not wait,
                 None waits forever. It does not limit the work in this process.
-            ttl: Seconds after which the cluster takes the job from an unresponsive process.
-            time_limit: Seconds after which the work in this process is cancelled and has failed.
+            ttl: Seconds after which the cluster revokes the run of an unresponsive process.
+            time_limit: Seconds after which the work in this process is cancelled and fails.
             expire_after: Seconds for which the outcome or error of this call's run is kept; by
                 default until `forget`.
 
@@ -2725,7 +2729,7 @@ class Jobs:
             JobLost: This process was disconnected while it ran the job.
             TimeoutError: The work took longer than ``time_limit``.
             ClientClosed: The client is being closed, and no running handler made the call.
-            WouldDeadlock: The work asks for its own job.
+            WouldDeadlock: The work calls `once` for its own job.
             InvalidRequest: ``work`` is not a function of the right kind, or this client has used
                 the name with another function.
         """
@@ -2762,7 +2766,7 @@ class Groups:
         reason: str = "",
         session: OpenSession | None = None,
     ) -> GroupMember:
-        """Create a member of a group; nothing is sent until it joins.
+        """Create a participant in a group; nothing is sent until it joins.
 
         Example::
 
@@ -2772,19 +2776,19 @@ class Groups:
 
         Args:
             name: Name of the group.
-            size: Number of members. None of them starts before the group is complete; extra members
-                wait in reserve to replace those that leave. All programs must pass the same value,
-                or `LimitDiffers` is raised. With 0 the group has any size, and every join or leave
-                starts a new generation.
-            timeout: How long to wait until the group is complete; 0 asks the cluster once, and None
+            size: Number of participants. None of them starts before the group is complete; extra
+                participants wait in reserve to replace those that leave. All programs must pass the
+                same value, or `LimitDiffers` is raised. With 0 the group has any size, and every
+                join or leave starts a new generation.
+            timeout: How long to wait until the group is complete; 0 checks once, and None
                 waits forever.
-            ttl: Seconds after which the cluster removes an unresponsive member.
-            owner: Name of the member within the session; by default unique to this object.
+            ttl: Seconds after which the cluster removes an unresponsive participant.
+            owner: Name of the participant within the session; by default unique to this object.
             reason: Why it joins; shown to operators.
             session: The session that holds it; by default the client's shared session for ``ttl``.
 
         Returns:
-            The member, which has not joined yet: use it in ``with``.
+            The participant, which has not joined yet: use it in ``with``.
 
         Raises:
             InvalidRequest: ``size`` is out of range.
@@ -2792,7 +2796,7 @@ class Groups:
     def latch(
         self, name: str, parties: int | Iterable[str], *, expire_after: Duration | None = None
     ) -> Latch:
-        """Create a latch, a gate that opens for good once all parties arrive; nothing is sent yet.
+        """Create a latch, which opens permanently once all parties arrive; nothing is sent yet.
 
         Example::
 
@@ -2828,15 +2832,15 @@ class Groups:
             max_staleness: See `KV.get`.
         """
     def remove(self, name: str, ticket: str, reason: str) -> GroupResult:
-        """Remove a member, such as one that hangs, from its group; it is notified at once.
+        """Remove a participant, such as one that hangs, from its group; it is notified at once.
 
         Args:
             name: Name of the group.
-            ticket: The member's ticket, as returned by `get`.
-            reason: Explanation for the member and for the history.
+            ticket: The participant's ticket, as returned by `get`.
+            reason: Explanation for the participant and for the history.
 
         Raises:
-            NotFound: No member has this ticket.
+            NotFound: No participant has this ticket.
         """
     def share(self, name: str, parts: int, *, ttl: Duration = 10.0, reason: str = "") -> Share:
         """Divide numbered parts, such as shards, among all processes that call this.
@@ -2915,7 +2919,7 @@ class Topics:
         A message is acknowledged at the end of its ``with``, in the same revision as its
         writes. It is redelivered if the body raises, if its consumer is lost, or if ``ack_within``
         expires. So a handler can run more than once for a message, but what it writes with
-        `ReceivedMessage.put` and the like is applied once.
+        `ReceivedMessage.put`, ``delete`` or ``publish`` is applied once.
 
         Args:
             pattern: Name or pattern of the topics that this consumer gets.
@@ -2924,7 +2928,7 @@ class Topics:
                 keep their values.
             ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
                 Longer work calls `ReceivedMessage.extend`.
-            tries: How often a message is tried before it becomes a dead letter; 5 by default.
+            tries: How many times a message is tried before it becomes a dead letter; 5 by default.
             start: Where a new group begins: ``earliest`` for all retained messages, ``latest`` for
                 future ones.
             ordered_by: Name of a header. Messages with the same value in it are handled one after
@@ -2933,15 +2937,16 @@ class Topics:
             since: Instead of ``start``: a new group begins with the messages published at this
                 time, or this long ago.
             headers: The group gets only messages with all of these headers.
-            hold: Whether retention spares the messages that the group has yet to handle. If they
+            hold: Whether retention keeps the messages that the group has yet to handle. If they
                 fill the topic, publishing raises `TopicFull`.
             backoff: Seconds before a failed message is redelivered; 1 by default, 0 for no delay.
                 The delay grows fourfold with each try, and includes jitter.
             backoff_max: The limit of that growth in seconds; 300 by default.
             time_limit: Seconds after which this consumer cancels the handling of a message, which
-                counts as a failed try. `ReceivedMessage.extend` does not prolong it.
-            prefetch: The most messages that this consumer fetches ahead of its readers.
-            prefetch_bytes: The most bytes that it fetches at a time; one message always fits.
+                counts as a failed try. `ReceivedMessage.extend` does not extend this limit.
+            prefetch: Maximum number of messages that this consumer fetches ahead of its readers.
+            prefetch_bytes: Maximum number of bytes that it fetches at a time; one message always
+                fits.
 
         Returns:
             An iterator of messages, which any number of tasks can share.
@@ -3137,8 +3142,8 @@ class Topics:
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was published.
-            SequenceDiffers: The topic has another last sequence; nothing was published.
-            AlreadyExists: A message with another payload has this id.
+            SequenceDiffers: The topic has a different last sequence; nothing was published.
+            AlreadyExists: A message with a different payload has this id.
             TopicFull: The topic is full of messages that a consumer group holds.
             OutcomeUnknown: No answer came; it may have been published.
         """
@@ -3213,10 +3218,10 @@ class Topics:
 
         Raises:
             NotServed: The topic has no server; raised at once.
-            Unavailable: Until the timeout no server was found, and some member was out of reach.
+            Unavailable: No server was found before the timeout, and a member was unreachable.
             AnswerFailed: The server raised an error.
             AnswerTimeout: No answer came in time; the server may still be working on it.
-            OutcomeUnknown: A connection broke, or the server has gone; the request may have been
+            OutcomeUnknown: A connection broke, or the server was lost; the request may have been
                 handled.
         """
     def serve(self, pattern: str, *, name: str = "", credit: int = 1024) -> Questions:
@@ -3379,15 +3384,15 @@ class Configuration:
             model: A dataclass, a pydantic model, a `msgspec.Struct`, or ``dict``.
             disk: A folder in which to store the document too, so that the process can start while
                 the cluster is unreachable. Processes may share it.
-            defaults: Whether to fall back to the defaults of ``model`` also if the cluster is
-                unreachable and nothing is on disk, or if no version is valid.
-            instance: Name of this instance, which decides whether it takes part in a trial; best
-                kept stable across restarts. Defaults to the host name.
+            defaults: Whether to fall back to the defaults of ``model`` when the cluster is
+                unreachable and nothing is on disk, or when no version is valid.
+            instance: Name of this instance, which decides whether it takes part in a trial. Keep it
+                stable across restarts. Defaults to the host name.
             on_change: Called with each new value. An ordinary function runs in its own thread, an
                 asynchronous one in the client's event loop.
 
         Returns:
-            To be used in ``with``.
+            The live document. Await it, or use it in ``with``.
 
         Raises:
             NotFound: There is no document, and a field of ``model`` has no default.
@@ -3413,8 +3418,8 @@ class Configuration:
             limit: Maximum number of versions.
 
         Returns:
-            The versions since the document was created, as far as the history or the archive
-            reaches back. Author and time are left out if they are compacted, or if the client lacks
+            The versions since the document was created, limited to those in the history or the
+                archive. Author and time are omitted if they are compacted, or if the client lacks
             the permission to see them.
         """
     def list(self, prefix: str = "", *, revision: int = 0) -> builtins.list[ConfigVersion]:
@@ -3468,7 +3473,7 @@ class Configuration:
 
         Raises:
             Conflict: The document's revision is not ``if_revision``.
-            InvalidRequest: The value does not match its own type, or can't be written as JSON.
+            InvalidRequest: The value does not match its own type, or cannot be written as JSON.
             NotFound: This is a trial, and there is no document for the other instances.
         """
     def rollback(
@@ -3515,11 +3520,11 @@ class Schedules:
             name: Name of the schedule; the same in every process.
             zone: Time zone of the cron expression, and of `ScheduledRun.planned`. It does not
                 affect the times of an interval.
-            overlap: What to do if the previous run is still going at a planned time: ``"skip"``
+            overlap: What to do if the previous run is still active at a planned time: ``"skip"``
                 skips the new run, ``"wait"`` starts it afterwards.
             late: How long after its planned time a run may still start. Of several runs
-                missed during an outage, only the latest is made up.
-            tries: How often a run may start. With 1 it is never restarted. With more, another
+                missed during an outage, only the latest still runs.
+            tries: How many times a run may start. With 1 it is never restarted. With more, another
                 process takes over if the running one is lost. An exception is not retried.
             keep: Number of past runs to keep, at most 100.
             ttl: How long an unresponsive process keeps its run.
@@ -3569,7 +3574,7 @@ class Schedules:
             max_staleness: See `KV.get`.
         """
     def pause(self, name: str) -> ScheduleResult:
-        """Skip planned times, also waiting ones, until `resume`; a run in progress continues.
+        """Skip waiting and future runs until `resume`; a run in progress continues.
 
         Raises:
             NotFound: There is no such schedule.
@@ -3590,7 +3595,7 @@ class Schedules:
             NotFound: There is no such schedule.
         """
     def resume(self, name: str) -> ScheduleResult:
-        """Continue with the next planned time; those skipped meanwhile are not made up.
+        """Continue with the next planned time; skipped times do not run later.
 
         Raises:
             NotFound: There is no such schedule.
@@ -3647,7 +3652,7 @@ class Latches:
             max_staleness: See `KV.get`.
         """
     def remove(self, name: str) -> LatchResult:
-        """Remove a latch with its arrivals; the next arrival creates it anew, as after `reset`.
+        """Remove a latch with its arrivals; the next arrival creates it again, as after `reset`.
 
         Returns:
             A result whose ``changed`` is false if there was no such latch.
@@ -3717,7 +3722,7 @@ class RateLimits:
                 used.actual(call_model())
 
         Args:
-            name: Name of the limit.
+            name: Name of the rate limit.
             rate: Units refilled every ``per`` seconds. All programs must pass the same value, or
                 `LimitDiffers` is raised; `resize` changes it while they run.
             per: The period in seconds, up to a day.
@@ -3730,10 +3735,10 @@ class RateLimits:
             InvalidRequest: The rate or ``away`` is invalid.
         """
     def remove(self, name: str) -> LimitResult:
-        """Remove a limit, such as a resized one; the next request sets its rate, and finds it full.
+        """Remove a rate limit; the next request recreates it with a full burst.
 
         Returns:
-            The result; ``changed`` is False if there was no such limit.
+            The result; ``changed`` is False if there was no such rate limit.
 
         Raises:
             Conflict: It has open batches or waiters.
@@ -3747,7 +3752,7 @@ class RateLimits:
         resize, or `remove`.
 
         Args:
-            name: Name of the limit; it need not be in use.
+            name: Name of the rate limit; it need not be in use.
             rate: Units refilled every ``per`` seconds.
             per: The period in seconds, up to a day.
             burst: How many unused units can accumulate; ``rate`` by default.

@@ -165,8 +165,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
 
         Raises:
             GuardFailed: The guard's token is stale; nothing was published.
-            SequenceDiffers: The topic has another last sequence; nothing was published.
-            AlreadyExists: A message with another payload has this id.
+            SequenceDiffers: The topic has a different last sequence; nothing was published.
+            AlreadyExists: A message with a different payload has this id.
             TopicFull: The topic is full of messages that a consumer group holds.
             OutcomeUnknown: No answer came; it may have been published.
         """
@@ -385,7 +385,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         A message is acknowledged at the end of its ``async with``, in the same revision as its
         writes. It is redelivered if the body raises, if its consumer is lost, or if ``ack_within``
         expires. So a handler can run more than once for a message, but what it writes with
-        `ReceivedMessage.put` and the like is applied once.
+        `ReceivedMessage.put`, ``delete`` or ``publish`` is applied once.
 
         Args:
             pattern: Name or pattern of the topics that this consumer gets.
@@ -394,7 +394,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 keep their values.
             ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
                 Longer work calls `ReceivedMessage.extend`.
-            tries: How often a message is tried before it becomes a dead letter; 5 by default.
+            tries: How many times a message is tried before it becomes a dead letter; 5 by default.
             start: Where a new group begins: ``earliest`` for all retained messages, ``latest`` for
                 future ones.
             ordered_by: Name of a header. Messages with the same value in it are handled one after
@@ -403,15 +403,16 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             since: Instead of ``start``: a new group begins with the messages published at this
                 time, or this long ago.
             headers: The group gets only messages with all of these headers.
-            hold: Whether retention spares the messages that the group has yet to handle. If they
+            hold: Whether retention keeps the messages that the group has yet to handle. If they
                 fill the topic, publishing raises `TopicFull`.
             backoff: Seconds before a failed message is redelivered; 1 by default, 0 for no delay.
                 The delay grows fourfold with each try, and includes jitter.
             backoff_max: The limit of that growth in seconds; 300 by default.
             time_limit: Seconds after which this consumer cancels the handling of a message, which
-                counts as a failed try. `ReceivedMessage.extend` does not prolong it.
-            prefetch: The most messages that this consumer fetches ahead of its readers.
-            prefetch_bytes: The most bytes that it fetches at a time; one message always fits.
+                counts as a failed try. `ReceivedMessage.extend` does not extend this limit.
+            prefetch: Maximum number of messages that this consumer fetches ahead of its readers.
+            prefetch_bytes: Maximum number of bytes that it fetches at a time; one message always
+                fits.
 
         Returns:
             An asynchronous iterator of messages, which any number of tasks can share.

@@ -66,7 +66,7 @@ def may_ask_again(error: CoordinatorError) -> bool:
 
 
 class Held:
-    """Something that this process holds with a fencing token: a lock, a leadership, a run.
+    """A lock, leadership or run that this process holds with a fencing token.
 
     Attributes:
         name: Its name.
@@ -96,7 +96,7 @@ class Held:
 
     @property
     def token(self) -> int:
-        """The fencing token, which rises with every grant; 0 while it is not held."""
+        """The fencing token, which increases with every grant; 0 while it is not held."""
         return self._token
 
     @property
@@ -153,7 +153,7 @@ class Held:
 
 
 class Grant(Held, WarnsIfUnused):
-    """Something that is waited for in a queue and then held, such as a lock or a leadership.
+    """A resource that is granted through a queue, such as a lock or a leadership.
 
     One object is one owner: acquiring it again while it is held or awaited raises `WouldDeadlock`.
     It can be reused after it was released or lost.

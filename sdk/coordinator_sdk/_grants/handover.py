@@ -44,8 +44,8 @@ class Replaceable(Grant):
     def asked_to_leave(self) -> LeaveRequest:
         """Whether a hand-over was requested: true once `hand_over` has been called for it.
 
-        Leave the body soon; the successor then takes over in the same revision. A holder that stays
-        beyond the time allowed loses it.
+        Exit the block soon; the successor then takes over in the same revision. A holder that
+        exceeds the deadline loses the grant.
         """
         if self._leave_request is None:
             self._leave_request = LeaveRequest()

@@ -1,4 +1,4 @@
-"""One member of a group, from joining to leaving."""
+"""One participant in a group, from joining to leaving."""
 
 from __future__ import annotations
 
@@ -37,14 +37,15 @@ if TYPE_CHECKING:
 
 
 class GroupMember(Grant):
-    """A member of a group; created by `Groups.join`.
+    """A participant in a group; created by `Groups.join`.
 
     Use it in ``async with``: on entry it joins and waits until the group is complete, and on exit
-    it leaves. All members then share one `generation`, and each has its own `rank`.
+    it leaves. All participants then share one `generation`, and each has its own `rank`.
 
-    When a member joins, leaves or is lost, `changed` is set, and every barrier of the generation
-    raises `GenerationChanged` instead of waiting for a member that is gone. `rank`, `size` and
-    `generation` keep their values until you call `regroup` to continue with the current members.
+    When a participant joins, leaves or is lost, `changed` is set, and every barrier of the
+    generation raises `GenerationChanged` instead of waiting for a participant that is gone. `rank`,
+    `size` and `generation` keep their values until you call `regroup` to continue with the current
+    participants.
 
     A membership can be lost like a lock: if the process is paused, the cluster is unreachable for
     longer than the TTL, or an operator removes it. Then the body is cancelled, and ``async with``
@@ -53,8 +54,8 @@ class GroupMember(Grant):
 
     Attributes:
         rank: From 0 to ``size - 1``.
-        size: The number of members.
-        generation: Rises with every change of membership; the same for all members.
+        size: The number of participants.
+        generation: Increases with every change of membership; the same for all participants.
         changed: Set when the membership has changed.
     """
 
@@ -90,8 +91,8 @@ class GroupMember(Grant):
         """Raise if the membership has changed; this only reads the clock, and sends nothing.
 
         Raises:
-            GenerationChanged: A member has joined or left.
-            MembershipLost: This member was lost.
+            GenerationChanged: A participant has joined or left.
+            MembershipLost: This participant was lost.
             NotHeld: It has not joined, or has left.
         """
         super().check()
@@ -99,7 +100,7 @@ class GroupMember(Grant):
             raise self._changed_error()
 
     async def barrier(self, name: str = "", *, timeout: Duration | None = None) -> None:
-        """Wait until all members have reached this barrier.
+        """Wait until all participants have reached this barrier.
 
         Example::
 
@@ -107,19 +108,20 @@ class GroupMember(Grant):
                 await train(epoch, member.rank, member.size)
                 await member.barrier(f"epoch-{epoch}")
 
-        All members must reach the same barriers in the same order. Finish with a barrier, because a
-        member that leaves early changes the membership for the others.
+        All participants must reach the same barriers in the same order. Finish with a barrier,
+        because a participant that leaves early changes the membership for the others.
 
         Args:
-            name: All members must pass the same name; this detects members that are out of step.
-            timeout: How long to wait; 0 asks the cluster once. A member that times out still counts
+            name: All participants must pass the same name; this detects participants that are out
+                of step.
+            timeout: How long to wait; 0 checks once. A participant that times out still counts
                 as arrived, and can resume waiting with the same call.
 
         Raises:
-            GenerationChanged: A member joined or left before all had arrived.
-            AcquireTimeout: Some members are still missing; ``coordctl group show`` lists them.
+            GenerationChanged: A participant joined or left before all had arrived.
+            AcquireTimeout: Some participants are still missing; ``coordctl group show`` lists them.
             Conflict: The others wait at a barrier with another name.
-            WouldDeadlock: Another task is already waiting at a barrier with this member.
+            WouldDeadlock: Another task is already waiting at a barrier with this participant.
         """
         timeout = check_timeout(timeout)
         if not self.held or self._session is None:
@@ -141,7 +143,7 @@ class GroupMember(Grant):
             self._is_at_barrier = False
 
     async def regroup(self, *, timeout: Duration | None = None) -> None:
-        """Continue with the current members, waiting until there are enough of them.
+        """Continue with the current participants, waiting until there are enough of them.
 
         Example::
 
@@ -160,7 +162,7 @@ class GroupMember(Grant):
             timeout: How long to wait; 0 does not wait.
 
         Raises:
-            AcquireTimeout: Some members are still missing.
+            AcquireTimeout: Some participants are still missing.
         """
         timeout = check_timeout(timeout)
         super().check()
@@ -329,7 +331,7 @@ class GroupMember(Grant):
         """Wait until a condition holds, checking it after every update of the group.
 
         Raises:
-            MembershipLost: This member was lost meanwhile.
+            MembershipLost: This participant was lost meanwhile.
         """
         while not condition():
             if self.lost.is_set():

@@ -105,17 +105,17 @@ class Registration(WarnsIfUnused):
     """One registered instance; created by `Services.register`.
 
     It stays registered until it is deregistered: if its session is lost, it registers again as soon
-    as the cluster can be reached, even if that was restored or has lost its data. It stops only if
-    another process registers the same id, or somebody removes the instance; see `gone`.
+    as the cluster is reachable, even if the cluster was restored or has lost its data. It stops
+    only if another process registers the same id, or the instance is removed; see `gone`.
 
     Attributes:
         state: ``new``, ``registered``, ``lost`` (registering again), ``deregistered``,
-            ``replaced`` (another process has the id now) or ``removed`` (by somebody else).
+            ``replaced`` (another process has the id now) or ``removed`` (by another client).
         gone: Set when it was replaced or removed; also logged as a warning of
             ``coordinator_sdk``.
         reason_gone: Why ``gone`` was set; empty until then.
         revision: The revision of the last registration.
-        registrations: How often it was registered.
+        registrations: How many times it was registered.
     """
 
     _may_be_kept = False
@@ -234,9 +234,9 @@ class Registration(WarnsIfUnused):
         metadata: Mapping[str, str] | None = None,
         weight: int | None = None,
     ) -> None:
-        """Change the instance while it runs; whatever is omitted stays as it is.
+        """Change the instance while it runs; omitted fields are unchanged.
 
-        The changes outlast a lost session. While the instance is registering again, this waits.
+        The changes survive a lost session. While the instance is registering again, this waits.
         It has no effect while another process has taken over the id.
 
         Args:

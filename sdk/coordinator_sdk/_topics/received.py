@@ -77,7 +77,7 @@ class ReceivedMessage:
         payload: Its content.
         headers: Its metadata.
         published_ms: When it was published, by the cluster's clock.
-        tries: How often consumers of the group have started on it before.
+        tries: The number of earlier attempts to handle it.
         token: Its fencing token; a redelivery of the same message has a higher one.
         lost: Set if this consumer loses it before it is settled.
     """

@@ -1,7 +1,8 @@
 """Consumer groups: workers that share the messages of topics.
 
-A message is with one member of a group at a time. The messages that a member takes together are a
-*batch*: it is attached to the member's session, and its token proves that the member still has it.
+A message is with one consumer of a group at a time. The messages that a consumer takes together are
+a *batch*: it is attached to the consumer's session, and its token proves that the consumer still
+has it.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ class ConsumerGroupSet(Named, ChangeRequest["ConsumerGroupSetResult"], tag="cons
     """Create a consumer group, or change its settings.
 
     ``start`` is ``earliest``, ``latest`` or ``time`` (messages published from ``since_ms`` on, in
-    Unix milliseconds), and applies only to a new group. A message that is given back or not
+    Unix milliseconds), and applies only to a new group. A message that is returned or not
     acknowledged in time is redelivered until it has been started ``tries`` times; then it becomes a
     dead letter. Messages with the same value of the header ``ordered_by`` are handled one at a
     time, in the order in which they were published.
 
     With ``headers``, the group gets only messages that have all of them. With ``hold``, retention
-    keeps the messages that the group has not handled yet, and a publish that would push them out is
+    keeps the messages that the group has not handled yet, and a publish that would displace them is
     refused.
 
     A failed message is redelivered after ``backoff_ms``. The delay grows fourfold with each try, up
@@ -65,7 +66,7 @@ class ConsumerGroupRemove(Named, ChangeRequest["ConsumerGroupResult"], tag="cons
 class ConsumerGroupRewind(Named, ChangeRequest["ConsumerGroupResult"], tag="consumers.rewind"):
     """Restart a consumer group at an earlier or later position of its topics.
 
-    ``start`` and ``since_ms`` are as in `ConsumerGroupSet`. Batches that members hold become
+    ``start`` and ``since_ms`` are as in `ConsumerGroupSet`. Batches that consumers hold become
     invalid.
     """
 
@@ -93,14 +94,14 @@ class MessageTake(Named, ChangeRequest["MessagesTaken"], tag="consumers.take"):
 
 
 class GivenBack(Struct, array_like=True):
-    """A message that its member could not handle.
+    """A message that its consumer could not handle.
 
     Attributes:
         number: Its number in the batch.
-        reason: Why; it is shown with the dead letter.
+        reason: The reason, which is shown with the dead letter.
         delay_ms: The minimum delay before it is redelivered; 0 for the group's backoff.
         is_dead: Whether it becomes a dead letter at once, however many tries are left.
-        is_unused: Whether the member has not tried it, so that this does not count as a try.
+        is_unused: Whether the consumer has not tried it, so that this does not count as a try.
     """
 
     number: int
@@ -111,7 +112,7 @@ class GivenBack(Struct, array_like=True):
 
 
 class MessageSettle(Named, ChangeRequest["MessagesSettled"], tag="consumers.settle"):
-    """Report messages of a batch as started, done or given back, by their numbers in it.
+    """Report messages of a batch as started, done or returned, by their numbers in it.
 
     With ``extend``, even an empty one, each started message has its own acknowledgement timeout,
     and the request restarts those of the messages that it lists. Without it, the request restarts
@@ -195,6 +196,10 @@ class OldestWaitingGet(Named, RepeatableRequest["OldestWaiting"], tag="consumers
     max_staleness_ms: int = 0
 
 
+class ConsumerActivityGet(Named, RepeatableRequest["ConsumerActivity"], tag="consumers.activity"):
+    """Read when a group last acknowledged a message, as far as the answering member has seen."""
+
+
 class DeadLetterList(Named, RepeatableRequest["DeadLetterListResult"], tag="consumers.dead"):
     """List the dead letters of a group, oldest first."""
 
@@ -243,8 +248,8 @@ class ConsumerGroupSetResult(ConsumerGroupResult):
     """Answer to `ConsumerGroupSet`.
 
     Attributes:
-        differences: The settings of an existing group that the request changed, in words.
-        tries: How often the group starts a message before it becomes a dead letter.
+        differences: The settings of an existing group that the request changed, as readable text.
+        tries: How many times the group starts a message before it becomes a dead letter.
     """
 
     differences: list[str] = []
@@ -260,11 +265,11 @@ class DeadLetterResult(Struct, array_like=True):
 
 
 class Delivery(Struct, array_like=True):
-    """A message as delivered to a member of a group.
+    """A message as delivered to a consumer of a group.
 
     Attributes:
         number: Its number in the batch.
-        tries: How often it was started before.
+        tries: How many times it was started before.
         message: The message; its revision is 0 if retention has just removed it.
     """
 
@@ -281,7 +286,7 @@ class MessagesTaken(Struct, array_like=True):
         deliveries: The messages.
         gaps: Messages that retention removed before the group had handled them.
         has_more: Whether there were more messages than the limit.
-        ack_within_ms: How long the member may stay silent before the messages go back to the group.
+        ack_within_ms: How long the consumer has before the messages return to the group.
         is_alone: Whether the batch is a single message that may have killed its consumer, and must
             be handled while the process handles no other.
     """
@@ -304,7 +309,7 @@ class ConsumerGroupInfo(Struct, array_like=True):
     """A consumer group.
 
     Attributes:
-        under_way: Messages that members have taken and not settled.
+        under_way: Messages that consumers have taken and not settled.
         members: Sessions that hold such messages.
         waiting: Messages awaiting redelivery, now or later.
         dead: Dead letters.
@@ -351,7 +356,7 @@ class ConsumerPosition(Struct, array_like=True):
     """A group's position in a topic.
 
     Attributes:
-        next_sequence: The first message that no member has taken.
+        next_sequence: The first message that no consumer has taken.
         behind: The number of messages from there on, including those that the group filters out.
     """
 
@@ -372,7 +377,7 @@ class InFlightMessage(Struct, array_like=True):
 
     Attributes:
         id: The token of its batch and its number there, such as ``4711.0``.
-        tries: How often it was started before.
+        tries: How many times it was started before.
         session: The consumer's session; ``application``, ``host`` and ``pid`` describe its process.
         is_started: False while it is only prefetched.
         started_ms: When the consumer started it, in Unix milliseconds; 0 if it has not, or did so
@@ -410,8 +415,21 @@ class OldestWaiting(Struct, array_like=True):
     published_ms: int = 0
 
 
+class ConsumerActivity(Struct, array_like=True):
+    """Answer to `ConsumerActivityGet`.
+
+    Attributes:
+        acknowledged_ms: Unix time of the last acknowledgement, to the second; 0 if there has been
+            none since ``observed_since_ms``.
+        observed_since_ms: Unix time since which the member has been observing the group.
+    """
+
+    acknowledged_ms: int
+    observed_since_ms: int
+
+
 class DeadLetter(Struct, array_like=True):
-    """A message that no member of a group could handle."""
+    """A message that no consumer of a group could handle."""
 
     id: str
     topic: str

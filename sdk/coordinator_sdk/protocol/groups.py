@@ -1,4 +1,4 @@
-"""Groups: members with ranks, generations and barriers."""
+"""Groups: participants with ranks, generations and barriers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ RESERVE = -1
 
 
 def check_size(size: int) -> None:
-    """Validate the size of a group; 0 stands for any number of members.
+    """Validate the size of a group; 0 stands for any number of participants.
 
     Raises:
         InvalidRequest: It is out of range.
@@ -53,11 +53,11 @@ def check_parts(parts: int) -> None:
 
 
 def part_owner(owner: str, serial: int | str = "") -> str:
-    """Return the owner name for the locks on a member's parts, by which a removal finds them.
+    """Return the owner name for the locks on a participant's parts, by which a removal finds them.
 
     Args:
-        owner: The member's owner name.
-        serial: Distinguishes the member's requests; empty for their common prefix.
+        owner: The participant's owner name.
+        serial: Distinguishes the participant's requests; empty for their common prefix.
     """
     return f"{owner}/{serial}"
 
@@ -65,9 +65,10 @@ def part_owner(owner: str, serial: int | str = "") -> str:
 class GroupJoin(NamedOwner, ChangeRequest[TicketState], tag="groups.join"):
     """Join a group; answers with a `TicketState`, which is granted at once.
 
-    ``size`` is the number of members, 0 for any number; ``parts`` is the number of parts that they
-    divide their work into, 0 for none. The first member sets both, and later requests must match.
-    Members beyond the size go into the reserve. The other fields are as in `LockAcquire`.
+    ``size`` is the number of participants, 0 for any number; ``parts`` is the number of parts that
+    they divide their work into, 0 for none. The first participant sets both, and later requests
+    must match. Participants beyond the size go into the reserve. The other fields are as in
+    `LockAcquire`.
     """
 
     size: int = 0
@@ -78,26 +79,26 @@ class GroupJoin(NamedOwner, ChangeRequest[TicketState], tag="groups.join"):
 
 
 class GroupLeave(OwnGrant, ChangeRequest["GroupResult"], tag="groups.leave"):
-    """Leave a group; ``token`` is any token that this member has had."""
+    """Leave a group; ``token`` is any token that this participant has had."""
 
 
 class GroupRemove(NamedTicket, ChangeRequest["GroupResult"], tag="groups.remove"):
-    """Remove a member from its group, and send it the ``reason``.
+    """Remove a participant from its group, and send it the ``reason``.
 
-    With a reason, the member's parts of the work are released in the same revision.
+    With a reason, the participant's parts of the work are released in the same revision.
     """
 
     reason: str = ""
 
 
 class GroupArrive(NamedOwner, ChangeRequest["GroupState"], tag="groups.arrive"):
-    """Arrive at a barrier; answers at once, with the member's `GroupState`.
+    """Arrive at a barrier; answers at once, with the participant's `GroupState`.
 
-    The barrier has passed as soon as a `GroupState` says so. All members must name the same
+    The barrier has passed as soon as a `GroupState` says so. All participants must name the same
     barrier. Arriving again at the same barrier changes nothing.
 
     Attributes:
-        generation: The generation that the member belongs to.
+        generation: The generation that the participant belongs to.
         number: The barrier's number in that generation, from 1.
         barrier: The barrier's name.
     """
@@ -108,33 +109,32 @@ class GroupArrive(NamedOwner, ChangeRequest["GroupState"], tag="groups.arrive"):
 
 
 class GroupTicket(ReadTicket, RepeatableRequest[TicketState], tag="groups.ticket"):
-    """Read whether a member is still in its group; ``follow`` as in `LockTicket`."""
+    """Read whether a participant is still in its group; ``follow`` as in `LockTicket`."""
 
 
 class GroupFollow(NamedTicket, StreamRequest["GroupState"], tag="groups.follow"):
-    """Stream one member's view of a group: now, and after each change.
+    """Stream one participant's view of a group: now, and after each change.
 
     A slow reader skips to the latest state. The stream ends with `NotHeld` if the ticket is not, or
-    no longer, a member's.
+    no longer, a participant's.
     """
 
 
 class GroupGet(ReadGrant, RepeatableRequest["GroupInfo"], tag="groups.get"):
-    """Read a group: its members, and who is missing at the barrier."""
+    """Read a group: its participants, and who is missing at the barrier."""
 
 
 class GroupList(ListGrants, RepeatableRequest["GroupListResult"], tag="groups.list"):
-    """List the groups that have members."""
+    """List the groups that have participants."""
 
 
 class GroupState(Struct, array_like=True):
-    """One member's view of a group.
+    """One participant's view of a group.
 
     Attributes:
         revision: The revision of this state; higher than that of any earlier one.
-        generation: The revision at which the current members came together; 0 while some are
-            missing.
-        members: How many members have a rank.
+        generation: The revision at which this generation began; 0 while the group is incomplete.
+        members: How many participants have a rank.
         rank: From 0 to ``members - 1``; -1 in reserve.
         token: The fencing token of that rank.
         passed_generation: The generation in which the last barrier passed.
@@ -151,7 +151,7 @@ class GroupState(Struct, array_like=True):
 
 
 class GroupPlace(Struct, array_like=True):
-    """A member of a group. ``has_arrived`` is true while it waits at the barrier."""
+    """A participant in a group. ``has_arrived`` is true while it waits at the barrier."""
 
     rank: int
     token: int
@@ -167,18 +167,17 @@ class GroupPlace(Struct, array_like=True):
 
 
 class GroupInfo(Struct, array_like=True):
-    """A group and its members.
+    """A group and its participants.
 
     Attributes:
-        size: The number of members that it is for; 0 for any number.
-        generation: The revision at which the current members came together; 0 while some are
-            missing.
-        members: How many members have a rank.
-        reserve: How many members are in reserve; left out in a list of groups.
-        barrier: Name of the barrier at which members are waiting.
+        size: The number of participants that it requires; 0 for any number.
+        generation: The revision at which this generation began; 0 while the group is incomplete.
+        members: How many participants have a rank.
+        reserve: How many participants are in reserve; left out in a list of groups.
+        barrier: Name of the barrier at which participants are waiting.
         arrived: How many are waiting there.
-        places: The members by rank, then the reserve, the first 1000 of both; left out in a list of
-            groups.
+        places: The participants by rank, then the reserve, the first 1000 of both; left out in a
+            list of groups.
         parts: The number of parts that they divide their work into; 0 for none.
     """
 

@@ -31,7 +31,7 @@ class JobStart(NamedOwner, ChangeRequest["JobStartResult"], tag="jobs.start"):
 
 
 class JobFinish(OwnGrant, ChangeRequest["JobResult"], tag="jobs.finish"):
-    """End a run and store its outcome, in one revision. Only the current runner may.
+    """End a run and store its outcome, in one revision. Only the current runner can do this.
 
     With an ``error`` the run has failed. Otherwise the job is done, and ``outcome`` is JSON of up
     to 64 KiB. The outcome or error is removed after ``expire_after_ms``; with 0 it is kept.

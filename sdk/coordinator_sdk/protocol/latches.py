@@ -52,7 +52,7 @@ class LatchArrive(Named, ChangeRequest["LatchArriveResult"], tag="latches.arrive
 
 
 class LatchReset(Named, ChangeRequest["LatchResult"], tag="latches.reset"):
-    """Clear the arrivals, so that the latch is closed again and can get another count."""
+    """Clear the arrivals, which closes the latch and allows a different count."""
 
 
 class LatchFollow(Named, StreamRequest["LatchState"], tag="latches.follow"):
@@ -98,7 +98,7 @@ class LatchInfo(Struct, array_like=True):
     """A latch.
 
     Attributes:
-        count: How many arrivals it waits for; 0 if nobody has arrived yet.
+        count: How many arrivals it waits for; 0 before the first arrival.
         arrived: How many parties have arrived.
         opened: The revision at which it opened; 0 while it is closed.
         arrivals: The arrivals, sorted by name; left out in a list of latches.

@@ -82,8 +82,8 @@ class LimitTake(NamedOwner, ChangeRequest[TicketState], tag="limits.take"):
     """Take a batch of units or join the queue; answers with a `TicketState`.
 
     The limit refills by ``rate`` units every ``per_ms``, up to ``burst``. The first request sets
-    these three, and later ones must match; after a resize, the resized values apply whatever a
-    request says. ``ended`` are batches of the same session that this request settles, as
+    these three, and later ones must match; after a resize, the resized values apply regardless of
+    the request. ``ended`` are batches of the same session that this request settles, as
     `LimitSettle` does. With ``try_once``, the request waits only if its units have accrued and the
     next refill will grant them; otherwise it expires at once, and its reason says when to retry.
     The other fields are as in `LockAcquire`.
@@ -176,10 +176,10 @@ class LimitInfo(Struct, array_like=True):
 
     Attributes:
         rate: Units refilled per ``per_ms``; 0 if the limit is not in use.
-        burst: The most units that accumulate.
+        burst: Maximum number of units that can accumulate.
         taken: Units in batches that have not ended.
         free: Units available at the last refill. The cluster refills continuously while there are
-            waiters, and only occasionally otherwise. Negative while excess use is being paid off.
+            waiters, and only occasionally otherwise. Negative while excess use is being repaid.
         holders: The first 1000 holders of a batch; left out in a list of limits.
         queue: The first 1000 waiters; left out in a list.
         waiting: The number of waiters.

@@ -52,7 +52,7 @@ def check_set(names: Sequence[str], field: str = "also") -> None:
 
 
 class LockAcquire(ChangeRequest[TicketState], tag="locks.acquire"):
-    """Take the lock or join its queue; answers with a `TicketState`.
+    """Acquire the lock or join its queue; answers with a `TicketState`.
 
     ``timeout_ms`` None waits forever, and 0 does not wait. An empty ``ticket`` lets the server name
     it. With ``follow``, later states of the ticket arrive as stream items of this request: the
@@ -63,8 +63,8 @@ class LockAcquire(ChangeRequest[TicketState], tag="locks.acquire"):
 
     ``shared`` lets other shared requests hold the lock at the same time.
 
-    ``also`` names further locks to take with it. All are granted in one revision with one token,
-    and all end in one revision when any of them is released, cancelled or lost.
+    ``also`` names additional locks to acquire with it. All are granted in one revision with one
+    token, and all are released in one revision when any of them is released, cancelled or lost.
     """
 
     fields_since: ClassVar = {"holds": OVERLOOKED, "shared": 3, "also": 3}
@@ -103,11 +103,11 @@ def is_of_single_keys(txn: Txn) -> bool:
 
 
 class LockTxn(Named, ChangeRequest[TxnResult], tag="locks.txn"):
-    """Take the lock, run a transaction and release the lock, all in one revision.
+    """Acquire the lock, run a transaction and release the lock, all in one revision.
 
     Refused with `Conflict` if the lock has a holder or a waiter; acquire it then, and guard the
-    transaction with it. ``txn`` may read and write only single keys. ``also`` names further locks
-    to take.
+    transaction with it. ``txn`` may read and write only single keys. ``also`` names additional
+    locks to acquire.
     """
 
     txn: Txn
@@ -119,9 +119,9 @@ class LockCancel(NamedTicket, ChangeRequest["LockReleaseResult"], tag="locks.can
 
 
 class LockForceRelease(Named, ChangeRequest["LockReleaseResult"], tag="locks.force_release"):
-    """Take the lock away from its holder, or from all shared holders.
+    """Revoke the lock from its holder, or from all shared holders.
 
-    ``token`` 0 means the current holder, whoever that is; ``ticket`` selects one of the shared
+    ``token`` 0 matches any holder; ``ticket`` selects one of the shared
     holders.
     """
 
@@ -158,7 +158,7 @@ class LockHolder(GrantHolder):
     Attributes:
         waits_for: What the holder is itself waiting for.
         asked_to_leave: The reason, if it has been asked to hand over.
-        also: The other locks that it took with this one, and releases with it.
+        also: The other locks that it acquired with this one, and releases with it.
     """
 
     reason: str = ""

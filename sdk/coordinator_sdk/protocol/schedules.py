@@ -47,7 +47,7 @@ class ScheduleSet(Named, ChangeRequest["ScheduleResult"], tag="schedules.set"):
 
     ``every`` is a cron expression of five fields, evaluated in ``zone``, or an interval such as
     ``30s``, ``5m`` or ``1h30m``. ``overlap`` is ``skip`` or ``wait``. A run that cannot start
-    within ``late_ms`` of its planned time is missed. ``tries`` is how often it may be started.
+    within ``late_ms`` of its planned time is missed. ``tries`` is how many times it may be started.
     ``keep`` is the number of past runs that are kept.
     """
 
@@ -100,7 +100,7 @@ class ScheduleRun(Named, ChangeRequest["ScheduleRunResult"], tag="schedules.run"
 
 
 class SchedulePause(Named, ChangeRequest["ScheduleResult"], tag="schedules.pause"):
-    """Skip planned times, also those that are waiting; a run that has started continues."""
+    """Skip waiting and future runs; a run that has started continues."""
 
 
 class ScheduleResume(Named, ChangeRequest["ScheduleResult"], tag="schedules.resume"):
@@ -125,13 +125,13 @@ class ScheduledRunInfo(Struct, array_like=True):
     Attributes:
         planned_ms: The planned Unix time, which identifies the run.
         state: ``waiting``, ``running``, ``done``, ``failed``, ``lost``, ``missed`` or ``skipped``.
-        tries: How often it was started.
+        tries: How many times it was started.
         token: Fencing token of the last try; 0 if there was none.
         started_ms: When the last try started; 0 if there was none.
         ended_ms: When it ended; 0 until then.
         text: The error if it failed; otherwise the reason, if it was ended from outside.
         offset_s: How far the schedule's zone is ahead of UTC at the planned time.
-        times: How many planned times the record stands for. More than 1 after a long outage: the
+        times: How many planned times the record represents. More than 1 after a long outage: the
             earlier times were missed too, and have no records of their own.
     """
 
@@ -169,7 +169,7 @@ class ScheduleInfo(Struct, array_like=True):
         ready: How many workers are waiting.
         workers: The first of them, in the order in which they get runs; left out in a list.
         runs: The most recent runs, newest first; in a list only the last one, and the running one.
-        missed: How many planned times were missed in all, including those no longer in ``runs``.
+        missed: How many planned times were missed in total, including those no longer in ``runs``.
     """
 
     namespace: str

@@ -44,10 +44,10 @@ def check_permits(limit: int, permits: int = 1) -> None:
 
 
 class SemaphoreAcquire(NamedOwner, ChangeRequest[TicketState], tag="semaphores.acquire"):
-    """Take permits or join the queue; answers with a `TicketState`.
+    """Acquire permits or join the queue; answers with a `TicketState`.
 
     ``limit`` is the semaphore's number of permits. The first request sets it, and later ones must
-    match; after a resize, the resized limit applies whatever a request says. The other fields are
+    match; after a resize, the resized limit applies regardless of the request. The other fields are
     as in `LockAcquire`.
     """
 
@@ -69,7 +69,7 @@ class SemaphoreRelease(OwnGrant, ChangeRequest["SemaphoreResult"], tag="semaphor
 class SemaphoreCancel(NamedTicket, ChangeRequest["SemaphoreResult"], tag="semaphores.cancel"):
     """Cancel a ticket: leave the queue, or release the permits if they are granted already.
 
-    An operator can cancel anybody's ticket; its owner gets the ``reason``.
+    An operator can cancel any ticket; its owner gets the ``reason``.
     """
 
     reason: str = ""
@@ -126,7 +126,7 @@ class SemaphoreInfo(Struct, array_like=True):
     """A semaphore, its holders, and its queue in the order of service.
 
     Attributes:
-        limit: The number of permits; 0 if nobody has ever asked for one.
+        limit: The number of permits; 0 if the semaphore is neither in use nor resized.
         taken: How many of them are taken.
         holders: The first 1000 holders; left out in a list of semaphores.
         queue: The first 1000 waiters; left out in a list.

@@ -25,6 +25,9 @@ PROBE_OPTIONS = "probe-options"
 """Feature of members that support `ServiceRegister.probe_options`."""
 STATUSES = (PASSING, WARNING, CRITICAL, DRAINING, MAINTENANCE)
 """The statuses, in rising order of precedence."""
+EXPIRED = "expired"
+DEREGISTERED = "deregistered"
+"""In the history of an instance, the ways in which it may have left."""
 
 
 HTTP, TCP, GRPC = "http", "tcp", "grpc"
@@ -73,7 +76,7 @@ class StatusReport(Struct, array_like=True, gc=False):
 
 
 class StatusSources(Struct, array_like=True, gc=False):
-    """The statuses from which that of an instance is derived; empty where a source has set none.
+    """The status that each source has set for an instance; empty if it has set none.
 
     ``process`` is set by the instance's process, ``check`` by its health checks, ``probe`` by the
     cluster's probe, ``operator`` by an operator, and ``host`` by a drain of its host.
@@ -211,9 +214,9 @@ class ServiceSetStatus(ChangeRequest["ServiceResult"], tag="services.set_status"
 class ServiceDiscover(RepeatableRequest["ServiceDiscoverResult"], tag="services.discover"):
     """List instances of a service.
 
-    By default those that can take traffic, that is ``passing`` and ``warning``;
-    ``statuses`` names others, ``["*"]`` all. All of ``tags`` must be present. ``revision``
-    asks for a past state; ``limit`` and ``page`` are as in `ListGrants`.
+    By default, only ``passing`` and ``warning`` instances are listed. ``statuses`` selects others,
+    and ``["*"]`` selects all. All of ``tags`` must be present. ``revision`` asks for a past state;
+    ``limit`` and ``page`` are as in `ListGrants`.
     """
 
     namespace: str
@@ -234,13 +237,31 @@ class ServiceList(ListGrants, RepeatableRequest["ServiceListResult"], tag="servi
     """List the services with the number of instances by status."""
 
 
+class ServiceHistory(RepeatableRequest["ServiceHistoryResult"], tag="services.history"):
+    """Read the status history of up to 100 instances of a service, as far as it is retained.
+
+    By default, these are the instances that changed most recently, including those that have left.
+    """
+
+    namespace: str
+    service: str
+    instances: list[str] = []
+
+
+class DepartedServiceList(RepeatableRequest["DepartedServiceListResult"], tag="services.departed"):
+    """List up to 200 services whose last instance left within the last hour, the newest first."""
+
+    namespace: str
+    prefix: str = ""
+
+
 class ServiceWatch(StreamRequest["ServiceItem"], tag="services.watch"):
     """Stream the instances of a service.
 
     Without ``start_revision`` the first item is the current state (`ServiceSnapshot`); then
     `ServiceChange` items. ``start_revision`` resumes after that revision, without a
-    snapshot. ``service`` empty means every service of the namespace;
-    ``instance`` narrows a service down to one. ``credit`` counts items.
+    snapshot. An empty ``service`` selects every service of the namespace; ``instance`` selects a
+    single instance. ``credit`` counts items.
     """
 
     namespace: str
@@ -269,7 +290,7 @@ ServiceItem = ServiceSnapshot | ServiceChange
 
 
 class ServiceSummary(Struct, array_like=True):
-    """One line of the list of services."""
+    """A service with its instance counts."""
 
     namespace: str
     service: str
@@ -302,6 +323,64 @@ class ServiceListResult(Struct, array_like=True):
 
     services: list[ServiceSummary]
     next: str = ""
+
+
+class StatusChange(Struct, array_like=True):
+    """A change of an instance's status, which is ``expired`` or ``deregistered`` if it left."""
+
+    revision: int
+    time_ms: int
+    status: str
+    reason: str = ""
+
+
+class InstanceHistory(Struct, array_like=True):
+    """The current status of an instance, and those before it.
+
+    Attributes:
+        since_ms: Unix time since which it has had ``status``.
+        is_since_exact: False if it may have had that status before, in history that is compacted.
+        changes: Its last 20 changes, the newest first.
+    """
+
+    instance: str
+    status: str
+    since_ms: int
+    is_since_exact: bool
+    changes: list[StatusChange]
+
+
+class ServiceHistoryResult(Struct, array_like=True):
+    """Answer to `ServiceHistory`; ``more`` is true if instances were left out."""
+
+    instances: list[InstanceHistory]
+    more: bool = False
+
+
+class DepartedService(Struct, array_like=True):
+    """A service that has no instances left.
+
+    Attributes:
+        instance: The instance that left last.
+        status: The last status of that instance.
+        left_ms: Unix time at which it left.
+        revision: The revision at which it left.
+        is_expired: Whether its session expired; otherwise it was deregistered.
+    """
+
+    namespace: str
+    service: str
+    instance: str
+    status: str
+    left_ms: int
+    revision: int
+    is_expired: bool
+
+
+class DepartedServiceListResult(Struct, array_like=True):
+    """Answer to `DepartedServiceList`."""
+
+    services: list[DepartedService]
 
 
 # Names of earlier releases, which programs may still use.

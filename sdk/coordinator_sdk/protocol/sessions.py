@@ -24,7 +24,7 @@ class SessionOpen(ChangeRequest["SessionOpenResult"], tag="sessions.open"):
 
 
 class SessionClose(ChangeRequest[LeaseRevokeResult], tag="sessions.close"):
-    """End a session; everything attached to it is released in the same revision."""
+    """Close a session; everything attached to it is released in the same revision."""
 
     session: Id
 

@@ -24,7 +24,7 @@ class TopicListen(StreamRequest["SignalItem"], tag="topics.listen"):
     """Stream the signals that are sent from now on in the topics that match ``pattern``.
 
     Signals that arrive while there is no ``credit``, or while the client does not read, are
-    dropped, and the client is told how many. ``name`` labels the listener for operators.
+    dropped, and the client is notified of their number. ``name`` labels the listener for operators.
     """
 
     namespace: str
@@ -71,8 +71,8 @@ class TopicDrain(PassingRequest[None], tag="topics.drain"):
 class TopicReply(PassingRequest[None], tag="topics.reply"):
     """Answer a request received from `TopicServe`; any member accepts the answer.
 
-    ``error`` says why there is no answer. ``is_unused`` hands the request back for another server:
-    it was not acted on, and this server wants no more.
+    ``error`` says why there is no answer. ``is_unused`` returns the request for another server:
+    it was not acted on, and this server accepts no more.
     """
 
     namespace: str

@@ -99,7 +99,7 @@ class HandOverGrant(Named):
     Attributes:
         to: Host of the waiter that should take over; empty for the next in the queue.
         within_ms: A holder that has not left after this time is replaced.
-        reason: Why; the holder is told.
+        reason: The reason, which is sent to the holder.
         token: Only if it is still held with this token; 0 for any holder.
     """
 
@@ -110,11 +110,11 @@ class HandOverGrant(Named):
 
 
 class HandOverResult(Struct, array_like=True):
-    """The grant that is asked to end, and its successor unless that leaves the queue first.
+    """The grant to be handed over, and its intended successor.
 
     Attributes:
         revision: The revision of the request.
-        token: The fencing token that is going to end.
+        token: The fencing token of the current holder.
         successor: Owner of the waiter that is now first in the queue.
         host: The successor's host.
     """

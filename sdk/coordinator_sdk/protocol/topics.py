@@ -39,7 +39,7 @@ class TopicCreate(ChangeRequest["TopicResult"], tag="topics.create"):
     """Create a topic, or change its retention.
 
     Without ``retention``, an existing topic is left unchanged. ``keep`` names the limits that an
-    existing topic keeps, whatever ``retention`` says.
+    existing topic keeps, regardless of ``retention``.
     """
 
     fields_since: ClassVar = {"keep": 6}
@@ -83,14 +83,14 @@ class TopicSubscribe(StreamRequest["TopicItem"], tag="topics.subscribe"):
 
     ``start`` is ``latest``, ``earliest``, ``sequence`` (``position`` is the first sequence
     wanted), ``revision`` (messages written after revision ``position``), ``time`` (messages
-    published from ``position`` on, in Unix milliseconds) or ``last`` (the last message of each
-    topic up to revision ``position``, 0 for now, and all that follow). ``after`` gives,
-    per topic, the last sequence already seen, and wins over ``start`` for that topic; it is
-    how a subscription resumes. ``name`` labels the subscription for operators.
+    published from ``position`` on, in Unix milliseconds; a future time means now) or ``last`` (the
+    last message of each topic up to revision ``position``, 0 for now, and all that follow).
+    ``after`` gives, per topic, the last sequence already seen, and overrides ``start`` for that
+    topic; it is how a subscription resumes. ``name`` labels the subscription for operators.
 
     With ``headers``, only messages that have all of them are sent.
 
-    Two more fields serve a subscription that resumes. ``seen_revision`` is the revision up to which
+    Two more fields are used for resuming. ``seen_revision`` is the revision up to which
     it has received all matching messages, so ``after`` need not list every topic.
     ``ready_revision`` is the revision of its first ``ready`` item: the removal of an unsent
     message after that revision is reported.
