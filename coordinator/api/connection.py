@@ -271,7 +271,9 @@ class Connection(Responder):
 
     def fail(self, id: int, error: Exception) -> None:
         """Refuse request ``id``, or end stream ``id``; an unexpected exception is logged."""
-        self._fail(id, error if isinstance(error, CoordinatorError) else internal_error(error))
+        failure = error if isinstance(error, CoordinatorError) else internal_error(error)
+        self.node.traffic.count_failure(failure)
+        self._fail(id, failure)
 
     def break_off(self, ids: Sequence[int], error: Exception) -> None:
         """End streams after an unexpected exception; they end after the loop's current turn."""

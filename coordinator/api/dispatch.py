@@ -6,6 +6,7 @@ Serving a change costs a few function calls: no task, no future, no logging.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
 from inspect import iscoroutinefunction
@@ -76,6 +77,8 @@ class Dispatcher:
 
     Attributes:
         table: The handlers by request type. A handler raises if it refuses the request at once.
+        dashboard_table: Like `table`, but its handlers also count in `dashboard_served`.
+        dashboard_served: How many of the served requests came from dashboards, by type.
         checks: Builds the check of each request type.
         served: How many requests of each type were served, by tag.
         plain: For some request types, the predicate for whether a request can be proposed in a
@@ -109,6 +112,8 @@ class Dispatcher:
         self._answer_cache = AnswerCache()
         node.on_machine.append(self._answer_cache.clear)
         self.table = HandlerTable(self._compile)
+        self.dashboard_table = HandlerTable(self._compile_for_dashboard)
+        self.dashboard_served: Counter[type[Any]] = Counter()
         self.plain = {
             kind: operation.is_plain
             for kind, operation in self.operations.items()
@@ -141,6 +146,10 @@ class Dispatcher:
         try:
             self.table[type(body)](connection, 0, body)
             return await connection.done
+        except CoordinatorError as error:
+            if not connection.done.done():  # It was rejected at once, without `Connection.fail`.
+                self.node.traffic.count_failure(error)
+            raise
         finally:
             self.large_change_budget.release(large_bytes)
             connection.end()
@@ -188,6 +197,13 @@ class Dispatcher:
         else:
             serve = _live(operation, check, count)
         return self.times.measured(kind, serve)
+
+    def _compile_for_dashboard(self, kind: type[Any]) -> Serve:
+        def serve(connection: Connection, id: int, body: Any) -> None:
+            self.dashboard_served[kind] += 1
+            self.table[kind](connection, id, body)
+
+        return serve
 
     def _transaction(self, operation: ChangeOrRead, check: Check | None, count: list[int]) -> Serve:
         node, only_reads = self.node, operation.only_reads

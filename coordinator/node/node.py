@@ -22,6 +22,7 @@ from coordinator.node.housekeeping import Housekeeping
 from coordinator.node.loop import TurnLoop
 from coordinator.node.membership.bootstrap import publication
 from coordinator.node.persistence import Persistence
+from coordinator.node.traffic import Traffic
 from coordinator.replica.effects import VALID_MS, Proposal, refused_retry
 from coordinator.state.keyspace.records import USER
 from coordinator.state.keyspace.watch import WatchHub
@@ -81,6 +82,7 @@ class Node:
         cluster_id: Id of the cluster.
         member_id: Id of this member.
         containment: Receives the exceptions that must not stop the member.
+        traffic: Counts failed requests, and times a sample of the writes.
     """
 
     def __init__(
@@ -97,6 +99,7 @@ class Node:
         self.failure: BaseException | None = None
         self.stopped = asyncio.Event()
         self.containment = Containment()
+        self.traffic = Traffic()
         self._domains = domains
         self._booted: OpenedMember | None = None
         self.on_machine: list[Callable[[], None]] = []
@@ -336,6 +339,8 @@ class Node:
             proposal.auth_revision, proposal.scope = auth_revision, scope
         proposal.until_ms = (min(sent_ms, now_ms) if sent_ms > 0 else now_ms) + VALID_MS
         proposal.in_doubt = in_doubt
+        if self.traffic.wants_sample:
+            self.traffic.time([proposal])
         if type(body) in self.machine.batched and self.open_batch():
             self.replica.propose(proposal)
         elif (refusal := self._refusal_of(body, client, sequence)) is None:

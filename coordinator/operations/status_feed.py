@@ -91,6 +91,9 @@ class StatusFeed:
         status.backup = self._schedule.report
         if self.dispatcher is not None:
             status.reads, status.writes = _counts(self.dispatcher)
+        traffic = self._node.traffic
+        status.errors, status.timed_writes = traffic.errors, traffic.timed_writes
+        status.timed_write_us = round(traffic.timed_write_seconds * 1e6)
         return status
 
     # ------------------------------------------------------------ watching
@@ -107,6 +110,7 @@ class StatusFeed:
     def tick(self) -> None:
         """Send a sample if it is due, or at once if the leader or the members have changed."""
         node, now = self._node, self._clock()
+        node.traffic.wants_sample = True
         lead = node.cluster.leader
         if lead:
             self._leader_seen_at = now
@@ -196,12 +200,12 @@ class StatusStream:
 
 
 def _counts(dispatcher: Dispatcher) -> tuple[int, int]:
-    """Count the requests served so far: reads, without lists, and writes."""
+    """Count the requests served so far: reads, without lists and dashboards, and writes."""
     served, reads, writes = dispatcher.served, 0, 0
     for kind, operation in dispatcher.operations.items():
         count = served.get(str(kind.__struct_config__.tag), 0)
         if isinstance(operation, Change):
             writes += count
         elif isinstance(operation, Query) or kind is Range:
-            reads += count
+            reads += count - dispatcher.dashboard_served[kind]
     return reads, writes

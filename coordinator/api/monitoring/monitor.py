@@ -6,20 +6,33 @@ All of it is collected periodically, whether or not it is requested, so a reques
 from __future__ import annotations
 
 import asyncio
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from msgspec.structs import replace
+
+from coordinator.api.monitoring import quota_findings
 from coordinator.api.monitoring.client_accounts import ClientAccounts
-from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription, Find
+from coordinator.api.monitoring.cluster_traffic import traffic_counters
+from coordinator.api.monitoring.domain_events import (
+    CHANGES_MAX,
+    EXPIRY,
+    DomainEvents,
+    EventDescription,
+    Find,
+    resolved,
+)
 from coordinator.api.monitoring.event_log import EventLog
 from coordinator.api.monitoring.failure_findings import FailureFindings
-from coordinator.api.monitoring.formatting import span
+from coordinator.api.monitoring.formatting import process
 from coordinator.api.monitoring.member_findings import MemberFindings
 from coordinator.api.monitoring.metric_samples import SAMPLE_MS, MetricSamples
+from coordinator.api.monitoring.object_scan import ObjectScan, in_rotation
 from coordinator.api.reading import NowView
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
-from coordinator_sdk.protocol.monitoring import BAD, INFO, ClusterFinding
+from coordinator_sdk.protocol.monitoring import BAD, INFO, ClusterEvent, ClusterFinding
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -27,18 +40,26 @@ if TYPE_CHECKING:
     from coordinator.metrics import Metrics
     from coordinator.node.node import Node
     from coordinator.state.keyspace.records import Events
+    from coordinator.state.permissions.rules import Requester
     from coordinator_sdk.errors import CoordinatorError
 
 CHECK_MS: Final = 1000
 DEEP_CHECK_MS: Final = 5000
 """Interval of the costlier checks: of domains, clients and other members."""
-FINDINGS_MAX: Final = 100
-CHANGES_MAX: Final = 1000
-"""How many changes of one revision are examined for events."""
+FINDINGS_MAX: Final = 500
+"""Most findings in one answer."""
 SESSIONS_MAX: Final = 5000
 """How many sessions are scanned to name a client."""
 
 _Key = tuple[str, int, str, str, str]
+_RESOLUTIONS: Final = {
+    "no_leader": resolved("the cluster had no leader for {duration}"),
+    "member_lost": resolved("member {name} was unreachable for {duration}"),
+    "no_space": resolved("writes were rejected for {duration} for lack of space"),
+    "corrupt": resolved("the state of member {name} differed from the others for {duration}"),
+    "client_flood": resolved("the client at {name} flooded a member for {duration}"),
+}
+_ANY_RESOLUTION: Final = resolved("a problem with {name} was reported for {duration}")
 
 
 class Monitor:
@@ -59,26 +80,35 @@ class Monitor:
     def __init__(self, node: Node, domains: Mapping[str, DomainEvents], metrics: Metrics) -> None:
         self._node = node
         self._domains = domains
-        self._operations = frozenset(
-            {EXPIRY}.union(*(hooks.operations for hooks in domains.values()))
-        )
-        self._finders = [hooks.find(node) for hooks in domains.values() if hooks.find is not None]
+        all_hooks = [*domains.values(), quota_findings.EVENTS]
+        self._scans = [hooks.scan(node) for hooks in all_hooks if hooks.scan is not None]
+        self._finders = [hooks.find(node) for hooks in all_hooks if hooks.find is not None]
+        self._finders += [scan.find for scan in self._scans]
+        self._described = frozenset({EXPIRY}.union(*(hooks.operations for hooks in all_hooks)))
+        self._observers: dict[str, list[ObjectScan]] = {
+            operation: [scan for scan in self._scans if operation in scan.operations]
+            for operation in self._described.union(*(scan.operations for scan in self._scans))
+        }
+        """The scans that follow an operation, for each operation that is of any interest."""
+        self._resolutions = _RESOLUTIONS | {
+            kind: describe for hooks in all_hooks for kind, describe in hooks.resolutions.items()
+        }
+        self._readers = {
+            domain: may_read for hooks in all_hooks for domain, may_read in hooks.readers.items()
+        }
         self.accounts = ClientAccounts()
         self.events = EventLog()
         self.since_ms = node.replica.wall_ms
         self._members = MemberFindings(node, self.events)
         self._failures = FailureFindings(node)
         self._findings: dict[_Key, ClusterFinding] = {}
-        self._first_texts: dict[_Key, str] = {}
-        """The text of each finding when it first appeared."""
         self._deep_findings: list[ClusterFinding] = []
         self._checked_ms = self._deep_checked_ms = self._sampled_ms = 0
         self._read_ms: float | None = None
         self.metrics = MetricSamples(
             metrics,
             {
-                "cluster.reads": lambda: float(sum(each.reads for each in self._statuses())),
-                "cluster.writes": lambda: float(sum(each.writes for each in self._statuses())),
+                **traffic_counters(self._statuses),
                 "cluster.read_ms": lambda: self._read_ms,
                 "cluster.peers_ms": self._slowest_peer_ms,
             },
@@ -87,15 +117,20 @@ class Monitor:
         node.on_changes = self._on_changes
 
     def findings(self) -> list[ClusterFinding]:
-        """Return the current findings of this member and the reachable others, the worst first."""
+        """Return the current findings of this member and the reachable others."""
         reached = set(self._node.cluster.reachable_members())
         received = self._node.cluster.statuses.received
         findings = list(self._findings.values())
         for member, report in received.items():
             if member in reached:
                 findings += report.findings
-        findings.sort(key=lambda finding: (finding.level != BAD, finding.since_ms))
-        return findings[:FINDINGS_MAX]
+        return findings
+
+    def is_readable(self, requester: Requester, item: ClusterFinding | ClusterEvent) -> bool:
+        """Apply a domain's own rule, if it has one, to a finding or an event."""
+        may_read = self._readers.get(item.domain)
+        since_ms = item.since_ms if isinstance(item, ClusterFinding) else item.first_ms
+        return may_read is None or may_read(requester, item.namespace, item.name, since_ms)
 
     # ------------------------------------------------------------- checks
 
@@ -103,6 +138,7 @@ class Monitor:
         """Run the checks that are due."""
         now_ms = self._node.replica.now_ms
         self._members.tick()
+        self._node.containment.call_each(scan.step for scan in self._scans)
         if now_ms - self._checked_ms >= CHECK_MS:
             self._checked_ms = now_ms
             self._check(now_ms)
@@ -141,43 +177,61 @@ class Monitor:
     def _update_findings(self, current: list[ClusterFinding], wall_ms: int) -> None:
         """Replace the findings, and log an event for each one that is new or resolved."""
         before, findings = self._findings, {}
-        for finding in current[:FINDINGS_MAX]:
+        for finding in current:
             key = _key(finding)
-            earlier = before.pop(key, None)
+            earlier = before.pop(key, None) or findings.get(key)
             if earlier is None:
-                self._first_texts[key] = finding.found
                 self._log_finding(finding, wall_ms, finding.kind, finding.level, finding.found)
             if not finding.since_ms:
                 finding.since_ms = wall_ms if earlier is None else earlier.since_ms
             findings[key] = finding
-        for key, finding in before.items():
-            lasted = span(wall_ms - finding.since_ms)
-            what = f"Over after {lasted}: {self._first_texts.pop(key)}"
-            self._log_finding(finding, wall_ms, f"{finding.kind}_over", INFO, what)
+        for finding in before.values():
+            self._log_resolution(finding, wall_ms)
         self._findings = findings
         own = self._node.member_id
-        # The other members get only the findings that they can't make themselves.
+        # The other members get only the findings that they cannot make themselves.
         self._node.cluster.statuses.findings = [
             finding
             for finding in findings.values()
             if finding.member == own or finding.kind == "subscriber_stuck"
         ]
 
+    def _log_resolution(self, finding: ClusterFinding, wall_ms: int) -> None:
+        place = finding.kind, finding.namespace, finding.name
+        if any(scan.has_finding(*place) for scan in self._scans) or (
+            finding.domain and not finding.name
+        ):
+            return  # Only the selection of the listed findings has changed.
+        describe = self._resolutions.get(finding.kind, _ANY_RESOLUTION)
+        what = describe(replace(finding, name=self._name(finding)), wall_ms - finding.since_ms)
+        self._log_finding(finding, wall_ms, f"{finding.kind}_over", INFO, what)
+
+    def _name(self, finding: ClusterFinding) -> str:
+        return finding.name or (self._members.name(finding.member) if finding.member else "")
+
     def _log_finding(
         self, finding: ClusterFinding, wall_ms: int, kind: str, level: str, what: str
     ) -> None:
-        name = finding.name or (self._members.name(finding.member) if finding.member else "")
-        happening = EventDescription(kind, level, name, what)
+        happening = EventDescription(kind, level, self._name(finding), what)
         self.events.note(wall_ms, happening, domain=finding.domain, namespace=finding.namespace)
 
     # ------------------------------------------------------------- events
 
     def _on_changes(self, revision: int, events: Events) -> None:
-        """Log the events that the domains derive from a revision's changes."""
-        machine = self._node.machine
-        operation = machine.audit_log.last_operation
-        if operation not in self._operations:
+        """Pass a revision's changes to the scans that follow them, and log its events."""
+        operation = self._node.machine.audit_log.last_operation
+        if (observers := self._observers.get(operation)) is None:
             return
+        for scan in observers:
+            try:
+                scan.observe(operation, events)
+            except Exception as error:
+                self._node.containment.report("Looking for problems", error)
+        if operation in self._described:
+            self._log_events(operation, revision, events)
+
+    def _log_events(self, operation: str, revision: int, events: Events) -> None:
+        machine = self._node.machine
         for space, event in events[:CHANGES_MAX]:
             if space != SYSTEM:
                 continue
@@ -220,8 +274,17 @@ class Monitor:
         for record in view.scan(*sessions.every(), limit=SESSIONS_MAX):
             session = sessions.decode(record.value)
             if session.origin == origin and session.application:
-                return f"{session.application} on {session.host} (pid {session.pid}, {origin})"
-        return f"the client at {origin}"
+                return f"{process(session.application, session.host, session.pid)} at {origin}"
+        return f"The client at {origin}"
+
+
+def worst_first(findings: list[ClusterFinding]) -> list[ClusterFinding]:
+    """Sort findings for an answer; if there are too many, keep some of each kind."""
+    by_kind: dict[str, list[ClusterFinding]] = {}
+    for finding in findings:
+        by_kind.setdefault(finding.kind, []).append(finding)
+    kept = islice(in_rotation(by_kind.values()), FINDINGS_MAX)
+    return sorted(kept, key=lambda each: (each.level != BAD, each.since_ms, _key(each)))
 
 
 def _key(finding: ClusterFinding) -> _Key:

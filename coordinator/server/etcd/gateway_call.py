@@ -249,6 +249,7 @@ class GatewayCall(Call):
     def fail(self, id: int, error: BaseException) -> None:
         """End the call with the status of an error."""
         if not self.is_over and not self.retry_with_leader(self._serving.leader_wait, error):
+            self.node.traffic.count_failure(error)
             self.error = status_for(error, self.served.method.path)
             self.finish()
 

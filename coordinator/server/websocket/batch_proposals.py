@@ -64,6 +64,8 @@ def propose_batch(
                 answer_all=answer_batch,
             )
         )
+    if node.traffic.wants_sample and proposals:
+        node.traffic.time(proposals)
     if proposals and not node.replica.propose_all(proposals):
         return None
     return len(proposals)

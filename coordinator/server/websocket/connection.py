@@ -617,6 +617,10 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Answer request ``id`` with a struct whose list may be too long to encode in one turn."""
         self.answer(id, revision, await encoded_in_turns(self.node, self.codec, result))
 
+    def count_as_dashboard(self) -> None:
+        """Leave this connection's reads out of the traffic that the member reports."""
+        self._table = self._serving.dispatcher.dashboard_table
+
     def answer_batch(self, answers: list[tuple[int, int, Any]]) -> None:
         """Answer several plain changes, given by their ids, revisions and results."""
         encode = self.codec.encode_result

@@ -51,6 +51,7 @@ LEADER_POLL_SECONDS = 0.02
 """Interval of the checks for a reachable leader during a greeting, and of registration retries."""
 NO_SPACE_RETRY_SECONDS = 1.0
 """Delay before a registration that failed for lack of space is retried."""
+DASHBOARD_AGENT = "dashboard"
 FEATURES = [
     *("batch", "credit", "guard", "ticket"),
     *(ONE_INSTANCE, PROBING, PROGRESS, RESUMING, SELECTING, SHARED_LOCKS),
@@ -74,6 +75,8 @@ def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
         return
     connection.first_id = request.id if request.body.client else 0
     connection.greeting = greeting = Greeting(connection, request.id, request.body)
+    if request.body.agent == DASHBOARD_AGENT:
+        connection.count_as_dashboard()
     if GRANTS in greeting.features:
         connection.grants = NewGrants(connection)
     if not (connection.node.cluster.leader_watch.is_leaderless and greeting.stay()):

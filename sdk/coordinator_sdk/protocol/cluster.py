@@ -192,6 +192,11 @@ class ClusterStatusResult(Struct, array_like=True):
     ``backup`` is set if the member is configured for automatic backups. ``engine`` is what keeps
     the log: ``raft``, or the system that holds the shared log. ``behind`` is the number of entries
     or batches known to be in the log and not yet applied.
+
+    ``errors`` counts the requests that failed because the cluster was unavailable, a limit was
+    reached or an internal error occurred. The member times a sample of its writes: ``timed_writes``
+    is their number, and ``timed_write_us`` their total latency in microseconds. Reads by the
+    dashboard are not counted.
     """
 
     cluster: Id
@@ -222,6 +227,9 @@ class ClusterStatusResult(Struct, array_like=True):
     backup: BackupReport | None = None
     engine: str = "raft"
     behind: int = 0
+    errors: int = 0
+    timed_writes: int = 0
+    timed_write_us: int = 0
 
 
 class ClusterWatch(StreamRequest["ClusterSample"], tag="cluster.watch"):

@@ -397,6 +397,7 @@ class GrpcStream(Call):
         ):
             return
         self.unanswered()
+        self.node.traffic.count_failure(error)
         self._end(status_for(error, self.served.method.path))
 
     def _end(self, status: StatusError) -> None:

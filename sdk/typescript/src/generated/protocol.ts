@@ -147,6 +147,7 @@ export interface ClusterEvent {
   domain: string;
   namespace: string;
   name: string;
+  subject: string;
 }
 
 export interface ClusterEvents {
@@ -169,6 +170,7 @@ export interface ClusterFinding {
   domain: string;
   namespace: string;
   name: string;
+  command: string;
 }
 
 export type ClusterFindings = Record<string, never>;
@@ -235,6 +237,9 @@ export interface ClusterStatusResult {
   backup: BackupReport | null;
   engine: string;
   behind: number;
+  errors: number;
+  timed_writes: number;
+  timed_write_us: number;
 }
 
 export type ClusterWatch = Record<string, never>;
@@ -258,6 +263,16 @@ export interface Compare {
   encoding?: Encoding;
   range_end?: string;
   range_end_encoding?: Encoding;
+}
+
+export interface ConsumerActivity {
+  acknowledged_ms: number;
+  observed_since_ms: number;
+}
+
+export interface ConsumerActivityGet {
+  namespace?: string;
+  name: string;
 }
 
 export interface ConsumerGroupFollow {
@@ -452,6 +467,25 @@ export interface Delivery {
   number: number;
   tries: number;
   message: TopicMessage;
+}
+
+export interface DepartedService {
+  namespace: string;
+  service: string;
+  instance: string;
+  status: string;
+  left_ms: number;
+  revision: number;
+  is_expired: boolean;
+}
+
+export interface DepartedServiceList {
+  namespace?: string;
+  prefix?: string;
+}
+
+export interface DepartedServiceListResult {
+  services: DepartedService[];
 }
 
 export interface DiscoveryGet {
@@ -912,6 +946,14 @@ export interface Instance {
   probe: Probe | null;
   status_after_probe: string;
   sources: StatusSources | null;
+}
+
+export interface InstanceHistory {
+  instance: string;
+  status: string;
+  since_ms: number;
+  is_since_exact: boolean;
+  changes: StatusChange[];
 }
 
 export interface JobAbandon {
@@ -2157,6 +2199,17 @@ export interface ServiceDiscoverResult {
   next: string;
 }
 
+export interface ServiceHistory {
+  namespace?: string;
+  service: string;
+  instances?: string[];
+}
+
+export interface ServiceHistoryResult {
+  instances: InstanceHistory[];
+  more: boolean;
+}
+
 export interface ServiceList {
   namespace?: string;
   prefix?: string;
@@ -2317,6 +2370,13 @@ export interface SlowRequest {
   at_ms: number;
   user: string;
   peer: string;
+}
+
+export interface StatusChange {
+  revision: number;
+  time_ms: number;
+  status: string;
+  reason: string;
 }
 
 export interface StatusReport {
@@ -2789,6 +2849,7 @@ export interface Operations {
   "cluster.streams": { params: StreamList; result: StreamListResult; item: never };
   "cluster.waits": { params: WaitList; result: WaitListResult; item: never };
   "cluster.watch": { params: ClusterWatch; result: null; item: ClusterSample };
+  "consumers.activity": { params: ConsumerActivityGet; result: ConsumerActivity; item: never };
   "consumers.complete": { params: MessageComplete; result: ConsumerGroupResult; item: never };
   "consumers.dead": { params: DeadLetterList; result: DeadLetterListResult; item: never };
   "consumers.drop": { params: DeadLetterDrop; result: DeadLetterResult; item: never };
@@ -2906,8 +2967,10 @@ export interface Operations {
   "semaphores.remove": { params: SemaphoreRemove; result: SemaphoreResult; item: never };
   "semaphores.resize": { params: SemaphoreResize; result: SemaphoreResult; item: never };
   "semaphores.ticket": { params: SemaphoreTicket; result: TicketState; item: TicketState };
+  "services.departed": { params: DepartedServiceList; result: DepartedServiceListResult; item: never };
   "services.deregister": { params: ServiceDeregister; result: ServiceResult; item: never };
   "services.discover": { params: ServiceDiscover; result: ServiceDiscoverResult; item: never };
+  "services.history": { params: ServiceHistory; result: ServiceHistoryResult; item: never };
   "services.list": { params: ServiceList; result: ServiceListResult; item: never };
   "services.register": { params: ServiceRegister; result: ServiceRegisterResult; item: never };
   "services.set_status": { params: ServiceSetStatus; result: ServiceResult; item: never };
@@ -3058,7 +3121,7 @@ export type GrantDomain = (typeof GRANT_DOMAINS)[number];
 
 /** The operations that have each of the common parameters. */
 export const OPERATIONS_WITH = {
-  namespace: ["cluster.blame", "cluster.grants", "cluster.search", "cluster.waits", "consumers.complete", "consumers.dead", "consumers.drop", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.deregister", "services.discover", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.drain", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.serve", "topics.signal", "topics.subscribe", "topics.subscribers"],
+  namespace: ["cluster.blame", "cluster.grants", "cluster.search", "cluster.waits", "consumers.activity", "consumers.complete", "consumers.dead", "consumers.drop", "consumers.follow", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "consumers.remove", "consumers.replay", "consumers.rewind", "consumers.set", "consumers.settle", "consumers.take", "discovery.get", "discovery.new", "discovery.register", "elections.campaign", "elections.cancel", "elections.get", "elections.hand_over", "elections.list", "elections.observe", "elections.proclaim", "elections.resign", "elections.ticket", "groups.arrive", "groups.follow", "groups.get", "groups.join", "groups.leave", "groups.list", "groups.remove", "groups.ticket", "jobs.abandon", "jobs.finish", "jobs.follow", "jobs.forget", "jobs.get", "jobs.list", "jobs.start", "latches.arrive", "latches.follow", "latches.get", "latches.list", "latches.reset", "limits.cancel", "limits.charge", "limits.get", "limits.list", "limits.remove", "limits.resize", "limits.settle", "limits.take", "limits.ticket", "locks.acquire", "locks.cancel", "locks.force_release", "locks.get", "locks.hand_over", "locks.list", "locks.release", "locks.share", "locks.ticket", "locks.txn", "namespaces.add", "namespaces.remove", "quotas.remove", "quotas.set", "quotas.usage", "schedules.begin", "schedules.cancel", "schedules.finish", "schedules.get", "schedules.join", "schedules.list", "schedules.pause", "schedules.remove", "schedules.resume", "schedules.run", "schedules.set", "schedules.ticket", "semaphores.acquire", "semaphores.cancel", "semaphores.get", "semaphores.list", "semaphores.release", "semaphores.remove", "semaphores.resize", "semaphores.ticket", "services.departed", "services.deregister", "services.discover", "services.history", "services.list", "services.register", "services.set_status", "services.watch", "topics.cancel", "topics.create", "topics.delete", "topics.drain", "topics.get", "topics.last", "topics.list", "topics.listen", "topics.planned", "topics.publish", "topics.publish_many", "topics.read", "topics.reply", "topics.request", "topics.serve", "topics.signal", "topics.subscribe", "topics.subscribers"],
   page: ["consumers.dead", "consumers.in_flight", "consumers.list", "consumers.positions", "elections.list", "groups.list", "jobs.list", "latches.list", "leases.list", "limits.list", "locks.list", "namespaces.list", "quotas.usage", "schedules.list", "semaphores.list", "services.discover", "services.list", "sessions.list", "topics.last", "topics.list", "topics.planned"],
   revision: ["cluster.hash", "consumers.get", "consumers.list", "discovery.get", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.compact", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.list"],
   serializable: ["consumers.dead", "consumers.get", "consumers.in_flight", "consumers.list", "consumers.oldest", "consumers.positions", "elections.get", "elections.list", "groups.get", "groups.list", "jobs.get", "jobs.list", "kv.range", "latches.get", "latches.list", "limits.get", "limits.list", "locks.get", "locks.list", "schedules.get", "schedules.list", "semaphores.get", "semaphores.list", "services.discover", "services.list", "topics.get", "topics.last", "topics.list", "topics.planned", "topics.read"],
