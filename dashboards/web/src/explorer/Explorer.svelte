@@ -67,7 +67,7 @@
         <button type="submit" disabled={attempt.isBusy}>Log in</button>
       </form>
     {:else if identity.isKnown}
-      <span class="dim">Authentication is off: no login is needed</span>
+      <span class="dim">Authentication is disabled, so no login is needed.</span>
     {/if}
   </div>
   <button type="button" onclick={nextTheme} aria-label="Theme: {look.theme}" title="Theme: {look.theme}">

@@ -24,6 +24,6 @@ export async function refusalOf(answer: Response): Promise<CoordinatorError> {
     const { error } = (await answer.json()) as { error: { code: string; message: string } };
     return new CoordinatorError(error.code, error.message);
   } catch {
-    return new CoordinatorError("error", `the member answered with status ${answer.status}`);
+    return new CoordinatorError("error", `the member responded with HTTP status ${answer.status}`);
   }
 }

@@ -24,7 +24,6 @@
   let isMenuOpen = $state(false);
   let shownPanel = "";
 
-
   const PREFETCH_MS = 500;
 
   /** Load a page together with its item's name, so that the old page never gets the new page's name. */
@@ -59,7 +58,7 @@
 <svelte:window onkeydown={keyboard.press} />
 
 <a class="skip" href="#content" onclick={(event) => (event.preventDefault(), main?.focus())}>
-  Skip to the content
+  Skip to content
 </a>
 <Navigation isOpen={isMenuOpen} close={() => (isMenuOpen = false)} />
 <div class="beside" class:stale={cluster.connection === "disconnected"}>
@@ -68,7 +67,7 @@
   <main id="content" tabindex="-1" data-panel={place.panel} bind:this={main}>
     {#if cluster.connection === "connecting"}
       <p class="dim">
-        {cluster.reason ? `No member answers yet (${cluster.reason}); trying again.` : "Connecting…"}
+        {cluster.reason ? `No member is reachable (${cluster.reason}). Retrying…` : "Connecting…"}
       </p>
     {:else if cluster.epoch > 0 && panel}
       <Travel {panel} />
@@ -78,12 +77,12 @@
         {#if shown}{#key shown}<shown.Page name={shown.name} />{/key}{/if}
       {:catch}
         <p role="alert">
-          This page could not be loaded. The dashboard may have been upgraded since you opened it:
-          <button type="button" onclick={() => location.reload()}>load it again</button>
+          This page could not be loaded. The dashboard may have been upgraded since you opened it.
+          <button type="button" onclick={() => location.reload()}>Reload</button>
         </p>
       {/await}
     {:else if cluster.epoch > 0}
-      <p>There is no page called <code>{place.panel}</code>.</p>
+      <p>The page <code>{place.panel}</code> does not exist.</p>
     {/if}
   </main>
 </div>

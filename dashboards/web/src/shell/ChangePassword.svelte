@@ -13,14 +13,14 @@
 
 <Confirm
   title="Change your password"
-  verb="Change the password"
+  verb="Change password"
   isDanger={false}
   isReady={Boolean(current && password) && password === repeated}
   act={() => session.changePassword(current, password)}
   {close}
 >
-  <p>This ends your other logins. Your API keys stay valid.</p>
+  <p>You will be logged out everywhere else. Your API keys remain valid.</p>
   <Field type="password" autocomplete="current-password" bind:value={current}>Current password</Field>
   <Field type="password" autocomplete="new-password" bind:value={password}>New password</Field>
-  <Field type="password" autocomplete="new-password" bind:value={repeated}>Repeat it</Field>
+  <Field type="password" autocomplete="new-password" bind:value={repeated}>Confirm password</Field>
 </Confirm>

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { allowedPanels } from "../state/panels";
+  import { health, toneOf } from "../state/health.svelte";
+  import { allowedPanels, GROUPS } from "../state/panels";
   import { href, place } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
   import { span } from "../lib/format";
@@ -8,6 +9,11 @@
 
   let { isOpen, close }: { isOpen: boolean; close: () => void } = $props();
   let isChangingPassword = $state(false);
+  const groups = $derived(
+    GROUPS.map((group) => ({ group, members: allowedPanels().filter((panel) => panel.group === group) })).filter(
+      ({ members }) => members.length,
+    ),
+  );
 </script>
 
 <svelte:window onkeydown={(event) => isOpen && event.key === "Escape" && close()} />
@@ -21,29 +27,41 @@
     </svg>
     coordinator
   </a>
-  <ul class="menu">
-    {#each allowedPanels() as panel (panel.name)}
-      <li>
-        <a
-          href={href(panel.name)}
-          aria-current={panel.name === place.panel ? "page" : undefined}
-          onclick={close}>{panel.title}</a
-        >
-      </li>
-    {/each}
-  </ul>
+  {#each groups as { group, members } (group)}
+    <div>
+      {#if group !== GROUPS[0]}<p class="group" id="menu-{group}">{group}</p>{/if}
+      <ul class="menu" aria-labelledby={group === GROUPS[0] ? undefined : `menu-${group}`}>
+        {#each members as { name, title } (name)}
+          {@const findings = name === "overview" ? health.findings : health.on(name)}
+          <li>
+            <a
+              href={href(name)}
+              aria-current={name === place.panel ? "page" : undefined}
+              aria-describedby={findings.length ? `issues-${name}` : undefined}
+              onclick={close}>{title}</a
+            >
+            {#if findings.length}
+              <span class="badge {toneOf(findings)}" id="issues-{name}" data-issues={name}>
+                {findings.length}<span class="visually-hidden">{findings.length === 1 ? " issue" : " issues"}</span>
+              </span>
+            {/if}
+          </li>
+        {/each}
+      </ul>
+    </div>
+  {/each}
   <p class="help small"><a href="/manual/">Manual</a> · <a href="/docs">HTTP API</a></p>
   <div class="who">
     {#if session.user}
       <span class="name">{session.user}</span>
       <span class="small dim">
         {session.roles.join(", ") || "no role"}
-        {#if session.expiresMs}· for {span(session.expiresMs - ticking.now)}{/if}
+        {#if session.expiresMs}· login expires in {span(session.expiresMs - ticking.now)}{/if}
       </span>
-      <button type="button" class="small" onclick={() => (isChangingPassword = true)}>My password</button>
+      <button type="button" class="small" onclick={() => (isChangingPassword = true)}>Change password…</button>
       <button type="button" class="small" onclick={() => session.logout()}>Log out</button>
     {:else if session.isKnown && !session.isOn}
-      <span class="small dim">Authentication is off: whoever reaches this page may do anything.</span>
+      <span class="small dim">Authentication is disabled.</span>
     {/if}
   </div>
 </nav>
@@ -56,9 +74,9 @@
     z-index: 5;
     display: flex;
     flex-direction: column;
-    gap: 10px;
+    gap: 8px;
     width: var(--nav-width);
-    padding: 14px 10px;
+    padding: 12px 10px 4px;
     overflow-y: auto;
     border-right: 1px solid var(--line);
     background: var(--bg);
@@ -74,9 +92,41 @@
     text-decoration: none;
   }
 
-  ul {
-    display: grid;
-    gap: 1px;
+  .group {
+    padding: 0 8px;
+    color: var(--fg-2);
+    font-size: 11px;
+    font-weight: 600;
+    letter-spacing: 0.04em;
+    text-transform: uppercase;
+  }
+
+  li {
+    position: relative;
+  }
+
+  li a {
+    padding-block: 3px;
+  }
+
+  .badge {
+    position: absolute;
+    top: 4px;
+    right: 6px;
+    min-width: 20px;
+    padding: 0 6px;
+    border-radius: 9px;
+    background: var(--warn);
+    color: var(--surface);
+    font-size: 11px;
+    font-weight: 650;
+    line-height: 18px;
+    text-align: center;
+    pointer-events: none;
+  }
+
+  .badge.bad {
+    background: var(--bad);
   }
 
   [aria-current] {
@@ -92,7 +142,7 @@
     display: grid;
     gap: 4px;
     justify-items: start;
-    padding: 8px;
+    padding: 0 8px 8px;
   }
 
   .veil {
@@ -108,6 +158,14 @@
         transform 0.15s,
         visibility 0.15s;
       background: var(--surface);
+    }
+
+    li a {
+      padding-block: 6px;
+    }
+
+    .badge {
+      top: 7px;
     }
 
     nav.open {

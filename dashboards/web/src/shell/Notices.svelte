@@ -1,15 +1,20 @@
 <!-- Banners on every page: an outage, with what still works and what to do; or unauthenticated access. -->
 <script lang="ts">
   import { clock, span } from "../lib/format";
+  import { logSystem } from "../lib/standing";
   import { cluster } from "../state/cluster.svelte";
   import { health } from "../state/health.svelte";
   import { href } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
   import { ticking } from "../state/ticking.svelte";
   import Findings from "../ui/Findings.svelte";
+  import Sentence from "../ui/Sentence.svelte";
+
+  const DRILL = "/manual/docs/howto/drills.html#lost-quorum";
 
   const isLeaderless = $derived(cluster.isLive && cluster.leaderlessMs > 0);
   const isSilent = $derived(cluster.connection === "disconnected" && cluster.sample !== null);
+  const isRaft = $derived(!cluster.sample || !logSystem(cluster.sample));
   const own = $derived(cluster.hello?.member_name);
   const sinceMs = $derived(cluster.heardAt - cluster.leaderlessMs);
   const lost = $derived(health.outages.find(({ kind }) => kind === "no_leader"));
@@ -19,26 +24,29 @@
 {#if isLeaderless}
   <section class="bad" role="alert" data-outage="leaderless">
     <p class="first">
-      <span aria-hidden="true">▲</span>
-      {#if lost}
-        {lost.found} since {clock(sinceMs)}.
-      {:else}
-        No leader: writes are refused since {clock(sinceMs)}.
-      {/if}
+      <span class="sign" aria-hidden="true">▲</span>
+      <Sentence text="{lost?.found ?? 'No leader. Writes and default reads fail'}." />
     </p>
-    {#if lost}<p class="advice">{lost.advice}</p>{/if}
     <p>
-      Discovery and other reads go on with what {own} had at {clock(sinceMs)}, {span(cluster.leaderlessMs)}
-      ago. Watches and topics stand still, and no lock or leadership changes hands.
+      Serializable reads and local copies still work, but they can be stale.
+      Locks and leadership do not change hands, and watches receive no events.
+    </p>
+    <p>
+      {#if lost}<Sentence text={lost.advice} />{/if}
+      {#if isRaft}See <a href={DRILL}>how to recover from a lost quorum</a>.{/if}
+    </p>
+    <p class="small">
+      The outage began at {clock(sinceMs)}. Until it ends, the dashboard is read-only and shows the last state of
+      member <code>{own}</code>.
     </p>
   </section>
 {:else if isSilent}
   <section class="bad" role="alert" data-outage="silent">
     <p>
-      <span aria-hidden="true">▲</span>
-      <strong>No member answers for {span(ticking.now - cluster.heardAt)}.</strong>
-      What you see is how things stood at {clock(cluster.heardAt)}. See that the members run and that this
-      machine reaches them; this page goes on by itself.
+      <span class="sign" aria-hidden="true">▲</span>
+      <strong>No member has responded for {span(ticking.now - cluster.heardAt)}.</strong>
+      This page shows the state as of {clock(cluster.heardAt)}. Check that the members are running and reachable
+      from this machine. The dashboard reconnects automatically.
     </p>
   </section>
 {/if}
@@ -46,13 +54,13 @@
   <div class="others" role="alert"><Findings findings={others} /></div>
 {/if}
 {#if session.isKnown && session.isOpen && !session.isOn}
-  <section class="warn" aria-label="Unguarded">
+  <section class="warn" aria-label="Security warning">
     <p>
-      <span aria-hidden="true">▲</span>
-      <strong>Everybody may do everything here.</strong>
-      Member {cluster.hello?.member_name} runs with <code>--insecure-open</code>, and authentication is off.
-      To close it, <a href={href("access")}>turn authentication on</a> or run
-      <code>coordctl auth init</code>, and start the members with TLS and without that flag.
+      <span class="sign" aria-hidden="true">▲</span>
+      <strong>Anyone who can reach this member has full access.</strong>
+      Member <code>{own}</code> runs with <code>--insecure-open</code>, and authentication is disabled. To secure
+      the cluster, <a href={href("access")}>enable authentication</a> or run <code>coordctl auth init</code>. Then
+      restart the members with TLS and without that flag.
     </p>
   </section>
 {/if}
@@ -79,23 +87,20 @@
 
   p {
     color: var(--fg);
+    overflow-wrap: anywhere;
   }
 
   .first {
-    font-size: 18px;
+    font-size: 16px;
     font-weight: 650;
     line-height: 26px;
   }
 
-  .advice {
-    font-weight: 600;
-  }
-
-  span {
+  .sign {
     color: var(--bad);
   }
 
-  .warn span {
+  .warn .sign {
     color: var(--warn);
   }
 

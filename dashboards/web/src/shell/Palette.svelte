@@ -38,7 +38,7 @@
     }));
     commands.push(
       { words: "Back to live", hint: "", run: () => place.travel(0) },
-      { words: "Change the theme", hint: "", run: nextTheme },
+      { words: "Switch theme", hint: "", run: nextTheme },
       { words: "Keyboard shortcuts", hint: "?", run: () => (keyboard.open = "sheet") },
     );
     if (session.user) commands.push({ words: "Log out", hint: "", run: () => void session.logout() });
@@ -48,7 +48,7 @@
     const fitting = commands.filter(({ words }) => words.toLowerCase().includes(text.toLowerCase()));
     if (!text) return fitting;
     if (/^\d+$/.test(text)) {
-      fitting.push({ words: `Go to revision ${text}`, hint: "time travel", run: () => place.travel(Number(text)) });
+      fitting.push({ words: `Go to revision ${text}`, hint: "history", run: () => place.travel(Number(text)) });
     }
     const names = answer.found.map((found) => ({
       words: found.kind === "services" && found.part ? `${found.part} of ${found.name}` : found.name,
@@ -117,7 +117,7 @@
     aria-expanded="true"
     aria-controls="{uid}-list"
     aria-activedescendant={shown.length ? `${uid}-${chosen}` : undefined}
-    placeholder="A page, a name, a revision…"
+    placeholder="Search for a page, name or revision…"
     autocomplete="off"
     spellcheck="false"
     bind:value={typed}
@@ -142,8 +142,8 @@
     {/each}
   </ul>
   <p class="small hint" role="status">
-    {#if problem}Names could not be looked for: {problem}
-    {:else if text && answer.text === text && !shown.length}Nothing is called “{text}”.{/if}
+    {#if problem}The search failed: {problem}
+    {:else if text && answer.text === text && !shown.length}No results for “{text}”.{/if}
   </p>
 </dialog>
 

@@ -5,11 +5,11 @@
 </script>
 
 <dialog {@attach modal} aria-labelledby="sheet-title" onclose={() => keyboard.open === "sheet" && (keyboard.open = "")}>
-  <h2 id="sheet-title">Keyboard</h2>
+  <h2 id="sheet-title">Keyboard shortcuts</h2>
   <dl>
-    <div><dt><kbd>Ctrl</kbd> <kbd>K</kbd></dt><dd>search or run a command</dd></div>
-    <div><dt><kbd>/</kbd></dt><dd>to the filter of the page</dd></div>
-    <div><dt><kbd>[</kbd> <kbd>]</kbd></dt><dd>one revision back or forth</dd></div>
+    <div><dt><kbd>Ctrl</kbd> <kbd>K</kbd></dt><dd>Search or run a command</dd></div>
+    <div><dt><kbd>/</kbd></dt><dd>Focus the filter</dd></div>
+    <div><dt><kbd>[</kbd> <kbd>]</kbd></dt><dd>Previous or next revision</dd></div>
     {#each panels as panel (panel.name)}
       <div><dt><kbd>g</kbd> <kbd>{panel.letter}</kbd></dt><dd>{panel.title}</dd></div>
     {/each}
@@ -20,7 +20,7 @@
       checked={keyboard.hasSingleKeys}
       onchange={(event) => keyboard.setSingleKeys(event.currentTarget.checked)}
     />
-    Keys without Ctrl (turn off if they collide with a screen reader)
+    Enable single-key shortcuts (they can conflict with screen readers)
   </label>
   <button type="button" onclick={() => (keyboard.open = "")}>Close</button>
 </dialog>

@@ -1,7 +1,10 @@
 <script lang="ts">
   import { logSystem } from "../lib/standing";
-  import { count, span } from "../lib/format";
+  import { count, plural, span } from "../lib/format";
+  import { tolerated } from "../lib/verdict";
   import { cluster, type Connection } from "../state/cluster.svelte";
+  import { health } from "../state/health.svelte";
+  import { panelOf } from "../state/panels";
   import { place } from "../state/place.svelte";
   import { look, nextTheme } from "../state/theme.svelte";
   import { ticking } from "../state/ticking.svelte";
@@ -10,29 +13,47 @@
 
   let { openMenu }: { openMenu: () => void } = $props();
 
-  const rate = $derived(cluster.last ? cluster.last.reads + cluster.last.writes : 0);
   const WORDS: Record<Connection, string> = {
     live: "Live",
     login: "Not logged in",
     connecting: "Connecting",
     disconnected: "Disconnected",
   };
-  const leaderless = $derived(cluster.isLive && cluster.sample !== null && !cluster.hasLeader);
+  const state = $derived(stateNow());
+  const hasHistory = $derived(cluster.epoch > 0 && panelOf(place.panel)?.isLiveOnly !== true);
+  const isHistoryShown = $derived(place.isHistoryOpen || place.isPast);
+
+  /** The state of the connection and the cluster. It is green only while every member is working. */
+  function stateNow(): { tone: "ok" | "warn" | "bad"; words: string; detail?: string } {
+    const { connection, sample, unreachable } = cluster;
+    if (connection !== "live") return { tone: "warn", words: WORDS[connection] };
+    if (cluster.leaderlessMs || (sample && !cluster.hasLeader)) {
+      if (sample && logSystem(sample)) return { tone: "bad", words: "Log unreachable" };
+      return { tone: "bad", words: sample && tolerated(sample) < 0 ? "No quorum" : "No leader" };
+    }
+    const tone = health.outages.length ? "bad" : "warn";
+    if (unreachable.length) return { tone, words: "Degraded", detail: `${plural(unreachable.length, "member")} unreachable` };
+    return health.outages.length ? { tone, words: "Degraded" } : { tone: "ok", words: WORDS.live };
+  }
+
+  function toggleHistory(): void {
+    place.isHistoryOpen = !isHistoryShown;
+    if (place.isPast) place.travel(0);
+  }
 </script>
 
 <header>
   <button type="button" class="menu quiet" aria-label="Menu" onclick={openMenu}>☰</button>
-  <p class="state" class:bad={leaderless} role="status" data-state={cluster.connection}>
-    <span aria-hidden="true">{cluster.isLive ? "●" : "○"}</span>
-    {WORDS[cluster.connection]}{#if cluster.connection === "disconnected"}, trying again{/if}
-    {#if leaderless}<strong>· no leader</strong>{/if}
+  <p class="state {state.tone}" role="status" data-state={cluster.connection} data-tone={state.tone}>
+    <span aria-hidden="true">{!cluster.isLive ? "○" : state.tone === "ok" ? "●" : "▲"}</span>
+    {state.words}{#if state.detail}<span class="detail">: {state.detail}</span>{/if}
   </p>
   {#if cluster.connection === "disconnected" && cluster.heardAt}
-    <span class="warn small">last update {span(ticking.now - cluster.heardAt)} ago ({cluster.reason})</span>
+    <span class="warn small detail" title={cluster.reason}>last update {span(ticking.now - cluster.heardAt)} ago</span>
   {/if}
   <dl>
     {#if cluster.hello}
-      <div class="wide"><dt>via</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
+      <div class="wide"><dt>connected to</dt><dd class="name" data-fact="member">{cluster.hello.member_name}</dd></div>
     {/if}
     <div>
       <dt>revision</dt>
@@ -40,25 +61,26 @@
     </div>
     {#if cluster.sample}
       <div class="wide">
-        <dt>{logSystem(cluster.sample) ? "on duty" : "leader"}</dt>
+        <dt>{logSystem(cluster.sample) ? "active" : "leader"}</dt>
         <dd class="name" data-fact="leader">
           {cluster.hasLeader ? cluster.memberName(cluster.sample.leader) : "none"}
         </dd>
-        <dt>· term</dt>
-        <dd class="mono" data-fact="term">{cluster.sample.term}</dd>
       </div>
-      {#if cluster.last}
-        <div class="wide"><dd class="mono">{count(Math.round(rate))}</dd><dt>ops/s</dt></div>
-      {/if}
     {/if}
   </dl>
   <div class="controls">
     <Namespaces />
-    <button type="button" onclick={() => (keyboard.open = "palette")} aria-keyshortcuts="Control+K">
-      <span class="wide">Search or run a command</span><span class="thin" aria-hidden="true">⌕</span>
-      <kbd class="wide">Ctrl K</kbd><span class="visually-hidden thin">Commands</span>
+    {#if hasHistory}
+      <button type="button" aria-label="History" title="View an earlier revision" aria-pressed={isHistoryShown} onclick={toggleHistory}>
+        <svg viewBox="0 0 16 16" aria-hidden="true"><circle cx="8" cy="8" r="6.25" /><path d="M8 4.5V8l2.5 1.5" /></svg>
+        <span class="wide">History</span>
+      </button>
+    {/if}
+    <button type="button" onclick={() => (keyboard.open = "palette")} aria-label="Search" aria-keyshortcuts="Control+K">
+      <svg viewBox="0 0 16 16" aria-hidden="true"><circle cx="7" cy="7" r="4.75" /><path d="m10.5 10.5 4 4" /></svg>
+      <span class="wide">Search</span><kbd class="wide" aria-hidden="true">Ctrl K</kbd>
     </button>
-    <button type="button" onclick={nextTheme} aria-label="Theme: {look.theme}" title="Theme: {look.theme}">
+    <button type="button" class="theme" onclick={nextTheme} aria-label="Theme: {look.theme}" title="Theme: {look.theme}">
       <span aria-hidden="true">{look.theme === "system" ? "◐" : look.theme === "light" ? "○" : "●"}</span>
     </button>
   </div>
@@ -80,12 +102,8 @@
     background: var(--surface);
   }
 
-  .state[data-state="live"]:not(.bad) {
-    color: var(--ok);
-  }
-
-  .state:not([data-state="live"]) {
-    color: var(--warn);
+  .state:not(.ok) {
+    font-weight: 600;
   }
 
   .menu {
@@ -122,17 +140,22 @@
     margin-left: auto;
   }
 
-  .thin {
-    display: none;
+  svg {
+    width: 14px;
+    fill: none;
+    stroke: currentColor;
+    stroke-linecap: round;
+    stroke-width: 1.5;
+  }
+
+  [aria-pressed="true"] {
+    border-color: var(--accent);
+    background: var(--accent-weak);
   }
 
   @media (max-width: 1180px) {
     .controls .wide {
       display: none;
-    }
-
-    .controls .thin {
-      display: inline;
     }
   }
 
@@ -151,9 +174,11 @@
     }
   }
 
-  /* One line: the revision is shown below on every page that has a history. */
+  /* Keep the bar on one line. The palette can switch the theme. */
   @media (max-width: 480px) {
-    dl {
+    dl,
+    .detail,
+    .theme {
       display: none;
     }
   }

@@ -1,4 +1,4 @@
-<!-- The history slider, and the banner shown at a past revision. -->
+<!-- The history slider, which the History button opens, and the banner shown at a past revision. -->
 <script lang="ts">
   import { count } from "../lib/format";
   import { cluster } from "../state/cluster.svelte";
@@ -33,13 +33,14 @@
     try {
       const answer = await cluster.client.call("cluster.revision_at", { clock_ms: moment });
       if (answer.revision) slide(answer.revision);
-      else problem = "The history does not reach back so far.";
+      else problem = "The history does not go back that far.";
     } catch (error) {
       problem = (error as Error).message;
     }
   }
 
   function slide(to: number): void {
+    place.isHistoryOpen = true;
     const rev = Math.min(Math.max(Math.round(to) || 0, oldest), head);
     moved = rev;
     clearTimeout(timer);
@@ -55,6 +56,7 @@
   });
 
   function step(event: Event): void {
+    if (panel.isLiveOnly) return;
     const direction = (event as CustomEvent<number>).detail;
     const from = moved || place.rev || head;
     if (!place.marks.length) return slide(from + direction);
@@ -78,22 +80,22 @@
 </script>
 
 {#if place.isPast}
-  <div class="banner" role="region" aria-label="The past">
+  <div class="banner" role="region" aria-label="Past revision">
     <p>
       <span aria-hidden="true">▲</span>
       {#if !panel.isLiveOnly}
-        You are viewing the past: revision <strong class="mono">{count(place.rev)}</strong>,
-        {count(Math.max(0, head - place.rev))} behind. Editing is off.
+        You are viewing the past: revision <strong class="mono">{count(place.rev)}</strong>
+        of {count(head)}. Editing is disabled.
       {:else}
-        {panel.title} is known for the present only: what follows is now, not revision
-        <strong class="mono">{count(place.rev)}</strong>. Editing is off.
+        This page has no history. It shows the current state, not revision
+        <strong class="mono">{count(place.rev)}</strong>. Editing is disabled.
       {/if}
-      {#if overtaken}Revision {count(overtaken)} is no longer kept.{/if}
+      {#if overtaken}Revision {count(overtaken)} has been compacted.{/if}
     </p>
     <button type="button" onclick={() => ((overtaken = 0), place.travel(0))}>Back to live</button>
   </div>
 {/if}
-{#if !panel.isLiveOnly}
+{#if !panel.isLiveOnly && (place.isHistoryOpen || place.isPast)}
   <div class="travel" class:past={place.isPast}>
     <label for="{uid}-rev">Revision</label>
     <span class="scale">
@@ -123,12 +125,12 @@
       type="datetime-local"
       step="1"
       aria-label="Revision at a time"
-      title="As it was at a time"
+      title="Go to a date and time"
       onchange={goTo}
     />
     {#if problem}<span class="bad" role="alert">{problem}</span>{/if}
     <span class="small dim ends">
-      kept from {count(oldest)} <span class="keys"><kbd>[</kbd> <kbd>]</kbd> {place.marks.length ? "change by change" : "step"}</span>
+      <kbd>[</kbd> <kbd>]</kbd> previous or next {place.marks.length ? "change" : "revision"}
     </span>
   </div>
 {/if}
@@ -200,7 +202,6 @@
   }
 
   @media (max-width: 640px) {
-    .keys,
     .ends {
       display: none;
     }

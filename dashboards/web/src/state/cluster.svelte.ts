@@ -5,24 +5,15 @@ import type { ClusterSample, HelloResult, MemberStanding } from "coordinator-sdk
 
 import { PageConnection } from "../lib/connection";
 import { inOrder } from "../lib/format";
-import { CHART_METRICS, Recent } from "./recent";
+import { isReached } from "../lib/standing";
+import { ticking } from "./ticking.svelte";
 
 export type Connection = "connecting" | "live" | "disconnected" | "login";
 
 const WATCH_RETRY_MS = 1_000;
 const REFUSED_RETRY_MS = 5_000;
-
-/** One point of the charts. */
-export interface Point {
-  /** Seconds of Unix time. */
-  at: number;
-  reads: number;
-  writes: number;
-  /** Milliseconds until a quorum had confirmed a read. */
-  read: number;
-  /** Milliseconds of the slowest round trip between members. */
-  peers: number;
-}
+/** A shorter disconnection, such as a failover, does not hide the actions and their open forms. */
+const RECONNECT_MS = 5_000;
 
 class Cluster {
   connection = $state<Connection>("connecting");
@@ -36,12 +27,9 @@ class Cluster {
   /** For how long the member that serves us has had no leader, in milliseconds; 0 if it has one. */
   leaderlessMs = $state(0);
   sample = $state.raw<ClusterSample | null>(null);
-  /** The points of the last hour; the newest ones are one per sample. */
-  recent = $state.raw<readonly Point[]>([]);
 
   readonly client = new PageConnection((header) => this.#seen(header));
 
-  #points = new Recent();
   #latest: Header | null = null;
 
   constructor() {
@@ -69,8 +57,14 @@ class Cluster {
     return this.sample?.members.find(({ member }) => member.member === this.sample?.member)?.status;
   }
 
-  get last(): Point | undefined {
-    return this.recent.at(-1);
+  /** The members that have been started but are unreachable now. */
+  get unreachable(): MemberStanding[] {
+    return this.sample?.members.filter((standing) => standing.member.is_started && !isReached(standing)) ?? [];
+  }
+
+  /** Whether a write can succeed: a member is connected, and it has a leader. */
+  get acceptsWrites(): boolean {
+    return this.leaderlessMs === 0 && (this.isLive || ticking.now - this.heardAt < RECONNECT_MS);
   }
 
   memberName(id: string): string {
@@ -110,13 +104,11 @@ class Cluster {
     this.reason = "";
     this.epoch++;
     this.#watch();
-    if (this.epoch === 1) void this.#loadHistory();
   }
 
   #disconnected(reason: string): void {
     this.connection = this.epoch ? "disconnected" : "connecting";
     this.reason = reason;
-    this.#points.interrupt();
   }
 
   #seen(header: Header): void {
@@ -137,28 +129,19 @@ class Cluster {
     const retry = () => {
       if (epoch === this.epoch && this.isLive) this.#watch();
     };
-    this.client.stream(
-      "cluster.watch",
-      {},
-      { item: (sample) => this.#sampled(sample), ended: () => setTimeout(retry, WATCH_RETRY_MS) },
-    );
-  }
-
-  /** Load the hour before the page was opened into the charts. */
-  async #loadHistory(): Promise<void> {
-    try {
-      const kept = await this.client.call("cluster.metrics", { names: CHART_METRICS });
-      this.recent = this.#points.begin(kept);
-    } catch {
-      // Then the charts begin now.
-    }
+    let isFirst = true;
+    const item = (sample: ClusterSample) => {
+      // The first sample can hold old reports of the other members. A current one follows at once.
+      if (!isFirst || sample.members.every(isReached)) this.#sampled(sample);
+      isFirst = false;
+    };
+    this.client.stream("cluster.watch", {}, { item, ended: () => setTimeout(retry, WATCH_RETRY_MS) });
   }
 
   #sampled(sample: ClusterSample): void {
     // Sort by name, so that members keep their places when the leader changes.
     sample.members.sort((a, b) => inOrder(a.member.name, b.member.name));
     this.sample = sample;
-    this.recent = this.#points.add(sample);
   }
 }
 

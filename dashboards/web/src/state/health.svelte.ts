@@ -3,6 +3,7 @@
 import type { ClusterEvent, ClusterFinding } from "coordinator-sdk/protocol";
 
 import { cluster } from "./cluster.svelte";
+import { place } from "./place.svelte";
 
 const POLL_MS = 5_000;
 const HOUR_MS = 3_600_000;
@@ -23,17 +24,29 @@ class Health {
     document.addEventListener("visibilitychange", () => void this.refresh());
   }
 
-  /** Findings that affect everything, shown on every page. */
+  /** The findings that affect the whole cluster, which every page shows in a banner. */
   get outages(): readonly ClusterFinding[] {
-    return this.findings.filter(({ level }) => level === "bad");
+    return this.findings.filter(isOutage);
   }
 
-  get warnings(): readonly ClusterFinding[] {
+  /** The findings that no banner shows. */
+  get issues(): readonly ClusterFinding[] {
     const isLeaderless = this.findings.some(({ kind }) => kind === "no_leader");
-    // The `no_leader` finding already names the missing members.
-    return this.findings.filter(
-      ({ kind, level }) => level !== "bad" && !(isLeaderless && kind === "member_lost"),
-    );
+    // The banner of a lost quorum already names the missing members.
+    return this.findings.filter((finding) => !isOutage(finding) && !(isLeaderless && finding.kind === "member_lost"));
+  }
+
+  /** The findings that belong to a page in the current namespace. */
+  on(panel: string): ClusterFinding[] {
+    return this.findings.filter((finding) => {
+      const subject = subjectOf(finding);
+      return subject.panel === panel && (!subject.namespace || subject.namespace === place.namespace);
+    });
+  }
+
+  /** The findings about one item of a page. */
+  about(panel: string, name: string): ClusterFinding[] {
+    return this.on(panel).filter((finding) => subjectOf(finding).name === name);
   }
 
   /** Poll the member. Fetches only new events, except after a reconnect: each member has its own. */
@@ -68,9 +81,26 @@ class Health {
   }
 }
 
+function isOutage({ level, domain }: ClusterFinding): boolean {
+  return level === "bad" && !domain;
+}
+
+/** The page of a finding's subject; `name` and `namespace` are empty if the page needs none. */
+export function subjectOf({ kind, domain, namespace, name }: ClusterFinding) {
+  if (!domain || kind === "task_failed") return { panel: "cluster", namespace: "", name: "" };
+  if (domain === "quotas") return { panel: "namespaces", namespace: "", name: namespace };
+  // A subscription can have a pattern, which has no page.
+  return { panel: domain, namespace, name: kind === "subscriber_stuck" && /[*>]/.test(name) ? "" : name };
+}
+
+/** The class that colors a group of findings by the worst of them. */
+export function toneOf(findings: readonly ClusterFinding[]): "bad" | "warn" {
+  return findings.some(({ level }) => level === "bad") ? "bad" : "warn";
+}
+
 /** Identifies an event across repetitions, each of which gets a new id. */
-function identity({ kind, domain, namespace, name, first_ms }: ClusterEvent): string {
-  return JSON.stringify([kind, domain, namespace, name, first_ms]);
+function identity({ kind, domain, namespace, name, subject, first_ms }: ClusterEvent): string {
+  return JSON.stringify([kind, domain, namespace, name, subject, first_ms]);
 }
 
 export const health = new Health();

@@ -1,7 +1,7 @@
 /**
  * The pages. Each is a folder of `panels/` whose `panel.ts` describes it to the rest of the dashboard.
  *
- * `Page.svelte` beside it is the page; without one, the result of the domain's `list` is shown.
+ * `Page.svelte` in that folder is the page; without one, the result of the domain's `list` is shown.
  * `Item.svelte` is the page of one item, at `#/panel/name`.
  */
 
@@ -10,9 +10,21 @@ import type { Component } from "svelte";
 
 import { session } from "./session.svelte";
 
+/** The groups of the menu, in order. The first has no heading. */
+export const GROUPS = ["Main", "Work", "Coordination", "Data", "Administration"] as const;
+
+/** A kind of record that the Overview counts, and its label; `domain` if another domain stores it. */
+interface Counted {
+  kind: string;
+  title: string;
+  domain?: string;
+}
+
 export interface PanelFacts {
   title: string;
-  /** Its position in the navigation. */
+  /** Its group in the menu; "Coordination" by default. */
+  group?: (typeof GROUPS)[number];
+  /** Its position in the group. */
   order?: number;
   /** Its shortcut after `g`; by default a free letter, preferably from its name. */
   letter?: string;
@@ -20,19 +32,18 @@ export interface PanelFacts {
   needs?: Action;
   /** Other permissions, each of which is enough as well. */
   orNeeds?: Action[];
-  /** Whether it can't show past revisions, and says so. */
+  /** Whether it cannot show past revisions, and says so. */
   isLiveOnly?: boolean;
   /** The namespace of its records, if it is not the one that is shown. */
   namespace?: string;
-  /** The kind of record that the Overview counts, and its label; `domain` if another domain stores them. */
-  counts?: { kind: string; title: string; domain?: string };
-  /** The search's entry for this page: it puts the text in a filter, or uses it as an item's name. */
-  search?: { words: string; filter?: string };
+  counts?: Counted | Counted[];
 }
 
 export interface Panel extends PanelFacts {
   /** Name of the folder, and of the page in addresses. */
   name: string;
+  group: (typeof GROUPS)[number];
+  order: number;
   letter: string;
   loadPage: () => Promise<{ default: Component<{ name: string }> }>;
   loadItem?: Panel["loadPage"] | undefined;
@@ -49,6 +60,8 @@ export const panels = Object.entries(facts)
   .map(([path, panel]) => {
     const folder = path.slice(0, path.lastIndexOf("/"));
     return {
+      group: "Coordination",
+      order: DEFAULT_ORDER,
       ...panel,
       name: folder.slice(folder.lastIndexOf("/") + 1),
       letter: panel.letter ?? "",
@@ -56,7 +69,7 @@ export const panels = Object.entries(facts)
       loadItem: pages[`${folder}/Item.svelte`],
     } as Panel;
   })
-  .sort((a, b) => (a.order ?? DEFAULT_ORDER) - (b.order ?? DEFAULT_ORDER));
+  .sort((a, b) => GROUPS.indexOf(a.group) - GROUPS.indexOf(b.group) || a.order - b.order);
 
 for (const panel of panels) {
   const letters = [...panel.name, ..."abcdefghijklmnopqrstuvwxyz"];

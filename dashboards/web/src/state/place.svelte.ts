@@ -6,6 +6,8 @@
 
 export const DEFAULT_NAMESPACE = "default";
 const HOME = "overview";
+/** The current names of pages that were renamed, so that old addresses keep working. */
+const RENAMED = new Map([["operations", "cluster"]]);
 /** Parameters that go in the query, not in the fragment. */
 const GLOBAL_PARAMETERS = ["namespace", "rev"];
 
@@ -51,6 +53,8 @@ class Place {
   rev = $state(0);
   /** Revisions that matter to what the page shows: the slider marks them, and stops there. */
   marks = $state.raw<readonly number[]>([]);
+  /** Whether the user has opened the history slider. It is always shown at a past revision. */
+  isHistoryOpen = $state(false);
 
   constructor() {
     canonicalize(location);
@@ -76,7 +80,8 @@ class Place {
   #read(): void {
     const [parts, filters] = segments(location.hash);
     const query = new URLSearchParams(location.search);
-    this.panel = parts[0] ?? HOME;
+    const panel = parts[0] ?? HOME;
+    this.panel = RENAMED.get(panel) ?? panel;
     this.rest = parts.slice(1);
     this.filters = filters;
     this.namespace = query.get("namespace") || DEFAULT_NAMESPACE;

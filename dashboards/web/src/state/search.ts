@@ -32,7 +32,7 @@ export function nounOf({ kind, part }: FoundName): string {
 
 /** Go to the page of a search result. */
 export function goTo({ kind, name, part }: FoundName): void {
-  if (kind === "members") place.go("operations");
+  if (kind === "members") place.go("cluster");
   else if (kind === "sessions") place.go(kind, [part]);
   else if (kind === "keys") place.go(kind, partsOf(encodeText(name)));
   else place.go(kind, [name], part ? new URLSearchParams({ instance: part }) : undefined);

@@ -74,7 +74,7 @@ class Session {
   }
 
   /**
-   * Log in with a cookie that scripts can't read; or, if the member that served this page is gone,
+   * Log in with a cookie that scripts cannot read; or, if the member that served this page is gone,
    * over the WebSocket to another member.
    */
   async login(user: string, password: string): Promise<void> {
@@ -124,8 +124,14 @@ class Session {
     location.reload();
   }
 
-  /** Whether the user may write a key; without a key, whether they may write any. */
+  /** Whether to offer changes at all: not at a past revision, and not while they cannot succeed. */
+  get canChange(): boolean {
+    return !place.isPast && cluster.acceptsWrites;
+  }
+
+  /** Whether the user may write a key now; without a key, whether they may write any. */
   mayWrite(key?: Bytes): boolean {
+    if (!this.canChange) return false;
     if (!this.isKnown || !this.isOn || this.isRoot) return true;
     return this.keyRights.some(
       (right) => allows(right, "write") && (key === undefined || containsKey(right, fromBase64(key))),
@@ -139,9 +145,9 @@ class Session {
     return readable.some(isForAll) ? null : readable;
   }
 
-  /** Whether the user may make a change now; never while a past revision is shown. */
+  /** Whether the user may make a change, and it can succeed now. */
   mayChange(action: Action, name?: string): boolean {
-    return !place.isPast && this.may(action, name, name === undefined ? "" : place.namespace);
+    return this.canChange && this.may(action, name, name === undefined ? "" : place.namespace);
   }
 
   /**

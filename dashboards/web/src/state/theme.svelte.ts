@@ -1,4 +1,4 @@
-/** The colour theme: light, dark, or the system's. */
+/** The color theme: light, dark, or the system's. */
 
 export type Theme = "system" | "light" | "dark";
 

@@ -1,5 +1,6 @@
 <!-- Lines over time. Painted on a canvas, so it is recreated when the theme changes. -->
 <script lang="ts">
+  import { untrack } from "svelte";
   import uPlot from "uplot";
   import "uplot/dist/uPlot.min.css";
 
@@ -10,7 +11,7 @@
     label: string;
     names: string[];
     /** Seconds of Unix time, then the values of each line. */
-    data: number[][];
+    data: (number | null)[][];
     height?: number;
     /** Charts of the same name share their cursor. */
     together?: string;
@@ -46,7 +47,7 @@
         scales: {
           // A single point has no width: extend the axis a little into the past.
           x: { range: (_, min, max) => [min === max && max !== null ? max - ALONE_S : min, max] },
-          y: { range: (_, __, max) => [0, Math.max(max * 1.15, 1)] },
+          y: { range: (_, __, max) => [0, Math.max((max ?? 0) * 1.15, 1)] },
         },
         axes: [
           { ...axis, size: 28, space: 80, values: (_, ticks) => ticks.map(time) },
@@ -59,14 +60,20 @@
             stroke: color(`--series-${at + 1}`, node),
             width: 1.5,
             dash: DASHES[at] ?? [],
-            points: { show: false },
+            // A sample between two gaps has no line, so it is drawn as a dot.
+            points: { show: false, size: 4, fill: color(`--series-${at + 1}`, node), filter: isolated },
           })),
         ],
       },
-      data as uPlot.AlignedData,
+      untrack(() => data) as uPlot.AlignedData,
       node,
     );
     return () => chart?.destroy();
+  }
+
+  function isolated({ data }: uPlot, series: number): number[] {
+    const values = Array.from(data[series] ?? []);
+    return values.flatMap((value, at) => (value != null && values[at - 1] == null && values[at + 1] == null ? at : []));
   }
 
   function time(seconds: number): string {
@@ -90,7 +97,7 @@
     {/each}
   </figcaption>
   {#key look.version}
-    <div class="plot" role="img" aria-label={label} bind:clientWidth={width} {@attach paint}></div>
+    <div class="plot" role="img" aria-label={label} data-points={data[0]?.length ?? 0} bind:clientWidth={width} {@attach paint}></div>
   {/key}
 </figure>
 

@@ -1,88 +1,194 @@
-<!-- The findings, each with its age and remedy. -->
+<!-- Findings, each with its cause, its next step and a link. Longer lists get denser, to fit on one screen. -->
 <script lang="ts">
   import type { ClusterFinding } from "coordinator-sdk/protocol";
+  import { SvelteSet } from "svelte/reactivity";
 
-  import { clock } from "../lib/format";
-  import { href } from "../state/place.svelte";
+  import { clock, count } from "../lib/format";
+  import { subjectOf } from "../state/health.svelte";
+  import { href, place } from "../state/place.svelte";
+  import Sentence from "./Sentence.svelte";
 
   let { findings }: { findings: readonly ClusterFinding[] } = $props();
 
-  /** The page of the finding's subject, if it has one. */
-  function place({ kind, domain, name }: ClusterFinding): string {
-    if (kind === "task_failed") return "";
-    if (domain === "topics" && !/[*>]/.test(name)) return href("topics", [name]);
-    return domain === "locks" ? href("locks", [], new URLSearchParams({ filter: name })) : "";
+  /** Up to this many findings are shown in full. */
+  const FULL_MAX = 4;
+  /** Up to this many findings show the first line of their advice. */
+  const ADVISED_MAX = 10;
+  const SHOWN_MAX = 18;
+
+  const expanded = new SvelteSet<string>();
+  let showsAll = $state(false);
+  const isCompact = $derived(findings.length > FULL_MAX);
+  const shown = $derived(showsAll || findings.length <= SHOWN_MAX ? findings : mostVaried());
+
+  /** The first findings of each kind, so that many of one kind cannot hide another kind. */
+  function mostVaried(): ClusterFinding[] {
+    const rankOf = (finding: ClusterFinding) => findings.filter(({ kind }) => kind === finding.kind).indexOf(finding);
+    const chosen = new Set(findings.toSorted((a, b) => rankOf(a) - rankOf(b)).slice(0, SHOWN_MAX));
+    return findings.filter((finding) => chosen.has(finding));
+  }
+
+  /** Members can report the same subject, so equal keys are numbered. */
+  const keyed = $derived.by(() => {
+    const seen = new Map<string, number>();
+    return shown.map((finding) => {
+      const key = JSON.stringify([finding.kind, finding.member, finding.domain, finding.namespace, finding.name]);
+      seen.set(key, (seen.get(key) ?? 0) + 1);
+      return { finding, key: `${key}${seen.get(key)}` };
+    });
+  });
+
+  /** The address of the finding's subject; empty if that page is already shown. */
+  function addressOf(finding: ClusterFinding): string {
+    const { panel, namespace, name } = subjectOf(finding);
+    const fragment = href(panel, name ? [name] : []);
+    if (namespace && namespace !== place.namespace) return `?${new URLSearchParams({ namespace })}${fragment}`;
+    const isShown = panel === place.panel && name === place.name;
+    return isShown ? "" : fragment;
   }
 </script>
 
-<ul>
-  {#each findings as finding (JSON.stringify([finding.kind, finding.member, finding.domain, finding.namespace, finding.name]))}
-    {@const to = place(finding)}
-    <li class={finding.level} data-finding={finding.kind}>
-      <span class="sign" aria-hidden="true">▲</span>
-      <div>
+{#if findings.length}
+  <ul aria-label="Issues" class:compact={isCompact}>
+    {#each keyed as { finding, key } (key)}
+      {@const address = addressOf(finding)}
+      {@const { namespace } = subjectOf(finding)}
+      {@const isFull = !isCompact || expanded.has(key)}
+      <li class:bad={finding.level === "bad"} data-finding={finding.kind}>
+        <span class="sign" role="img" aria-label={finding.level === "bad" ? "Critical" : "Warning"}>
+          {finding.level === "bad" ? "✕" : "▲"}
+        </span>
         <p class="found">
-          {finding.found}.
-          {#if finding.since_ms}<span class="since">Since {clock(finding.since_ms)}.</span>{/if}
+          {#if namespace && namespace !== place.namespace}<span class="tag" title="Namespace">{namespace}</span>{/if}
+          <Sentence text="{finding.found}." />
         </p>
-        <p class="advice">
-          {finding.advice}
-          {#if to}<a href={to}>Show it</a>{/if}
-        </p>
-      </div>
-    </li>
-  {/each}
-</ul>
+        <span class="tools small">
+          {#if finding.since_ms}<span class="dim">since {clock(finding.since_ms)}</span>{/if}
+          {#if address}<a href={address}>View</a>{/if}
+          {#if isCompact}
+            <button
+              type="button"
+              class="quiet small"
+              aria-expanded={isFull}
+              onclick={() => expanded.delete(key) || expanded.add(key)}>{isFull ? "Less" : "More"}</button
+            >
+          {/if}
+        </span>
+        {#if isFull || findings.length <= ADVISED_MAX}
+          {@const { advice, command } = finding}
+          <p class="advice" class:cut={!isFull}>
+            <Sentence text={command ? advice.slice(0, -command.length) : advice} />
+            {#if command}<code class="command">{command}</code>{/if}
+          </p>
+        {/if}
+      </li>
+    {/each}
+    {#if shown.length < findings.length}
+      <li class="more">
+        <button type="button" class="quiet small" onclick={() => (showsAll = true)}>
+          Show all {count(findings.length)} issues
+        </button>
+      </li>
+    {/if}
+  </ul>
+{/if}
 
 <style>
   ul {
-    display: grid;
-    gap: 8px;
-    margin: 0;
-    padding: 0;
-    list-style: none;
+    overflow: hidden;
+    border: 1px solid var(--line);
+    border-radius: 10px;
+    background: var(--surface);
   }
 
   li {
+    --tone: var(--warn);
     display: grid;
-    grid-template-columns: auto minmax(0, 1fr);
-    gap: 10px;
-    padding: 12px 16px;
-    border: 1px solid var(--warn);
-    border-radius: 10px;
-    background: var(--warn-weak);
+    grid-template-columns: 14px minmax(0, 1fr) auto;
+    gap: 0 8px;
+    align-items: baseline;
+    padding: 10px 12px 10px 16px;
+    background: color-mix(in srgb, var(--warn-weak) 55%, var(--surface));
+    box-shadow: inset 4px 0 var(--tone);
+    color: var(--fg);
   }
 
-  .bad {
-    border-color: var(--bad);
-    background: var(--bad-weak);
+  li.bad {
+    --tone: var(--bad);
+    background: color-mix(in srgb, var(--bad-weak) 55%, var(--surface));
+  }
+
+  li + li {
+    border-top: 1px solid var(--line);
+  }
+
+  .compact li {
+    padding-block: 3px 5px;
+    font-size: 13px;
+  }
+
+  li.more {
+    display: block;
   }
 
   .sign {
-    color: var(--warn);
-    line-height: 22px;
-  }
-
-  .bad .sign {
-    color: var(--bad);
-  }
-
-  p {
-    color: var(--fg);
-    overflow-wrap: anywhere;
+    color: var(--tone);
+    font-size: 12px;
   }
 
   .found {
-    font-size: 15px;
     font-weight: 600;
-    line-height: 22px;
-  }
-
-  .since {
-    font-weight: 400;
   }
 
   .advice {
-    margin-top: 2px;
+    grid-column: 2 / -1;
+    color: var(--fg-2);
+    font-size: 13px;
+  }
+
+  .compact .advice {
+    font-size: 12px;
+    line-height: 18px;
+  }
+
+  .advice :global(code) {
+    color: var(--fg);
+  }
+
+  .command {
+    user-select: all;
+  }
+
+  .tools {
+    display: flex;
+    align-items: baseline;
+    gap: 12px;
+    white-space: nowrap;
+  }
+
+  .tools a {
+    line-height: 24px;
+  }
+
+  .tools button {
+    justify-content: center;
+    width: 42px;
+    min-height: 24px;
+    padding: 0;
+    color: var(--accent);
+  }
+
+  @media (max-width: 640px) {
+    li {
+      grid-template-columns: 14px minmax(0, 1fr);
+    }
+
+    .tools {
+      grid-area: 3 / 2;
+    }
+
+    .advice.cut {
+      display: none;
+    }
   }
 </style>

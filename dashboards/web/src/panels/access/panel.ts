@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Access",
-  order: 100,
+  group: "Administration",
+  order: 60,
   letter: "u",
   needs: "auth:admin",
   isLiveOnly: true,

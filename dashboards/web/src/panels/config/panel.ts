@@ -1,3 +1,8 @@
 import type { PanelFacts } from "../../state/panels";
 
-export default { title: "Configuration", order: 58, letter: "n" } satisfies PanelFacts;
+export default {
+  title: "Configuration",
+  group: "Data",
+  order: 20,
+  letter: "n",
+} satisfies PanelFacts;

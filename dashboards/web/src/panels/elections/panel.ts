@@ -2,8 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Elections",
+  group: "Main",
   order: 40,
   letter: "e",
   needs: "election:read",
-  counts: { kind: "holder", title: "Elections led" },
 } satisfies PanelFacts;

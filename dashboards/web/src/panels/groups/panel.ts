@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Groups",
-  order: 46,
+  group: "Coordination",
+  order: 20,
   needs: "lock:read",
-  counts: { kind: "holder", title: "Group members" },
+  counts: { kind: "holder", title: "Group participants" },
 } satisfies PanelFacts;

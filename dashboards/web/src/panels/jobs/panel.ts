@@ -2,7 +2,12 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Jobs",
-  order: 45,
+  group: "Work",
+  order: 20,
   letter: "j",
   needs: "job:read",
+  counts: [
+    { kind: "holder", title: "Running jobs" },
+    { kind: "job", title: "Finished jobs" },
+  ],
 } satisfies PanelFacts;

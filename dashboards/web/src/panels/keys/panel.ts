@@ -2,6 +2,7 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Keys",
-  order: 60,
+  group: "Data",
+  order: 10,
   letter: "k",
 } satisfies PanelFacts;

@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Latches",
-  order: 47,
+  group: "Coordination",
+  order: 30,
   needs: "lock:read",
   counts: { kind: "latch", title: "Latches" },
 } satisfies PanelFacts;

@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Rate limits",
-  order: 48,
+  group: "Coordination",
+  order: 40,
   needs: "limit:read",
   counts: { kind: "limit", title: "Rate limits" },
 } satisfies PanelFacts;

@@ -1,55 +1,45 @@
 <script lang="ts">
   import { plural } from "../../lib/format";
+  import { refusalOf } from "../../lib/login";
+  import { TRAFFIC } from "../../lib/series";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
+  import { resource } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
-  import Chart from "../../ui/Chart.svelte";
+  import Charts from "../../ui/Charts.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import Rows from "../../ui/Rows.svelte";
   import { DRAWINGS } from "./charts";
-  import { Scraping } from "./scraping.svelte";
+  import { parse, type Exposition } from "./exposition";
 
-  const scraping = new Scraping();
-  $effect(() => scraping.follow());
+  const scraped = resource({ ask: scrape, everyMs: 5_000, isLiveOnly: true });
+  const samples = $derived((scraped.value?.samples ?? []).filter(({ name }) => name.includes(place.wanted)));
 
-  const samples = $derived(
-    (scraping.last?.samples ?? []).filter(({ name }) => name.includes(place.wanted)),
-  );
+  async function scrape(): Promise<Exposition> {
+    const answer = await fetch("/metrics");
+    if (!answer.ok) throw await refusalOf(answer);
+    return parse(await answer.text());
+  }
 </script>
 
 <Head title="Metrics">
   {#snippet summary()}
-    Of the member that serves this page{cluster.own ? `, ${cluster.own.name}` : ""}, as
-    <a href="/metrics">/metrics</a> tells Prometheus; the charts show the last hour.
+    The charts show one sample every 10 seconds. For a longer history, scrape <a href="/metrics">/metrics</a> with
+    Prometheus.
   {/snippet}
 </Head>
-{#if scraping.problem}
-  <p class="bad" role="alert">The metrics could not be read: {scraping.problem}</p>
-{/if}
-<div class="charts">
-  {#each DRAWINGS as drawing, at (drawing.title)}
-    {@const data = scraping.drawn[at]}
-    {#if data}
-      <Card title={drawing.title}>
-        <Chart
-          label="{drawing.title} over the last hour"
-          names={drawing.lines.map((line) => line.name)}
-          {data}
-          height={120}
-          together="metrics"
-        />
-      </Card>
-    {/if}
-  {/each}
-</div>
-<Card title="All of them">
+<Charts title="Cluster traffic" drawings={TRAFFIC} />
+<Charts title="Member “{cluster.hello?.member_name}”" drawings={DRAWINGS} hasRange={false} />
+<Card title="All metrics of {location.host}">
   {#snippet aside()}
     {plural(samples.length, "sample")}
     <Filter label="Filter metrics by name or label" />
   {/snippet}
-  {#if samples.length}
+  {#if scraped.error}
+    <p class="bad" role="alert">The metrics could not be loaded: {scraped.error.message}</p>
+  {:else if samples.length}
     <Rows
       items={samples}
       keyOf={({ name }) => name}
@@ -59,21 +49,13 @@
       columns="minmax(0, 1fr) auto"
     >
       {#snippet row({ metric, labels, value })}
-        <span class="name cut" title={scraping.last?.help.get(metric)}>
+        <span class="name cut" title={scraped.value?.help.get(metric)}>
           {metric}<span class="dim">{labels}</span>
         </span>
         <span class="number">{value}</span>
       {/snippet}
     </Rows>
   {:else}
-    <Empty>{scraping.last ? "No metric fits the filter." : "Reading…"}</Empty>
+    <Empty>{scraped.value ? "No metrics match the filter." : "Loading…"}</Empty>
   {/if}
 </Card>
-
-<style>
-  .charts {
-    display: grid;
-    grid-template-columns: repeat(auto-fill, minmax(min(330px, 100%), 1fr));
-    gap: 16px;
-  }
-</style>

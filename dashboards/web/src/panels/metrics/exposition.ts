@@ -38,9 +38,3 @@ export function parse(text: string): Exposition {
   }
   return exposition;
 }
-
-/** The sum over all labels of a metric; undefined if it is not there. */
-export function total(from: Exposition, metric: string): number | undefined {
-  const samples = from.samples.filter((sample) => sample.metric === metric);
-  return samples.length ? samples.reduce((sum, sample) => sum + sample.value, 0) : undefined;
-}

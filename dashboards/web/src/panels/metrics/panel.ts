@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Metrics",
-  order: 90,
+  group: "Administration",
+  order: 20,
   letter: "m",
   needs: "cluster:read",
   isLiveOnly: true,

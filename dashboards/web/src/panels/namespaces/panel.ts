@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Namespaces",
-  order: 75,
+  group: "Administration",
+  order: 50,
   needs: "quota:read",
   orNeeds: ["cluster:read", "cluster:admin"],
   isLiveOnly: true,

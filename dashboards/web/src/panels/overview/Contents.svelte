@@ -9,7 +9,7 @@
   import { resource } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
 
-  const countable = panels.flatMap(({ name, counts }) => (counts ? { name, ...counts } : []));
+  const countable = panels.flatMap(({ name, counts }) => [counts ?? []].flat().map((counted) => ({ name, ...counted })));
   /** The counts are read from system keys. */
   const counted = $derived(session.may("cluster:admin") ? countable : []);
 
@@ -26,7 +26,7 @@
       ]);
       return { keys, numbers };
     },
-    everyMs: 1_000,
+    everyMs: 3_000,
   });
   const own = $derived(cluster.own);
   const keys = $derived(place.isPast ? counts.value?.keys : own?.live_keys);
@@ -37,7 +37,7 @@
     <dt><a href={href("keys")}>Keys</a></dt>
     <dd class="mono" data-fact="keys">{keys === undefined ? "…" : count(keys)}</dd>
   </div>
-  {#each counted as { name, title }, at (name)}
+  {#each counted as { name, title }, at (title)}
     <div>
       <dt><a href={href(name)}>{title}</a></dt>
       <dd class="mono" data-fact={name}>
@@ -47,15 +47,15 @@
   {/each}
   {#if own && !place.isPast}
     <div>
-      <dt><a href={href("sessions")}>Sessions, leases</a></dt>
+      <dt><a href={href("sessions")}>Sessions and leases</a></dt>
       <dd class="mono">{count(own.leases)}</dd>
     </div>
     <div>
-      <dt><a href={href("watchers")}>Watches here</a></dt>
+      <dt><a href={href("watchers")}>Open watches</a></dt>
       <dd class="mono">{count(own.watches)}</dd>
     </div>
     <div>
-      <dt>Space used</dt>
+      <dt>Data size</dt>
       <dd>
         <span class="mono">{size(own.bytes_used)}</span>
         <span class="small dim whole">of {size(own.bytes_quota)}</span>
@@ -70,7 +70,7 @@
 <style>
   dl {
     display: grid;
-    grid-template-columns: repeat(auto-fill, minmax(120px, 1fr));
+    grid-template-columns: repeat(auto-fill, minmax(130px, 1fr));
     gap: 12px 16px;
     margin: 0;
   }

@@ -1,46 +1,63 @@
-<!-- The services that need attention first, then the largest. -->
+<!-- The services, the least healthy first; without any, how to register one. -->
 <script lang="ts">
-  import { href } from "../../state/place.svelte";
+  import type { ServiceSummary } from "coordinator-sdk/protocol";
+
+  import { count } from "../../lib/format";
+  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
-  import Empty from "../../ui/Empty.svelte";
-  import Loaded from "../../ui/Loaded.svelte";
-  import Statuses from "../../ui/Statuses.svelte";
-  import { trouble } from "../../ui/statuses";
+  import { session } from "../../state/session.svelte";
+  import { STATUSES, trouble } from "../../ui/statuses";
+  import FirstService from "./FirstService.svelte";
+  import Summary from "./Summary.svelte";
 
-  const SHOWN = 8;
+  const answer = read("services.list");
+  const services = $derived(
+    (answer.value?.services ?? []).toSorted((a, b) => trouble(b) - trouble(a) || b.instances - a.instances),
+  );
 
-  const services = read("services.list");
+  function toneOf({ statuses }: ServiceSummary): string {
+    if (!statuses["passing"] && !statuses["warning"]) return "bad";
+    return statuses["critical"] || statuses["warning"] ? "warn" : "dim";
+  }
 </script>
 
-<Loaded of={services}>
-  {#snippet children({ services: all })}
-    {@const sorted = all.toSorted((a, b) => trouble(b) - trouble(a) || b.instances - a.instances)}
-    {#if all.length}
-      <ul class="divided">
-        {#each sorted.slice(0, SHOWN) as { service, statuses, instances } (service)}
-          <li>
-            <a class="name" href={href("services", [service])}>{service}</a>
-            <Statuses {statuses} total={instances} />
-          </li>
-        {/each}
-      </ul>
-      {#if all.length > SHOWN}
-        <a class="small" href={href("services")}>{all.length - SHOWN} more</a>
-      {/if}
-    {:else}
-      <Empty command="coordctl service register orders 10.0.0.5:8080">
-        No instance is registered in this namespace.
-      </Empty>
-    {/if}
-  {/snippet}
-</Loaded>
+{#if answer.value && !services.length && !place.isPast && session.may("service:register")}
+  <FirstService />
+{:else}
+  <Summary
+    title="Services"
+    panel="services"
+    of={answer}
+    items={services}
+    nameOf={({ service }) => service}
+    total={services.length === 1 ? "service" : "services"}
+    empty="No services are registered."
+  >
+    {#snippet detail(service)}
+      {@const { statuses, instances } = service}
+      {@const present = STATUSES.filter((status) => statuses[status])}
+      <span class={toneOf(service)}>{count(statuses["passing"] ?? 0)} of {count(instances)} passing</span>
+      <span class="bar" aria-hidden="true" title={present.map((status) => `${statuses[status]} ${status}`).join(", ")}>
+        {#each present.toReversed() as status (status)}<i class={status} style:flex-grow={statuses[status]}></i>{/each}
+      </span>
+    {/snippet}
+  </Summary>
+{/if}
 
 <style>
-  li {
-    display: flex;
-    flex-wrap: wrap;
-    justify-content: space-between;
-    gap: 2px 12px;
-    padding: 6px 0;
+  .bar {
+    display: inline-flex;
+    gap: 1px;
+    width: clamp(48px, 8vw, 96px);
+    height: 8px;
+    margin-left: 8px;
+    overflow: hidden;
+    border-radius: 4px;
+    background: var(--sunken);
+  }
+
+  i {
+    min-width: 3px;
+    background: currentColor;
   }
 </style>

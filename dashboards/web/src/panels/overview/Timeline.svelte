@@ -1,4 +1,4 @@
-<!-- What happened in the last hour, in words, as the member has seen it. -->
+<!-- The events of the last hour, as the connected member recorded them. -->
 <script lang="ts">
   import type { ClusterEvent } from "coordinator-sdk/protocol";
 
@@ -6,6 +6,7 @@
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
   import Empty from "../../ui/Empty.svelte";
+  import Sentence from "../../ui/Sentence.svelte";
 
   const SIGNS: Record<string, { sign: string; tone: string }> = {
     bad: { sign: "▲", tone: "bad" },
@@ -20,7 +21,7 @@
 
 {#if health.events.length}
   <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
-  <ol class="divided" reversed tabindex="0" aria-label="What happened, the newest first">
+  <ol class="divided" reversed tabindex="0" aria-label="Events, newest first">
     {#each health.events as event (event.id)}
       {@const { sign, tone } = signOf(event)}
       <li data-event={event.kind}>
@@ -29,16 +30,16 @@
         </time>
         <span class={tone} aria-hidden="true">{sign}</span>
         <span class="what">
-          {event.what}
+          <Sentence text={event.what} />
           {#if event.count > 1}
-            <span class="dim" title="since {clock(event.first_ms)}">{count(event.count)} times</span>
+            <span class="dim">({count(event.count)} times since {clock(event.first_ms)})</span>
           {/if}
           {#if event.revision}
             <button
               type="button"
-              class="quiet small mono"
-              title="Show everything as it was then"
-              onclick={() => place.travel(event.revision)}>{count(event.revision)}</button
+              class="quiet small"
+              title="View the state at this revision"
+              onclick={() => place.travel(event.revision)}>revision {count(event.revision)}</button
             >
           {/if}
         </span>
@@ -46,9 +47,9 @@
     {/each}
   </ol>
 {:else if health.sinceMs}
-  <Empty>Nothing that needs anybody.</Empty>
+  <Empty>No events in the last hour.</Empty>
 {:else}
-  <p class="dim">Reading…</p>
+  <p class="dim">Loading…</p>
 {/if}
 
 <style>

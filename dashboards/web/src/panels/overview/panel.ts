@@ -1,3 +1,8 @@
 import type { PanelFacts } from "../../state/panels";
 
-export default { title: "Overview", order: 10, letter: "o" } satisfies PanelFacts;
+export default {
+  title: "Overview",
+  group: "Main",
+  order: 10,
+  letter: "o",
+} satisfies PanelFacts;

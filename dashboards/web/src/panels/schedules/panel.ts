@@ -1,3 +1,10 @@
 import type { PanelFacts } from "../../state/panels";
 
-export default { title: "Schedules", order: 46, letter: "c", needs: "schedule:read" } satisfies PanelFacts;
+export default {
+  title: "Schedules",
+  group: "Work",
+  order: 30,
+  letter: "c",
+  needs: "schedule:read",
+  counts: { kind: "schedule", title: "Schedules" },
+} satisfies PanelFacts;

@@ -2,8 +2,9 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Semaphores",
-  order: 35,
+  group: "Coordination",
+  order: 10,
   letter: "p",
   needs: "lock:read",
-  counts: { kind: "holder", title: "Permit holders" },
+  counts: { kind: "holder", title: "Semaphore holders" },
 } satisfies PanelFacts;

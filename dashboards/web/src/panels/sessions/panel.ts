@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Sessions and leases",
-  order: 70,
+  group: "Administration",
+  order: 30,
   letter: "i",
   needs: "session:read",
   isLiveOnly: true,

@@ -1,8 +1,9 @@
 import type { PanelFacts } from "../../state/panels";
 
 export default {
-  title: "Who waits for whom",
-  order: 36,
+  title: "Wait graph",
+  group: "Coordination",
+  order: 90,
   letter: "q",
   needs: "lock:read",
   isLiveOnly: true,

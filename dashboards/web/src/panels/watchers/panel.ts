@@ -2,7 +2,8 @@ import type { PanelFacts } from "../../state/panels";
 
 export default {
   title: "Watchers",
-  order: 80,
+  group: "Administration",
+  order: 40,
   letter: "w",
   needs: "cluster:read",
   isLiveOnly: true,

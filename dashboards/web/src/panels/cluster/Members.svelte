@@ -4,7 +4,6 @@
   import { isReached, logSystem } from "../../lib/standing";
   import { count, inOrder, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
-  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -23,7 +22,7 @@
   let chosen = $state.raw<{ act: Act; member: MemberInfo } | null>(null);
   const system = $derived(cluster.sample ? logSystem(cluster.sample) : "");
   /** Replicas of a shared log come and go by themselves. */
-  const mayChange = $derived(!place.isPast && !system && session.may("cluster:admin"));
+  const mayChange = $derived(session.canChange && !system && session.may("cluster:admin"));
   const voters = $derived((members.value?.members ?? []).filter((member) => !member.is_learner).length);
 
   const standings = $derived(cluster.sample?.members ?? []);
@@ -45,7 +44,7 @@
     },
     remove: { verb: "Remove", call: (member) => cluster.client.call("members.remove", { member }) },
     lead: {
-      verb: "Move leadership",
+      verb: "Transfer leadership",
       call: (member) => cluster.client.call("cluster.move_leader", { member }),
     },
   };
@@ -58,7 +57,7 @@
 
 <Card title="Members">
   {#snippet aside()}
-    {#if system}{plural(voters, "replica")} on {system}{:else}{plural(voters, "voter")}, quorum {quorum(voters)}{/if}
+    {#if system}{plural(voters, "replica")} on {system}{:else}{plural(voters, "voter")}, quorum of {quorum(voters)}{/if}
     {#if mayChange}<button type="button" class="small" onclick={() => (isAdding = true)}>Add member…</button>{/if}
   {/snippet}
   <Loaded of={members}>
@@ -66,7 +65,7 @@
       <table class="narrow">
         <thead>
           <tr>
-            <th>Member</th><th>Role</th><th>Release</th><th>Peer URLs</th><th>Client URLs</th>
+            <th>Member</th><th>Role</th><th>Version</th><th>Peer URLs</th><th>Client URLs</th>
             <th><span class="visually-hidden">Actions</span></th>
           </tr>
         </thead>
@@ -81,19 +80,19 @@
                 <span><strong class="name">{named(member)}</strong> <span class="small dim mono">{member.member}</span></span>
               </td>
               <td data-label="Role">
-                {#if leads}<span class="accent"><span aria-hidden="true">◆</span> {system ? "on duty" : "leader"}</span>
+                {#if leads}<span class="accent"><span aria-hidden="true">◆</span> {system ? "active" : "leader"}</span>
                 {:else if !member.is_started}not started yet
-                {:else if member.is_learner}learner{member.promote_when_ready ? ", voter when ready" : ""}
+                {:else if member.is_learner}learner{member.promote_when_ready ? ", promoted when ready" : ""}
                 {:else}{system ? "replica" : "voter"}{/if}
                 {#if standing && member.is_started && !answers}
-                  <span class="bad"><span aria-hidden="true">✕</span> does not answer</span>
+                  <span class="bad"><span aria-hidden="true">✕</span> unreachable</span>
                 {/if}
               </td>
-              <td data-label="Release" data-fact="release">
+              <td data-label="Version" data-fact="release">
                 {#if status}
                   {status.version}
                   <span class="small" class:warn={status.reads_format < newest} class:dim={status.reads_format >= newest}>
-                    format {status.reads_format}{status.reads_format < newest ? ": upgrade it" : ""}
+                    format {status.reads_format}{status.reads_format < newest ? ", upgrade needed" : ""}
                   </span>
                 {:else}–{/if}
               </td>
@@ -127,7 +126,7 @@
 {#if isAdding}<Add {voters} close={() => ((isAdding = false), members.reload())} />{/if}
 {#if chosen}
   <Confirm
-    title="{ACTS[chosen.act].verb}: {named(chosen.member)}?"
+    title="{ACTS[chosen.act].verb} {chosen.act === 'lead' ? 'to ' : ''}member “{named(chosen.member)}”?"
     verb={ACTS[chosen.act].verb}
     name={named(chosen.member)}
     isDanger={chosen.act === "remove"}
@@ -136,24 +135,23 @@
   >
     {#if chosen.act === "promote"}
       <p>
-        The learner becomes a voter: from then on {count(quorum(voters + 1))} of {count(voters + 1)}
-        members make a quorum. It is refused while the learner has not caught up.
+        The learner becomes a voter, and a quorum then requires {count(quorum(voters + 1))} of
+        {count(voters + 1)} voters. The promotion is rejected if the learner has not caught up.
       </p>
     {:else if chosen.act === "lead"}
       <p>
-        The leader stops taking writes for a moment, waits until
-        <strong class="name">{named(chosen.member)}</strong> has caught up, and lets it lead. Writes that
-        come meanwhile wait; none is lost.
+        The leader pauses writes until member <strong class="name">{named(chosen.member)}</strong> has caught up,
+        and then transfers leadership. Writes are delayed briefly, but none are lost.
       </p>
     {:else}
       <p>
-        The member is taken out for good: its id is never accepted again, and its process stops. To
-        bring the machine back, add it as a new member with an empty data directory.
+        The member is removed permanently: its process stops, and its ID is never accepted again. To
+        reuse the machine, add it as a new member with an empty data directory.
         {#if !chosen.member.is_learner}
           {#if voters > 1}
-            Afterwards {count(quorum(voters - 1))} of {plural(voters - 1, "voter")} make a quorum.
+            A quorum then requires {count(quorum(voters - 1))} of {plural(voters - 1, "voter")}.
           {:else}
-            It is the only voter.
+            This member is the only voter.
           {/if}
         {/if}
       </p>

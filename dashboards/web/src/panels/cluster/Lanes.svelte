@@ -4,7 +4,7 @@
 
   import { isReached, logSystem } from "../../lib/standing";
   import { count, millis, size, span } from "../../lib/format";
-  import { LAG_ENTRIES, lagOf, lastIndex } from "./verdict";
+  import { LAG_ENTRIES, lagOf, lastIndex } from "../../lib/verdict";
 
   let { sample }: { sample: ClusterSample } = $props();
 
@@ -28,11 +28,11 @@
 <div class="lanes" role="table" aria-label="Log of each member">
   <div class="line head" role="row">
     <span role="columnheader">Member</span>
-    <span role="columnheader" class="log">Log, newest {count(width)} entries</span>
+    <span role="columnheader" class="log">Last {count(width)} entries</span>
     <span role="columnheader" class="number">Commit</span>
     <span role="columnheader" class="number">Lag</span>
     <span role="columnheader" class="number wide">Round trip</span>
-    <span role="columnheader" class="number wide">Space</span>
+    <span role="columnheader" class="number wide">Data size</span>
   </div>
   {#each sample.members as standing (standing.member.member)}
     {@const status = standing.status}
@@ -52,14 +52,14 @@
         {#if leads && reached}
           <strong class="accent small">
             <span aria-hidden="true">◆</span>
-            {isShared ? "on duty" : "leader"}
+            {isShared ? "active" : "leader"}
           </strong>
         {:else if !reached}
           <span class="bad small">
             <span aria-hidden="true">✕</span>
             {standing.heard_ms < 0
               ? standing.member.is_started
-                ? "not reached"
+                ? "unreachable"
                 : "not started yet"
               : `last seen ${span(standing.heard_ms)} ago`}
           </span>
@@ -68,7 +68,7 @@
             {standing.member.is_learner
               ? "learner"
               : status?.role.endsWith("candidate")
-                ? "asks for votes"
+                ? "candidate"
                 : status?.role}
           </span>
         {/if}

@@ -1,4 +1,5 @@
 <script lang="ts">
+  import { plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -20,17 +21,17 @@
 
 <Confirm title="Add a member" verb="Add member" isDanger={false} isReady={peers.length > 0} {act} {close}>
   <p>
-    The cluster knows the member from now on; start it with <code>--initial-cluster-state existing</code>
-    and an empty data directory, or with <code>--join</code>. It begins as a learner, which gets
-    everything and does not count for the quorum of {voters} voters.
+    After you add the member, start it with <code>--join</code>, or with an empty data directory and
+    <code>--initial-cluster-state existing</code>. It joins as a learner, which receives all data but does not
+    vote. The cluster currently has {plural(voters, "voter")}.
   </p>
   <Field class="mono" placeholder="http://10.0.0.4:2380" bind:value={urls}>
     Peer URLs, separated by commas
   </Field>
-  <Field class="mono" bind:value={name}>Name (may be left to the member)</Field>
+  <Field class="mono" bind:value={name}>Name (optional)</Field>
   <fieldset class="stack">
-    <legend class="visually-hidden">What it becomes</legend>
+    <legend class="visually-hidden">Promotion</legend>
     <label><input type="radio" bind:group={kind} value="ready" /> Promote it to a voter once it has caught up</label>
-    <label><input type="radio" bind:group={kind} value="learner" /> A learner until somebody promotes it</label>
+    <label><input type="radio" bind:group={kind} value="learner" /> Keep it as a learner until it is promoted manually</label>
   </fieldset>
 </Confirm>

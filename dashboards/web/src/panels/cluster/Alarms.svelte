@@ -2,7 +2,6 @@
   import type { Alarm } from "coordinator-sdk/protocol";
 
   import { cluster } from "../../state/cluster.svelte";
-  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -10,12 +9,12 @@
   import Loaded from "../../ui/Loaded.svelte";
 
   const MEANING: Record<string, string> = {
-    NOSPACE: "the quota or a disk is full: writes are refused until there is room again",
-    CORRUPT: "members do not hold the same: compare them before anything else",
+    NOSPACE: "The storage quota is exhausted or a disk is full. Writes are rejected until space is freed.",
+    CORRUPT: "The members' data differs. Compare the members before you clear this alarm.",
   };
   const alarms = read("alarms.list", undefined, { key: () => cluster.own?.alarms, everyMs: 3_000 });
   let ended = $state.raw<Alarm | null>(null);
-  const may = $derived(!place.isPast && session.may("cluster:admin"));
+  const may = $derived(session.canChange && session.may("cluster:admin"));
 </script>
 
 <Card title="Alarms">
@@ -27,22 +26,22 @@
             <li class="row between">
               <span>
                 <strong class="bad"><span aria-hidden="true">▲</span> {alarm.alarm}</strong>
-                at {cluster.memberName(alarm.member)}: {MEANING[alarm.alarm] ?? "see the docs"}
+                on member <code>{cluster.memberName(alarm.member)}</code>. {MEANING[alarm.alarm] ?? ""}
               </span>
-              {#if may}<button type="button" class="small" onclick={() => (ended = alarm)}>End…</button>{/if}
+              {#if may}<button type="button" class="small" onclick={() => (ended = alarm)}>Clear…</button>{/if}
             </li>
           {/each}
         </ul>
       {:else}
-        <p><span class="ok" aria-hidden="true">●</span> No alarm is raised.</p>
+        <p><span class="ok" aria-hidden="true">●</span> No alarms are active.</p>
       {/if}
     {/snippet}
   </Loaded>
 </Card>
 {#if ended}
   <Confirm
-    title="End the alarm {ended.alarm}?"
-    verb="End alarm"
+    title="Clear the {ended.alarm} alarm?"
+    verb="Clear alarm"
     name={ended.alarm}
     act={async () => {
       await cluster.client.call("alarms.disarm", { member: ended!.member, alarm: ended!.alarm });
@@ -50,7 +49,7 @@
     }}
     close={() => (ended = null)}
   >
-    <p>The cluster accepts the requests that it refused. The alarm is raised again if its cause persists.</p>
+    <p>The cluster resumes accepting the requests that the alarm blocked. The alarm is raised again if its cause persists.</p>
   </Confirm>
 {/if}
 

@@ -1,8 +1,9 @@
 import type { PanelFacts } from "../../state/panels";
 
 export default {
-  title: "Operations",
-  order: 110,
+  title: "Cluster",
+  group: "Administration",
+  order: 10,
   letter: "a",
   needs: "cluster:read",
   isLiveOnly: true,

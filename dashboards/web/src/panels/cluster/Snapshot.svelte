@@ -15,20 +15,20 @@
 <Card title="Snapshot">
   <div class="stack">
     <p>
-      One file with everything that is stored, as <code>coordctl snapshot restore</code> takes it. The
-      member that serves this page goes on serving while it is made.
-      {#if !may}Only root may download it: it contains everything.{/if}
+      A snapshot is a single file with all stored data. Restore it with <code>coordctl snapshot restore</code>.
+      The member keeps serving requests during the download.
+      {#if !may}Only users with the <code>root</code> role can download a snapshot.{/if}
     </p>
     {#if scheduled}
       <p data-fact="scheduled-backup" class:bad={scheduled.error}>
         {#if scheduled.saved_ms}
-          Newest scheduled backup: {span(cluster.sample!.time_ms - scheduled.saved_ms)} ago, {size(scheduled.size_bytes)};
-          {plural(scheduled.kept, "backup")} kept.
-        {:else}There is no scheduled backup yet.{/if}
+          Latest scheduled backup: {span(cluster.sample!.time_ms - scheduled.saved_ms)} ago, {size(scheduled.size_bytes)}
+          ({plural(scheduled.kept, "backup")} retained).
+        {:else}No scheduled backup has been taken yet.{/if}
         {#if scheduled.error}The last attempt failed: {scheduled.error}{/if}
       </p>
     {/if}
-    {#if may}
+    {#if may && cluster.acceptsWrites}
       <div><a class="button" href="/v1/maintenance/snapshot" download>Download a snapshot</a></div>
     {/if}
   </div>
