@@ -28,9 +28,10 @@ export interface Kind<Info, H extends Holder> {
   /** Names the fields that the filter matches. */
   filter: string;
   none: string;
-  noneFits: string;
+  /** Says that one object has no holder, as in “is not held”. */
+  free: string;
   command: string;
-  /** The label of the number beside the name. */
+  /** The label of the token, or of the number of holders. */
   token: string;
   line?: string;
   holder?: string;

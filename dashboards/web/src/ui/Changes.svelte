@@ -1,4 +1,4 @@
-<!-- An item's audit trail, newest first; loaded when opened. -->
+<!-- An item's audit trail, newest first. -->
 <script lang="ts">
   import { count, moment } from "../lib/format";
   import { place } from "../state/place.svelte";
@@ -33,7 +33,7 @@
             <button
               type="button"
               class="quiet small mono"
-              title="Show everything as it was then"
+              title="View the dashboard at this revision"
               onclick={() => place.travel(line.revision)}>{count(line.revision)}</button
             >
           {/if}
@@ -41,11 +41,11 @@
           <span class="small">
             {line.operation || line.kind}
             {#if line.what}<span class="name">{line.what}</span>{/if}
-            <span class="dim">by {line.actor || line.cause || line.origin || "somebody"}</span>
+            <span class="dim">by {line.actor || line.cause || line.origin || "an unknown client"}</span>
           </span>
         </li>
       {:else}
-        <li class="dim small">No change of it is kept.</li>
+        <li class="dim small">No changes are recorded.</li>
       {/each}
     </ol>
   {/snippet}

@@ -9,7 +9,7 @@
     children: Snippet;
   }
 
-  let { command = "", lead = "This makes one:", children }: Props = $props();
+  let { command = "", lead = "Create one with:", children }: Props = $props();
 </script>
 
 <div class="empty">

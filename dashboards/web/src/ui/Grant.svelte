@@ -9,11 +9,12 @@
   import { href, place } from "../state/place.svelte";
   import { resource } from "../state/resource.svelte";
   import { session } from "../state/session.svelte";
+  import Card from "./Card.svelte";
   import Confirm from "./Confirm.svelte";
   import Field from "./Field.svelte";
   import HandOver from "./HandOver.svelte";
+  import { problemsOf } from "./problems";
   import Queue from "./Queue.svelte";
-  import NamedCard from "./NamedCard.svelte";
   import Since from "./Since.svelte";
   import TtlRing from "./TtlRing.svelte";
 
@@ -24,10 +25,9 @@
     details: Snippet<[H]>;
     /** Explains the effect of revoking the grant, given the next waiter and the number of other holders. */
     loss: Snippet<[H, Waiter | undefined, number]>;
-    hasHistory?: boolean;
   }
 
-  let { kind, grant, details, loss, hasHistory = true }: Props = $props();
+  let { kind, grant, details, loss }: Props = $props();
 
   const HOLDERS_SHOWN = 20;
   /** The holder when the dialog was opened; only that holder is revoked. */
@@ -63,36 +63,34 @@
   }
 </script>
 
-<NamedCard
-  domain={kind.domain}
-  name={grant.name}
-  changes={kind.changes ?? "Who has held it"}
-  {hasHistory}
->
-  {#snippet facts()}
-    <span class="dim small">{grant.shared && !grant.shared.limit ? "shared by" : kind.token}</span>
-    {#if grant.shared}
-      <span class="mono token" data-fact="taken"
-        >{count(grant.shared.taken)}{grant.shared.limit ? ` of ${count(grant.shared.limit)}` : ""}</span
-      >
-    {:else if grant.holder}
-      <span class="mono token" data-fact="token">{count(grant.holder.token)}</span>
-    {/if}
-  {/snippet}
-  {#snippet actions()}
-    {#if grant.holder}
-      {#if mayEnd && (kind.domain === "locks" || kind.domain === "elections") && queue[0]}
-        <HandOver domain={kind.domain} name={grant.name} holder={grant.holder} next={queue[0]} />
+<Card>
+  <div class="head row between">
+    <p class="row">
+      <span class="dim small">{grant.shared && !grant.shared.limit ? "Shared holders" : kind.token}</span>
+      {#if grant.shared}
+        <strong class="mono token" data-fact="taken"
+          >{count(grant.shared.taken)}{grant.shared.limit ? ` of ${count(grant.shared.limit)}` : ""}</strong
+        >
+      {:else if grant.holder}
+        <strong class="mono token" data-fact="token">{count(grant.holder.token)}</strong>
       {/if}
-      {@render end(grant.holder)}
+    </p>
+    {#if grant.holder}
+      <div class="row">
+        {#if mayEnd && (kind.domain === "locks" || kind.domain === "elections") && queue[0]}
+          <HandOver domain={kind.domain} name={grant.name} holder={grant.holder} next={queue[0]} />
+        {/if}
+        {@render end(grant.holder)}
+      </div>
     {/if}
-  {/snippet}
+  </div>
   <Queue
     label="{kind.line ?? 'Holder and queue'} of {grant.name}"
     {queue}
     waiting={grant.waiting}
-    verb={kind.waiting ?? "waiting"}
-    nobody={kind.nobody ?? "Nobody is waiting"}
+    verb={kind.waiting ?? "Waiting for"}
+    nobody={kind.nobody ?? "No waiters"}
+    hasProblem={problemsOf(kind.domain, grant.name).length > 0}
   >
     <div class="holders">
       {#each holders.slice(0, HOLDERS_SHOWN) as holder (holder.ticket)}
@@ -103,36 +101,36 @@
               {#if kind.mark}<span aria-hidden="true">{kind.mark}</span>{/if}
               {kind.holder ?? "Holder"}
             </strong>
-            <span class="name">{process(holder)}</span>
+            <strong class="name">{holder.owner}</strong>
+            <span class="small name">{process(holder)}</span>
             <span class="small dim">
-              as <strong class="name">{holder.owner}</strong>, {kind.held ?? "held"}
+              {kind.held ?? "Held for"}
               <Since ms={holder.since_ms} /> ·
-              <a class="name" href={href("sessions", [holder.session])}>{holder.session.slice(0, 6)}…</a>
+              <a href={href("sessions", [holder.session])}>Session</a>
             </span>
             {@render details(holder)}
             {#if holder.waits_for}
-              {@const { kind: panel, name: filter, also } = holder.waits_for}
+              {@const { kind: panel, name, also } = holder.waits_for}
               <span class="small" data-fact="waits-for">
-                Waits itself for <a class="name" href={href(panel, [], new URLSearchParams({ filter }))}
-                  >{filter}</a
-                >{also.map((other) => ` and ${other}`).join("")}, of the {panel}
+                Blocked: waiting for {panel === "locks" ? "lock" : "semaphore"}
+                <a class="name" href={href(panel, [name])}>{name}</a>{also.map((other) => ` and ${other}`).join("")}
               </span>
             {/if}
             {#if holder.asked_to_leave}
-              <span class="small">Asked to leave: {holder.asked_to_leave}</span>
+              <span class="small">Handover requested: {holder.asked_to_leave}</span>
             {/if}
           </div>
           {#if grant.shared}{@render end(holder)}{/if}
         </div>
       {:else}
-        <span class="dim">Nobody has any</span>
+        <span class="dim">No holders</span>
       {/each}
       {#if holders.length > HOLDERS_SHOWN}
-        <span class="dim">+ {count(holders.length - HOLDERS_SHOWN)} more</span>
+        <span class="dim">and {count(holders.length - HOLDERS_SHOWN)} more</span>
       {/if}
     </div>
   </Queue>
-</NamedCard>
+</Card>
 {#if losing}
   {@const holder = losing}
   <Confirm
@@ -145,11 +143,11 @@
   >
     <p>
       {@render loss(holder, queue[0], (grant.shared?.taken ?? 1) - 1)}
-      writes that it guards with token {count(holder.token)} are refused from now on.
+      Writes guarded by token {count(holder.token)} will be rejected.
     </p>
     {#if kind.hasReason}
       <Field maxlength={200} bind:value={reason}>
-        Why? It is sent to the holder and kept in the audit trail.
+        Reason (sent to the client and recorded in the audit trail)
       </Field>
     {/if}
   </Confirm>
@@ -162,6 +160,10 @@
 {/snippet}
 
 <style>
+  .head {
+    margin-bottom: 12px;
+  }
+
   .token {
     font-size: 17px;
   }

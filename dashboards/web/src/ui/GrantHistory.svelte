@@ -1,12 +1,13 @@
-<!-- Past holders, for how long each held it and how that ended, newest first; loaded when opened. -->
+<!-- Past holders, newest first: how long each grant lasted and how it ended. -->
 <script lang="ts">
   import type { GrantDomain, PastGrant } from "coordinator-sdk/protocol";
 
-  import { count, day, moment, process, span } from "../lib/format";
+  import { day, moment, process, span } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
-  import Loaded from "./Loaded.svelte";
+  import List from "./List.svelte";
+  import type { Column } from "./table";
 
   interface Props {
     domain: GrantDomain;
@@ -20,65 +21,59 @@
   const history = read("cluster.grants", () => ({ domain, name, limit }), { everyMs: 5_000 });
 
   /** Highlight the grants that their holders lost. */
-  function mood({ ending }: PastGrant): string {
+  function tone({ ending }: PastGrant): string {
     if (ending === "forced" || ending === "expired") return "bad";
     return ending === "replaced" || ending === "closed" ? "warn" : "dim";
   }
 
-  function held({ since_ms, until_ms }: PastGrant): string {
-    const ms = (until_ms || ticking.now) - since_ms;
-    return ms < 1_000 ? "under 1 s" : span(ms);
+  function heldMs({ since_ms, until_ms }: PastGrant): number {
+    return (until_ms || ticking.now) - since_ms;
   }
+
+  const COLUMNS: Column<PastGrant>[] = [
+    { title: "Owner", kind: "name", value: ({ owner }) => owner, note: process },
+    { title: "Started", width: 130, value: ({ since_ms }) => since_ms, cell: started },
+    {
+      title: "Duration",
+      kind: "number",
+      width: 100,
+      value: heldMs,
+      text: (grant) => (heldMs(grant) < 1_000 ? "< 1 s" : span(heldMs(grant))),
+    },
+    { title: "Token", kind: "number", width: 110, value: ({ token }) => token },
+    { title: "Outcome", value: ({ until_ms, account }) => (until_ms ? account : "still active"), tone },
+  ];
 </script>
 
-<Loaded of={history}>
-  {#snippet children({ grants, more })}
-    <ol reversed data-fact="history">
-      {#each grants as grant (`${grant.token} ${grant.session} ${grant.owner}`)}
-        <li data-ending={grant.ending}>
-          <button
-            type="button"
-            class="quiet small mono"
-            title="{moment(grant.since_ms)}: show everything as it was then"
-            onclick={() => place.travel(grant.token)}>{day(grant.since_ms)}</button
-          >
-          <span>
-            <strong class="name">{grant.owner}</strong>
-            <span class="small dim">{process(grant)}</span>
-            {#if grant.until_ms}
-              took it, held {held(grant)}<span class={mood(grant)}>, {grant.account}</span>
-            {:else}
-              took it, <strong class="accent">has held it for {held(grant)}</strong>
-            {/if}
-            <span class="small dim">· token {count(grant.token)}</span>
-          </span>
-        </li>
-      {:else}
-        <li class="dim small">Nobody has held it since the history begins.</li>
-      {/each}
-    </ol>
-    {#if more}
-      <button type="button" class="small" onclick={() => (limit += 2 * STEP)}>Older ones</button>
-    {/if}
-  {/snippet}
-</Loaded>
+{#snippet started({ since_ms, token }: PastGrant)}
+  <button
+    type="button"
+    class="quiet small"
+    title="View the dashboard as of {moment(since_ms)}"
+    onclick={() => place.travel(token)}>{day(since_ms)}</button
+  >
+{/snippet}
+
+<div data-fact="history">
+  <List
+    of={history}
+    items={history.value?.grants ?? []}
+    columns={COLUMNS}
+    keyOf={({ token, session, owner }) => `${token} ${session} ${owner}`}
+    label="History of {name}"
+    noun="grant"
+    none="The retained history has no entries."
+    isPartial={history.value?.more ?? false}
+    step={limit}
+  />
+  {#if history.value?.more}
+    <button type="button" class="small" onclick={() => (limit += 2 * STEP)}>Load older entries</button>
+  {/if}
+</div>
 
 <style>
-  ol {
-    margin: 8px 0;
-  }
-
-  li {
-    display: grid;
-    grid-template-columns: minmax(76px, auto) minmax(0, 1fr);
-    gap: 8px;
-    align-items: baseline;
-    padding: 3px 0;
-  }
-
-  li button {
-    justify-content: flex-start;
-    min-height: 22px;
+  .quiet {
+    min-height: 20px;
     padding: 0;
     color: var(--accent);
   }

@@ -1,35 +1,33 @@
 <!-- All locks, semaphores or elections that are held, the longest queue first. -->
-<script lang="ts" generics="Info, H extends Holder">
-  import type { ComponentProps } from "svelte";
-
+<script lang="ts" generics="Info extends { name: string }, H extends Holder">
   import type { Holder, Kind } from "../lib/grants";
-  import { panelOf } from "../state/panels";
   import { read } from "../state/resource.svelte";
-  import Cards from "./Cards.svelte";
-  import Grant from "./Grant.svelte";
+  import Listing from "./Listing.svelte";
+  import type { Column } from "./table";
 
-  type Props = Omit<ComponentProps<typeof Grant<Info, H>>, "grant" | "hasHistory"> & { kind: Kind<Info, H> };
-
-  let { kind, details, loss }: Props = $props();
+  let { kind, columns }: { kind: Kind<Info, H>; columns: Column<Info>[] } = $props();
 
   // svelte-ignore state_referenced_locally -- another kind is another page
   const answer = read(`${kind.domain}.list`);
   const held = $derived(
     ((answer.value as Record<string, Info[]> | undefined)?.[kind.domain] ?? [])
-      .map(kind.grantOf)
+      .map((info) => ({ info, ...kind.grantOf(info) }))
       .filter((grant) => grant.holder || grant.shared)
       .toSorted((a, b) => b.waiting - a.waiting || (a.name < b.name ? -1 : 1)),
   );
   const waiting = $derived(held.reduce((sum, grant) => sum + grant.waiting, 0));
+
+  function wordsOf(info: Info): string[] {
+    const { name, holder, shared } = kind.grantOf(info);
+    return [name, holder?.owner ?? "", ...(shared?.holders ?? []).map(({ owner }) => owner)];
+  }
 </script>
 
-<Cards
+<Listing
   {...kind}
-  title={panelOf(kind.domain)!.title}
   of={answer}
-  items={held}
-  wordsOf={({ name, holder }) => [name, holder?.owner ?? ""]}
+  items={held.map(({ info }) => info)}
+  {columns}
+  {wordsOf}
   about={kind.about(held.length, waiting)}
->
-  {#snippet card(grant)}<Grant {kind} {grant} {details} {loss} />{/snippet}
-</Cards>
+/>

@@ -7,22 +7,19 @@
   import type { Holder } from "../lib/grants";
   import { records } from "../lib/systemkey";
   import { cluster } from "../state/cluster.svelte";
-  import { panelOf } from "../state/panels";
-  import { href, place } from "../state/place.svelte";
+  import { place } from "../state/place.svelte";
   import { resource } from "../state/resource.svelte";
   import Card from "./Card.svelte";
+  import Detail from "./Detail.svelte";
   import Empty from "./Empty.svelte";
   import Grant from "./Grant.svelte";
-  import type GrantList from "./GrantList.svelte";
   import GrantHistory from "./GrantHistory.svelte";
-  import Head from "./Head.svelte";
   import Loaded from "./Loaded.svelte";
 
-  type Props = ComponentProps<typeof GrantList<Info, H>> & { name: string };
+  type Props = Omit<ComponentProps<typeof Grant<Info, H>>, "grant"> & { name: string };
 
   let { kind, name, details, loss }: Props = $props();
 
-  const title = $derived(panelOf(kind.domain)!.title);
   const answer = resource({
     ask: async (revision) => {
       try {
@@ -38,19 +35,17 @@
   });
 </script>
 
-<p><a href={href(kind.domain)}>← All {title.toLowerCase()}</a></p>
-<Head title={name} isName />
-<Loaded of={answer}>
-  {#snippet children(grant)}
-    {#if grant && (grant.holder || grant.waiting || grant.shared?.taken)}
-      <Grant {kind} {grant} {details} {loss} hasHistory={false} />
-    {:else}
-      <Card>
-        <Empty>Nobody has {kind.noun} “{name}”{place.isPast ? " at this revision" : " now"}.</Empty>
-      </Card>
-    {/if}
-  {/snippet}
-</Loaded>
-<Card title={kind.changes ?? "Who has held it"}>
-  <GrantHistory domain={kind.domain as GrantDomain} {name} />
-</Card>
+<Detail domain={kind.domain} {name}>
+  <Loaded of={answer}>
+    {#snippet children(grant)}
+      {#if grant && (grant.holder || grant.waiting || grant.shared?.taken)}
+        <Grant {kind} {grant} {details} {loss} />
+      {:else}
+        <Card><Empty>This {kind.noun} {kind.free}{place.isPast ? " at this revision" : ""}.</Empty></Card>
+      {/if}
+    {/snippet}
+  </Loaded>
+  <Card title={kind.changes ?? "Holder history"}>
+    <GrantHistory domain={kind.domain as GrantDomain} {name} />
+  </Card>
+</Detail>

@@ -32,16 +32,16 @@
 {#if leaving}
   {@const { owner, token } = leaving}
   <Confirm
-    title="Hand {name} over?"
-    verb="Ask to leave"
+    title="Hand over {name}?"
+    verb="Request handover"
     isDanger={false}
     act={() => ask(token)}
     close={() => (leaving = null)}
   >
     <p>
-      This asks <strong class="name">{owner}</strong> to leave. <strong class="name">{next.owner}</strong>
-      ({process(next)}) follows in the same moment, or after {WITHIN_MS / 1000} seconds in any case.
+      <strong class="name">{owner}</strong> is asked to hand over to <strong class="name">{next.owner}</strong>
+      ({process(next)}). If it does not do so within {WITHIN_MS / 1000} seconds, the handover is forced.
     </p>
-    <Field maxlength={200} bind:value={reason}>Why? It is told to the holder.</Field>
+    <Field maxlength={200} bind:value={reason}>Reason (sent to the holder)</Field>
   </Confirm>
 {/if}

@@ -5,7 +5,7 @@
   interface Props {
     title: string;
     isName?: boolean;
-    summary?: Snippet;
+    summary?: Snippet | undefined;
     actions?: Snippet;
   }
 

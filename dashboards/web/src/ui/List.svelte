@@ -1,31 +1,30 @@
-<!-- The rows of a resource, or a message if there are none. -->
+<!-- The table of a resource, or a message if it has no rows. -->
 <script lang="ts" generics="A, T">
   import type { ComponentProps } from "svelte";
 
   import type { Resource } from "../state/resource.svelte";
   import Empty from "./Empty.svelte";
   import Loaded from "./Loaded.svelte";
-  import Rows from "./Rows.svelte";
+  import Table from "./Table.svelte";
 
-  type Props = ComponentProps<typeof Rows<T>> & {
+  type Props = ComponentProps<typeof Table<T>> & {
     of: Resource<A>;
     /** The number of items before filtering. */
-    total: number;
-    noun: string;
+    total?: number;
     /** The text for an empty list, and the command that creates an item. */
     none: string;
     command?: string;
   };
 
-  let { of, total, noun, none, command = "", ...rows }: Props = $props();
+  let { of, total = 0, none, command = "", ...table }: Props = $props();
 </script>
 
 <Loaded {of}>
   {#snippet children()}
-    {#if rows.items.length}
-      <Rows {...rows} />
+    {#if table.items.length}
+      <Table {...table} />
     {:else if total}
-      <Empty>No {noun} fits the filter.</Empty>
+      <Empty>No {table.noun} matches the filter.</Empty>
     {:else}
       <Empty {command}>{none}</Empty>
     {/if}

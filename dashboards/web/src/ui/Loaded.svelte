@@ -15,17 +15,17 @@
   <div class="failed" role="alert">
     <p>
       {#if refusal?.code === "permission_denied"}
-        You are not allowed to see this: {refusal.message}
+        You do not have permission to view this: {refusal.message}
       {:else if refusal?.code === "compacted"}
-        This revision is no longer kept: {refusal.message}
+        This revision has been compacted: {refusal.message}
       {:else}
-        This could not be read: {of.error.message}
+        The data could not be loaded: {of.error.message}
       {/if}
       <span class="small">
-        {refusal ? `${refusal.code} · ` : ""}member {cluster.hello?.member_name ?? "unknown"}
+        {refusal ? `${refusal.code} · ` : ""}member <code>{cluster.hello?.member_name ?? "unknown"}</code>
       </span>
     </p>
-    <button type="button" class="small" onclick={() => of.reload()}>Try again</button>
+    <button type="button" class="small" onclick={() => of.reload()}>Retry</button>
   </div>
 {/if}
 {#if of.value !== undefined}

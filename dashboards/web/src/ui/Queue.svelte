@@ -13,11 +13,13 @@
     waiting: number;
     verb: string;
     nobody: string;
+    /** Whether the holder has a finding. */
+    hasProblem: boolean;
     /** The holder. */
     children: Snippet;
   }
 
-  let { label, queue, waiting, verb, nobody, children }: Props = $props();
+  let { label, queue, waiting, verb, nobody, hasProblem, children }: Props = $props();
 
   const STEP = 11;
   let limit = $state(STEP);
@@ -26,14 +28,15 @@
 
 <div>
   <ol aria-label={label}>
-    <li class="first">{@render children()}</li>
+    <li class="first" class:problem={hasProblem}>{@render children()}</li>
     {#each queue.slice(0, limit) as waiter, at (waiter.ticket)}
       <li class="waiter" data-place={at + 1}>
-        <span class="place mono" aria-label="place {at + 1}">{at + 1}</span>
+        <span class="place mono" aria-label="position {at + 1}">{at + 1}</span>
         <span class="who">
-          <span class="name">{process(waiter)}</span>
+          <strong class="name">{waiter.owner}</strong>
+          <span class="small dim name">{process(waiter)}</span>
           <span class="small dim">
-            as <strong class="name">{waiter.owner}</strong>, {verb} <Since ms={waiter.since_ms} />
+            {verb} <Since ms={waiter.since_ms} />
             {#if waiter.reason}· {waiter.reason}{/if}
           </span>
         </span>
@@ -44,8 +47,8 @@
     {#if left > 0}
       <li class="more">
         {#if queue.length > limit}
-          <button type="button" onclick={() => (limit += 5 * STEP)}>{count(left)} more wait</button>
-        {:else}{count(left)} more wait{/if}
+          <button type="button" onclick={() => (limit += 5 * STEP)}>Show more ({count(left)})</button>
+        {:else}and {count(left)} more{/if}
       </li>
     {/if}
   </ol>
@@ -78,6 +81,11 @@
     grid-column: span 2;
     border: 2px solid var(--accent);
     background: var(--accent-weak);
+  }
+
+  .first.problem {
+    --accent: var(--warn);
+    --accent-weak: var(--warn-weak);
   }
 
   .first :global(.dim) {

@@ -77,7 +77,7 @@
       {/each}
     </div>
   </div>
-  {#if below > 0}<p class="below small dim" aria-hidden="true">↓ {plural(below, "more row")} below: scroll</p>{/if}
+  {#if below > 0}<p class="below small dim" aria-hidden="true">↓ {plural(below, "more row")} below</p>{/if}
 </div>
 
 <style>

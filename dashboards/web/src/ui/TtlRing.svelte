@@ -21,7 +21,7 @@
     width="40"
     height="40"
     role="img"
-    aria-label="{span(leftMs)} of {span(ttlMs)} left until it must be renewed"
+    aria-label="The session expires in {span(leftMs)} unless it is renewed (TTL {span(ttlMs)})"
   >
     <circle class="track" cx="20" cy="20" r={RADIUS} />
     <circle

@@ -1,4 +1,4 @@
-/** The statuses of an instance, the worst first, and their symbols: colour is never the only cue. */
+/** The statuses of an instance, the worst first, and their symbols: color is never the only cue. */
 
 import type { ServiceSummary } from "coordinator-sdk/protocol";
 

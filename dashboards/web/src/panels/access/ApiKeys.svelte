@@ -3,7 +3,7 @@
 
   import { moment } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
-  import { href, place } from "../../state/place.svelte";
+  import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
@@ -11,6 +11,8 @@
   import Confirm from "../../ui/Confirm.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Loaded from "../../ui/Loaded.svelte";
+  import Table from "../../ui/Table.svelte";
+  import type { Column } from "../../ui/table";
   import NewApiKey from "./NewApiKey.svelte";
 
   /** Show the keys of one user; empty for all users. */
@@ -19,8 +21,37 @@
   const answer = read("api_keys.list", () => ({ user }), { everyMs: 3_000 });
   let isMaking = $state(false);
   let revoked = $state.raw<ApiKeyInfo | null>(null);
-  const may = $derived(!place.isPast && session.may("auth:admin"));
+  const may = $derived(session.mayChange("auth:admin"));
+
+  const COLUMNS: Column<ApiKeyInfo>[] = [
+    { title: "Label", value: ({ label }) => label },
+    { title: "Key", kind: "name", value: ({ key }) => key },
+    { title: "User", value: ({ user }) => user, cell: owner },
+    { title: "Role", value: ({ role }) => role || "All of the user's roles" },
+    {
+      title: "Expires",
+      width: 180,
+      value: ({ expires_ms }) => expires_ms || undefined,
+      text: ({ expires_ms }) => (expires_ms ? moment(expires_ms) : "Never"),
+      note: (apiKey) => (isExpired(apiKey) ? "Expired" : ""),
+      tone: (apiKey) => (isExpired(apiKey) ? "bad" : ""),
+    },
+    { title: "Actions", width: 100, cell: actions, isTitleHidden: true },
+  ];
+
+  function isExpired({ expires_ms }: ApiKeyInfo): boolean {
+    return expires_ms > 0 && expires_ms < ticking.now;
+  }
 </script>
+
+{#snippet owner({ user }: ApiKeyInfo)}<a class="name" href={href("access", ["user", user])}>{user}</a>{/snippet}
+{#snippet actions(apiKey: ApiKeyInfo)}
+  {#if may}
+    <button type="button" class="small danger" onclick={() => (revoked = apiKey)}>
+      Revoke…<span class="visually-hidden"> {apiKey.label || apiKey.key}</span>
+    </button>
+  {/if}
+{/snippet}
 
 <Card title="API keys">
   {#snippet aside()}
@@ -29,38 +60,10 @@
   <Loaded of={answer}>
     {#snippet children({ keys })}
       {#if keys.length}
-        <table class="narrow">
-          <thead>
-            <tr>
-              <th>Label</th><th>Key</th><th>User</th><th>Limited to</th><th>Expires</th>
-              <th><span class="visually-hidden">Actions</span></th>
-            </tr>
-          </thead>
-          <tbody>
-            {#each keys as apiKey (apiKey.key)}
-              {@const isOver = apiKey.expires_ms > 0 && apiKey.expires_ms < ticking.now}
-              <tr>
-                <td data-label="Label">{apiKey.label || "–"}</td>
-                <td data-label="Key" class="mono small">{apiKey.key}</td>
-                <td data-label="User"><a class="name" href={href("access", ["user", apiKey.user])}>{apiKey.user}</a></td>
-                <td data-label="Limited to">{apiKey.role || "all its roles"}</td>
-                <td data-label="Expires" class:bad={isOver}>
-                  {apiKey.expires_ms ? moment(apiKey.expires_ms) : "never"}{isOver ? ", is over" : ""}
-                </td>
-                <td data-label="">
-                  {#if may}
-                    <button type="button" class="small danger" onclick={() => (revoked = apiKey)}>
-                      Revoke…<span class="visually-hidden"> {apiKey.label || apiKey.key}</span>
-                    </button>
-                  {/if}
-                </td>
-              </tr>
-            {/each}
-          </tbody>
-        </table>
+        <Table items={keys} columns={COLUMNS} keyOf={({ key }) => key} label="API keys" noun="key" />
       {:else}
         <Empty command={user && `coordctl api-key create ${user}`}>
-          There is no API key.{user ? "" : " The page of a user makes one."}
+          There are no API keys.{user ? "" : " Select a user to create one."}
         </Empty>
       {/if}
     {/snippet}
@@ -79,8 +82,8 @@
     close={() => (revoked = null)}
   >
     <p>
-      It is void at once, and streams that were opened with it end. Whatever uses it must get another:
-      {revoked.label || "it has no label"}.
+      The key{revoked.label ? ` “${revoked.label}”` : ""} stops working immediately, and its open streams are
+      closed. Programs that use it will need a new key.
     </p>
   </Confirm>
 {/if}

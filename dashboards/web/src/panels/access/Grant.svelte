@@ -26,10 +26,10 @@
   }
 </script>
 
-<Confirm title="Give {role} a right" verb="Give" isDanger={false} {isReady} {act} {close}>
-  <label for="{uid}-action">What it may do</label>
+<Confirm title="Grant a permission to {role}" verb="Grant" isDanger={false} {isReady} {act} {close}>
+  <label for="{uid}-action">Action</label>
   <select id="{uid}-action" bind:value={action}>
-    <option value={KEYS}>use keys</option>
+    <option value={KEYS}>Key access</option>
     {#each RIGHTS as right (right)}<option value={right}>{right}</option>{/each}
   </select>
   {#if action === KEYS}
@@ -38,11 +38,11 @@
       {#each Object.entries(ACCESS) as [value, words] (value)}<option {value}>{words}</option>{/each}
     </select>
     <Field class="mono" bind:value={key}>Key</Field>
-    <label><input type="checkbox" bind:checked={isPrefix} /> all keys that begin so</label>
+    <label><input type="checkbox" bind:checked={isPrefix} /> Include all keys with this prefix</label>
   {:else}
     <Field class="mono" bind:value={namespace}>
-      Namespace; <code>*</code> at the end for all that begin so
+      Namespace (end with <code>*</code> to match a prefix)
     </Field>
-    <Field class="mono" bind:value={name}>Name, likewise</Field>
+    <Field class="mono" bind:value={name}>Name (end with <code>*</code> to match a prefix)</Field>
   {/if}
 </Confirm>

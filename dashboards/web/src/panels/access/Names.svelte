@@ -36,19 +36,16 @@
   {/snippet}
   <List
     of={answer}
-    total={names.length}
     items={names}
+    columns={[{ title: "Name", kind: "name", value: (name: string) => name }]}
+    href={(name) => href("access", [kind, name])}
     keyOf={(name) => name}
     label={title}
     noun={kind}
-    none="There is no {kind} yet."
+    none="There are no {kind}s."
     command={isUser ? "coordctl auth init" : "coordctl role add operators"}
-    rowHeight={36}
-    maxHeight={330}
-    columns="minmax(0, 1fr)"
-  >
-    {#snippet row(name)}<a class="name cut" href={href("access", [kind, name])}>{name}</a>{/snippet}
-  </List>
+    step={10}
+  />
 </Card>
 {#if isAdding}
   <Confirm
@@ -60,11 +57,11 @@
     close={() => (isAdding = false)}
   >
     <Field autocapitalize="none" bind:value={name}>
-      Name{isUser ? "" : "; it allows nothing until it is given rights"}
+      Name{isUser ? "" : " (a new role has no permissions)"}
     </Field>
     {#if isUser}
       <Field type="password" autocomplete="new-password" bind:value={password}>
-        Password; empty for one that only logs in by certificate or API key
+        Password (leave empty if the user logs in only with a certificate or an API key)
       </Field>
     {/if}
   </Confirm>

@@ -1,4 +1,4 @@
-<!-- Makes an API key, and shows its secret this once. -->
+<!-- Creates an API key and shows its secret once. -->
 <script lang="ts">
   import { modal } from "../../lib/modal";
   import { cluster } from "../../state/cluster.svelte";
@@ -28,31 +28,31 @@
 {#if secret}
   <dialog {@attach modal} aria-labelledby="{uid}-secret" onclose={close}>
     <div class="stack">
-      <h2 id="{uid}-secret">The new API key</h2>
-      <p>Copy it now: it is shown this once, and nobody can read it again.</p>
+      <h2 id="{uid}-secret">API key created</h2>
+      <p>Copy the key now. It cannot be shown again.</p>
       <code class="pre" data-fact="secret">{secret}</code>
       <div class="row">
         <button type="button" onclick={() => navigator.clipboard?.writeText(secret)}>Copy</button>
-        <button type="button" class="primary" onclick={close}>I have it</button>
+        <button type="button" class="primary" onclick={close}>Done</button>
       </div>
     </div>
   </dialog>
 {:else}
   <Confirm
     title="New API key for {user}"
-    verb="Make key"
+    verb="Create key"
     isDanger={false}
     isReady={Number.isFinite(days) && days >= 0}
     {act}
     close={() => !secret && close()}
   >
-    <Field bind:value={label}>Label: what will use it</Field>
-    <label for="{uid}-role">Limited to one role</label>
+    <Field bind:value={label}>Label (for example, the program that will use the key)</Field>
+    <label for="{uid}-role">Role</label>
     <select id="{uid}-role" bind:value={role}>
-      <option value="">all roles of {user}</option>
+      <option value="">All of the user's roles</option>
       {#each info.value?.roles ?? [] as name (name)}<option value={name}>{name}</option>{/each}
     </select>
-    <Field type="number" min="0" bind:value={days}>Days until it expires; 0 for never</Field>
+    <Field type="number" min="0" bind:value={days}>Days until the key expires (0 for no expiration)</Field>
   </Confirm>
 {/if}
 

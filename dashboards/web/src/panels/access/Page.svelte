@@ -25,8 +25,8 @@
       {#if status.value}
         <span data-fact="auth">
           Authentication is {status.value.enabled
-            ? "on: what nobody was given is denied."
-            : "off: whoever reaches a member may do everything."}
+            ? "on. Clients can do only what their roles permit."
+            : "off. Any client that can reach a member has full access."}
         </span>
       {/if}
     {/snippet}
@@ -39,8 +39,8 @@
     <Names kind="role" />
   </div>
   <ApiKeys />
-  <Card title="Audit">
-    {#snippet aside()}changes of users, roles and API keys, by revisions of their own{/snippet}
+  <Card title="Audit trail">
+    {#snippet aside()}Changes to users, roles and API keys have their own revision numbers.{/snippet}
     <Changes domain="auth" name="" limit={50} />
   </Card>
 {/if}

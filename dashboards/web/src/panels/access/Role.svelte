@@ -10,65 +10,78 @@
   import Confirm from "../../ui/Confirm.svelte";
   import Head from "../../ui/Head.svelte";
   import Loaded from "../../ui/Loaded.svelte";
+  import Table from "../../ui/Table.svelte";
+  import type { Column } from "../../ui/table";
   import Grant from "./Grant.svelte";
   import { ACCESS, rangeOf } from "./rights";
 
   let { name }: { name: string } = $props();
 
+  interface Permission {
+    action: string;
+    namespace: string;
+    target: string;
+    /** Identifies it in a request. */
+    right: { key?: KeyPermission; domain?: DomainPermission };
+  }
+
   const role = read("roles.get", () => ({ role: name }), { everyMs: 3_000 });
   let dialog = $state<"" | "delete" | "grant">("");
   const attempt = new Attempt();
   const isRoot = $derived(name === "root");
-  const may = $derived(!place.isPast && !isRoot && session.may("auth:admin"));
+  const may = $derived(!isRoot && session.mayChange("auth:admin"));
 
-  async function revoke(right: { key?: KeyPermission; domain?: DomainPermission }): Promise<void> {
+  const permissions = $derived<Permission[]>([
+    ...(role.value?.keys ?? []).map((key) => ({
+      action: `${ACCESS[key.access]} keys`,
+      namespace: "",
+      target: rangeOf(key),
+      right: { key },
+    })),
+    ...(role.value?.domains ?? []).map((domain) => ({
+      action: domain.action,
+      namespace: domain.namespace ?? "*",
+      target: domain.name ?? "*",
+      right: { domain },
+    })),
+  ]);
+
+  const COLUMNS: Column<Permission>[] = [
+    { title: "Permission", kind: "name", value: ({ action }) => action },
+    { title: "Namespace", kind: "name", value: ({ namespace }) => namespace },
+    { title: "Applies to", kind: "name", value: ({ target }) => target },
+    { title: "Actions", width: 90, cell: revocation, isTitleHidden: true },
+  ];
+
+  async function revoke({ right }: Permission): Promise<void> {
     await attempt.run(() => cluster.client.call("roles.revoke", { role: name, ...right }));
     role.reload();
   }
 </script>
 
+{#snippet revocation(permission: Permission)}
+  {#if may}<button type="button" class="small" onclick={() => revoke(permission)}>Revoke</button>{/if}
+{/snippet}
+
 <p><a href={href("access")}>← Access</a></p>
 <Head title={name} isName>
-  {#snippet summary()}Role{isRoot ? ": may do everything" : ""}{/snippet}
+  {#snippet summary()}Role{isRoot ? " with full access" : ""}{/snippet}
   {#snippet actions()}
     {#if may && role.value}
-      <button type="button" onclick={() => (dialog = "grant")}>Give a right…</button>
+      <button type="button" onclick={() => (dialog = "grant")}>Grant permission…</button>
       <button type="button" class="danger" onclick={() => (dialog = "delete")}>Delete…</button>
     {/if}
   {/snippet}
 </Head>
-<Card title="Rights">
+<Card title="Permissions">
   {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}
   <Loaded of={role}>
-    {#snippet children(info)}
-      <table class="narrow">
-        <thead>
-          <tr><th>May</th><th>Namespace</th><th>What</th><th><span class="visually-hidden">Actions</span></th></tr>
-        </thead>
-        <tbody>
-          {#each info.keys as right, at (at)}
-            <tr>
-              <td data-label="May">{ACCESS[right.access]} keys</td>
-              <td data-label="Namespace" class="dim">–</td>
-              <td data-label="What" class="name">{rangeOf(right)}</td>
-              <td data-label="">
-                {#if may}<button type="button" class="small" onclick={() => revoke({ key: right })}>Take away</button>{/if}
-              </td>
-            </tr>
-          {/each}
-          {#each info.domains as right, at (at)}
-            <tr>
-              <td data-label="May"><code>{right.action}</code></td>
-              <td data-label="Namespace" class="name">{right.namespace}</td>
-              <td data-label="What" class="name">{right.name}</td>
-              <td data-label="">
-                {#if may}<button type="button" class="small" onclick={() => revoke({ domain: right })}>Take away</button>{/if}
-              </td>
-            </tr>
-          {/each}
-        </tbody>
-      </table>
-      {#if !info.keys.length && !info.domains.length}<p class="dim">None yet: it allows nothing.</p>{/if}
+    {#snippet children()}
+      {#if permissions.length}
+        <Table items={permissions} columns={COLUMNS} keyOf={(_, index) => index} label="Permissions" noun="permission" />
+      {:else}
+        <p class="dim">{isRoot ? "This role needs no explicit permissions." : "This role has no permissions."}</p>
+      {/if}
     {/snippet}
   </Loaded>
 </Card>
@@ -85,6 +98,6 @@
     }}
     close={() => (dialog = "")}
   >
-    <p>Whoever has it loses it at once; streams that only it allowed end.</p>
+    <p>All users lose this role immediately. Streams that depend on its permissions are closed.</p>
   </Confirm>
 {/if}

@@ -1,7 +1,6 @@
 <!-- Turns authentication on and off. -->
 <script lang="ts">
   import { cluster } from "../../state/cluster.svelte";
-  import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -10,7 +9,7 @@
 
   let isAsking = $state(false);
   let password = $state("");
-  const may = $derived(!place.isPast && (!session.isOn || session.isRoot));
+  const may = $derived(session.canChange && (!session.isOn || session.isRoot));
 
   async function act(): Promise<void> {
     if (isOn) await cluster.client.call("auth.disable", {});
@@ -31,7 +30,7 @@
 {/if}
 {#if isAsking}
   <Confirm
-    title={isOn ? "Turn authentication off?" : "Turn authentication on?"}
+    title={isOn ? "Turn off authentication?" : "Turn on authentication?"}
     verb={isOn ? "Turn off" : "Turn on"}
     name={isOn ? "turn off" : ""}
     isDanger={isOn}
@@ -41,13 +40,13 @@
   >
     {#if isOn}
       <p>
-        From then on whoever reaches a member may do everything, until it is turned on again. Users
-        and roles are kept.
+        Any client that can reach a member will have full access until you turn authentication on again.
+        Users and roles are kept.
       </p>
     {:else}
       <p>
-        This makes the user and the role root and denies everything that no role allows: clients
-        without a login are refused from then on. You go on as root.
+        This creates the <code>root</code> user and role. Clients will need credentials, and can do only what
+        their roles permit. You will be logged in as <code>root</code>.
       </p>
       <Field type="password" autocomplete="new-password" bind:value={password}>Password for root</Field>
     {/if}

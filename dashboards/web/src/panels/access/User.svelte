@@ -20,7 +20,7 @@
   let password = $state("");
   let granted = $state("");
   const attempt = new Attempt();
-  const may = $derived(!place.isPast && session.may("auth:admin"));
+  const may = $derived(session.mayChange("auth:admin"));
   const others = $derived(
     (roles.value?.roles ?? []).filter((role) => !user.value?.roles.includes(role)),
   );
@@ -34,7 +34,7 @@
 <p><a href={href("access")}>← Access</a></p>
 <Head title={name} isName>
   {#snippet summary()}
-    User{#if user.value?.no_password}, without a password: only by certificate or API key{/if}
+    {user.value?.no_password ? "This user has no password, and logs in with a certificate or an API key." : "User"}
   {/snippet}
   {#snippet actions()}
     {#if may && user.value}
@@ -57,31 +57,31 @@
                 class="small"
                 onclick={() => change(cluster.client.call("users.revoke_role", { user: name, role }))}
               >
-                Take away<span class="visually-hidden"> {role}</span>
+                Revoke<span class="visually-hidden"> {role}</span>
               </button>
             {/if}
           </li>
         {:else}
-          <li class="dim">None: the user may do nothing.</li>
+          <li class="dim">This user has no roles, and therefore no permissions.</li>
         {/each}
       </ul>
       {#if may && others.length}
         <div class="row">
-          <label for="{uid}-role">Give the role</label>
+          <label for="{uid}-role">Grant a role</label>
           <select id="{uid}-role" bind:value={granted}>
-            <option value="">…</option>
+            <option value="">Select a role</option>
             {#each others as role (role)}<option value={role}>{role}</option>{/each}
           </select>
           <button
             type="button"
             disabled={!granted}
             onclick={() => change(cluster.client.call("users.grant_role", { user: name, role: granted })).then(() => (granted = ""))}
-            >Give</button
+            >Grant</button
           >
         </div>
       {/if}
       {#if info.certificate_names.length}
-        <p class="small dim">Names in certificates: <span class="name">{info.certificate_names.join(", ")}</span></p>
+        <p class="small dim">Certificate names: <span class="name">{info.certificate_names.join(", ")}</span></p>
       {/if}
     {/snippet}
   </Loaded>
@@ -99,13 +99,13 @@
     close={() => (dialog = "")}
   >
     <p>
-      The user can no longer log in, its tokens and API keys are void at once, and its open streams
-      end. What it holds goes when its sessions end.
+      The user's password, tokens and API keys stop working immediately, and the user's open streams are
+      closed. Anything that the user holds is released when the user's sessions expire.
     </p>
   </Confirm>
 {:else if dialog === "password"}
   <Confirm
-    title="Change the password of {name}"
+    title="Change the password for {name}"
     verb="Change password"
     isDanger={false}
     isReady={password !== ""}
@@ -115,7 +115,7 @@
     }}
     close={() => (dialog = "")}
   >
-    <p>Tokens that were given before are void.</p>
+    <p>The user's existing tokens will stop working.</p>
     <Field type="password" autocomplete="new-password" bind:value={password}>New password</Field>
   </Confirm>
 {/if}

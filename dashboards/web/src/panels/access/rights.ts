@@ -19,7 +19,7 @@ export function rangeOf(right: KeyPermission): string {
   const end = base64Of(right, "range_end");
   const name = shown(key);
   if (!end) return name;
-  if (end === UNBOUNDED) return name ? `${name} and all behind it` : "all";
+  if (end === UNBOUNDED) return name ? `${name} and all later keys` : "all keys";
   const isPrefix = name && toBase64(prefixEnd(key)) === end;
   return isPrefix ? `${name}*` : `${name} up to ${shown(fromBase64(end))}`;
 }

@@ -1,4 +1,4 @@
-<!-- Who changed a document, or its trial version, the newest first. -->
+<!-- Who changed a document, or its trial version, newest first. -->
 <script lang="ts">
   import { encoded, type Bytes } from "../../lib/bytes";
   import { count, moment } from "../../lib/format";
@@ -33,10 +33,10 @@
           <button
             type="button"
             class="quiet small mono"
-            title="Show everything as it was then"
+            title="View the dashboard at this revision"
             onclick={() => place.travel(line.revision)}>{count(line.revision)}</button
           >
-          by {line.actor || line.cause || line.origin || "somebody"}
+          by {line.actor || line.cause || line.origin || "an unknown client"}
           {#if line.clock_ms}
             <span class="dim" title={moment(line.clock_ms)}><Since ms={line.clock_ms} /> ago</span>
           {/if}

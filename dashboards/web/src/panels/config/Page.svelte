@@ -5,10 +5,11 @@
   import { href, place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
-  import Cards from "../../ui/Cards.svelte";
-  import Disclosure from "../../ui/Disclosure.svelte";
+  import Detail from "../../ui/Detail.svelte";
+  import Listing from "../../ui/Listing.svelte";
+  import type { Column } from "../../ui/table";
   import Authors from "./Authors.svelte";
-  import { documentsOf, keysOf } from "./documents";
+  import { documentsOf, keysOf, type ConfigDocument } from "./documents";
   import { readAll } from "./read";
 
   const answer = resource({
@@ -17,45 +18,49 @@
   });
   const documents = $derived(documentsOf(place.namespace, answer.value?.kvs ?? []));
   const trials = $derived(documents.filter(({ trial }) => trial).length);
+
+  const COLUMNS: Column<ConfigDocument>[] = [
+    { title: "Trial", value: ({ trial, triedBy }) => (trial ? triedBy : ""), tone: () => "warn" },
+    { title: "Revision", kind: "number", width: 110, value: ({ revision }) => revision, isOptional: true },
+    { title: "Reason for last change", value: ({ reason }) => reason, width: 300, isOptional: true },
+  ];
 </script>
 
-<Cards
-  title="Configuration"
+<Listing
+  domain="config"
   of={answer}
   items={documents}
+  columns={COLUMNS}
   noun="document"
-  about="{plural(documents.length, 'document')}{trials ? `, ${count(trials)} on trial` : ''}."
-  none="There is no document"
+  about="{plural(documents.length, 'document')}{trials ? `, ${count(trials)} with a trial version` : ''}."
+  none="There are no configuration documents"
   command={"coordctl config put checkout '{\"max_items\": 50}'"}
 >
-  {#snippet card({ name, keys, revision, value, reason, trial, triedBy })}
-    <Card>
-      <div class="row between">
-        <h2 class="name">{name}</h2>
-        <a href={href("keys", partsOf(keys[0]))}>Its key<span class="visually-hidden">, that of {name}</span></a>
+  {#snippet detail({ name, keys, revision, value, reason, trial, triedBy })}
+    <Detail domain="config" {name}>
+      {#snippet summary()}Revision {count(revision)}{reason && `: ${reason}`}{/snippet}
+      {#snippet actions()}<a class="button" href={href("keys", partsOf(keys[0]))}>View key</a>{/snippet}
+      <div class="columns">
+        <Card title="Current version">
+          <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
+          <pre class="pre" tabindex="0" aria-label="Current version of {name}">{value}</pre>
+        </Card>
+        {#if trial}
+          <Card title="Trial version">
+            {#snippet aside()}<span class="warn">Applies to {triedBy}</span>{/snippet}
+            <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
+            <pre class="pre" tabindex="0" aria-label="Trial version of {name}">{trial}</pre>
+          </Card>
+        {/if}
       </div>
-      <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
-      <pre class="pre" tabindex="0" aria-label="{name}, for all">{value}</pre>
-      {#if trial}
-        <p><strong class="warn">On trial</strong> with {triedBy}</p>
-        <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
-        <pre class="pre" tabindex="0" aria-label="{name}, on trial">{trial}</pre>
-      {/if}
-      <p class="small dim">Revision {count(revision)}{reason && `: ${reason}`}</p>
-      <Disclosure title="Who changed it"><Authors {keys} /></Disclosure>
-    </Card>
+      <Card title="Change history"><Authors {keys} /></Card>
+    </Detail>
   {/snippet}
-</Cards>
+</Listing>
 
 <style>
   .pre {
-    max-height: 40vh;
-    margin: 10px 0;
+    max-height: 60vh;
     overflow: auto;
-  }
-
-  h2 {
-    min-width: 0;
-    font-size: 15px;
   }
 </style>

@@ -55,7 +55,7 @@ function documentOf(
 ): ConfigDocument {
   const change = (parsed(beside) ?? {}) as Change;
   const isLast = beside !== undefined && beside.mod_revision >= kv.mod_revision;
-  const triedBy = [...(change.share ? [`${change.share} %`] : []), ...(change.instances ?? [])];
+  const triedBy = [...(change.share ? [`${change.share}% of instances`] : []), ...(change.instances ?? [])];
   return {
     name,
     keys: [base64Of(kv, "key"), encodeText(key + BESIDE)],

@@ -1,122 +1,167 @@
-<!-- One consumer group: messages in flight, messages waiting, and its progress. -->
+<!-- One consumer group: its backlog, the messages that its consumers hold, and its dead letters. -->
 <script lang="ts">
   import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
 
   import { count, plural, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
-  import { resource } from "../../state/resource.svelte";
+  import { read, resource } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import Card from "../../ui/Card.svelte";
+  import Changes from "../../ui/Changes.svelte";
+  import Chart from "../../ui/Chart.svelte";
   import Confirm from "../../ui/Confirm.svelte";
-  import Disclosure from "../../ui/Disclosure.svelte";
-  import NamedCard from "../../ui/NamedCard.svelte";
+  import Detail from "../../ui/Detail.svelte";
+  import { problemsOf } from "../../ui/problems";
+  import Since from "../../ui/Since.svelte";
+  import { backlogOf, describeBacklog, POLL_MS, TOPICS_COUNTED, trendOf, type Sample } from "./backlog";
+  import InFlight from "./InFlight.svelte";
   import Letters from "./Letters.svelte";
   import Positions from "./Positions.svelte";
   import Settings from "./Settings.svelte";
 
   let { group }: { group: ConsumerGroupInfo } = $props();
 
-  /** The backlog is counted in at most this many topics; with more topics it is a lower bound. */
-  const TOPICS_COUNTED = 50;
-  const counted = resource({
-    key: () => group.name,
-    ask: () =>
-      cluster.client.call("consumers.positions", {
-        namespace: place.namespace,
-        name: group.name,
-        limit: TOPICS_COUNTED,
-      }),
-    everyMs: 5_000,
+  const SAMPLES_MAX = 600;
+  const name = $derived(group.name);
+  let samples = $state.raw<Sample[]>([]);
+  const positions = resource({
+    ask: async () => {
+      const request = { namespace: place.namespace, name, limit: TOPICS_COUNTED };
+      const answer = await cluster.client.call("consumers.positions", request);
+      samples = [...samples.slice(1 - SAMPLES_MAX), { ms: Date.now(), backlog: backlogOf(answer) }];
+      return answer;
+    },
+    everyMs: POLL_MS,
     isLiveOnly: true,
   });
-  const ahead = $derived(
-    counted.value?.positions.reduce((sum, { behind }) => sum + behind, 0),
-  );
-  let dialog = $state<"" | "settings" | "remove">("");
-  const mayOperate = $derived(session.mayChange("topic:operate", group.pattern));
-  const selected = $derived(
+  const oldest = read("consumers.oldest", () => ({ name }), { everyMs: POLL_MS });
+  const activity = read("consumers.activity", () => ({ name }), { everyMs: POLL_MS });
+  const trend = $derived(trendOf(samples));
+  const isBehind = $derived(problemsOf("consumers", name).some(({ kind }) => kind !== "dead_letters"));
+  let dialog = $state<"" | "settings" | "delete">("");
+  const headers = $derived(
     Object.entries(group.headers)
       .map(([name, value]) => `${name}=${value}`)
       .join(", "),
   );
 </script>
 
-<NamedCard domain="consumers" name={group.name}>
-  {#snippet facts()}
-    <span class="small dim">has the messages of <span class="name">{group.pattern}</span></span>
+<Detail domain="consumers" {name}>
+  {#snippet summary()}
+    Consumes <span class="name">{group.patterns.join(", ") || group.pattern}</span>{#if headers}
+      {" "}with the headers <span class="name">{headers}</span>{/if}.
+    {#if group.is_stopped}<strong class="warn">Delivery is stopped until dead letters are retried or deleted.</strong>{/if}
   {/snippet}
   {#snippet actions()}
-    {#if mayOperate}
+    {#if session.mayChange("topic:operate", group.pattern)}
       <button type="button" onclick={() => (dialog = "settings")}>Settings…</button>
-      <button type="button" class="danger" onclick={() => (dialog = "remove")}>Remove…</button>
+      <button type="button" class="danger" onclick={() => (dialog = "delete")}>Delete…</button>
     {/if}
   {/snippet}
-  <dl>
-    {#if ahead !== undefined && !place.isPast}
+  <Card>
+    <dl>
+      {#if !place.isPast}
+        <div>
+          <dt>Backlog</dt>
+          <dd class:warn={isBehind} data-fact="ahead">{positions.value ? describeBacklog(positions.value) : "–"}</dd>
+          <dd class="note" data-fact="trend">{trend?.text ?? "Measuring the trend…"}</dd>
+        </div>
+        <div>
+          <dt>Oldest waiting message</dt>
+          <dd class:warn={isBehind} data-fact="oldest">
+            {#if oldest.value?.published_ms}<Since ms={oldest.value.published_ms} /> old
+            {:else}{oldest.value ? "None" : "–"}{/if}
+          </dd>
+          {#if oldest.value?.topic}<dd class="note">{oldest.value.topic} #{count(oldest.value.sequence)}</dd>{/if}
+        </div>
+        <div>
+          <dt>Last acknowledgment</dt>
+          <dd data-fact="acknowledged">
+            {#if activity.value?.acknowledged_ms}<Since ms={activity.value.acknowledged_ms} /> ago
+            {:else}{activity.value ? "None" : "–"}{/if}
+          </dd>
+          {#if activity.value && !activity.value.acknowledged_ms}
+            <dd class="note">in the last <Since ms={Math.max(activity.value.observed_since_ms, group.created_ms)} /></dd>
+          {/if}
+        </div>
+      {/if}
       <div>
-        <dt>To come</dt>
-        <dd data-fact="ahead">{count(ahead)}{counted.value?.next ? " or more" : ""}</dd>
+        <dt>In flight</dt>
+        <dd data-fact="under-way">{count(group.under_way)}</dd>
+        {#if group.members}<dd class="note">Held by {plural(group.members, "consumer")}</dd>{/if}
       </div>
-    {/if}
-    <div>
-      <dt>Under way</dt>
-      <dd data-fact="under-way">
-        {count(group.under_way)}
-        {#if group.members}<span class="small dim">with {plural(group.members, "member")}</span>{/if}
-      </dd>
+      <div>
+        <dt>Awaiting retry</dt>
+        <dd data-fact="waiting">{count(group.waiting)}</dd>
+      </div>
+      <div>
+        <dt>Dead letters</dt>
+        <dd class:bad={group.dead > 0} data-fact="dead">{count(group.dead)}</dd>
+      </div>
+    </dl>
+    <p class="small dim">
+      A message is redelivered after {span(group.ack_within_ms)} without an ack, and becomes a dead letter after
+      {plural(group.tries, "attempt")}.
+      {#if group.ordered_by}Messages with the same <span class="mono">{group.ordered_by}</span> are delivered in order.{/if}
+      {#if group.hold}Messages are retained until this group has processed them.{/if}
+      {#if headers}The backlog also counts messages that the header filter will skip.{/if}
+    </p>
+  </Card>
+  {#if !place.isPast}
+    <Card title="Messages in flight"><InFlight {group} /></Card>
+    {#if group.dead}<Letters {group} />{/if}
+    <div class="columns">
+      <Card title="Backlog trend">
+        {#snippet aside()}Since you opened this page{/snippet}
+        <Chart
+          label="The backlog of {name} over time"
+          names={["Messages"]}
+          data={[samples.map(({ ms }) => ms / 1_000), samples.map(({ backlog }) => backlog)]}
+          height={120}
+        />
+      </Card>
+      <Card title="Progress"><Positions of={positions} /></Card>
     </div>
-    <div>
-      <dt>To come again</dt>
-      <dd data-fact="waiting">{count(group.waiting)}</dd>
-    </div>
-    <div>
-      <dt>Dead letters</dt>
-      <dd class:bad={group.dead > 0} data-fact="dead">{count(group.dead)}</dd>
-    </div>
-  </dl>
-  <p class="small dim">
-    {plural(group.tries, "try", "tries")} for each message{group.ordered_by ? `, in order for each ${group.ordered_by}` : ""}.
-    After {span(group.ack_within_ms)} without a sign it comes again.
-    {#if selected}Only messages with <span class="mono">{selected}</span>.{/if}
-    {#if group.hold}Retention keeps the messages that it has not handled yet.{/if}
-  </p>
-  <Disclosure title="How far it has come"><Positions name={group.name} isSelecting={selected !== ""} /></Disclosure>
-  {#if group.dead}
-    <Disclosure title="Dead letters"><Letters {group} /></Disclosure>
   {/if}
-</NamedCard>
+  <Card title="Change history"><Changes domain="consumers" {name} /></Card>
+</Detail>
 {#if dialog === "settings"}
   <Settings {group} close={() => (dialog = "")} />
-{:else if dialog === "remove"}
+{:else if dialog === "delete"}
   <Confirm
-    title="Remove {group.name}?"
-    verb="Remove group"
-    name={group.name}
-    act={() => cluster.client.call("consumers.remove", { namespace: place.namespace, name: group.name })}
+    title="Delete {name}?"
+    verb="Delete consumer group"
+    {name}
+    act={() => cluster.client.call("consumers.remove", { namespace: place.namespace, name })}
     close={() => (dialog = "")}
   >
     <p>
-      The group goes with its positions and {plural(group.dead, "dead letter")}; the messages stay in their topics.
-      Its members get an error.
+      This deletes the group, its positions and {plural(group.dead, "dead letter")}. Its consumers receive an
+      error. The messages remain in their topics.
     </p>
   </Confirm>
 {/if}
 
 <style>
   dl {
-    display: flex;
-    flex-wrap: wrap;
-    gap: 8px 28px;
-    margin: 12px 0;
+    display: grid;
+    grid-template-columns: repeat(auto-fit, minmax(145px, 1fr));
+    gap: 12px 16px;
+    margin: 0 0 12px;
   }
 
-  dt {
+  dt,
+  .note {
     color: var(--fg-2);
     font-size: 12px;
+    line-height: 20px;
   }
 
   dd {
     margin: 0;
     font-size: 18px;
+    line-height: 26px;
+    overflow-wrap: anywhere;
   }
 </style>

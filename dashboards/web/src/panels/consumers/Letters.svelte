@@ -1,17 +1,18 @@
-<!-- The oldest dead letters of a group, with what to do about them. -->
+<!-- The oldest dead letters of a group, which can be retried or deleted. -->
 <script lang="ts">
-  import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
+  import type { ConsumerGroupInfo, DeadLetter } from "coordinator-sdk/protocol";
 
   import { bytesOf, shown } from "../../lib/bytes";
-  import { count, plural } from "../../lib/format";
+  import { count } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import Card from "../../ui/Card.svelte";
   import Confirm from "../../ui/Confirm.svelte";
-  import Loaded from "../../ui/Loaded.svelte";
-  import Since from "../../ui/Since.svelte";
+  import List from "../../ui/List.svelte";
+  import type { Column } from "../../ui/table";
 
   let { group }: { group: ConsumerGroupInfo } = $props();
 
@@ -19,7 +20,7 @@
   const answer = read("consumers.dead", () => ({ name: group.name, limit: SHOWN }), { everyMs: 5_000 });
   const attempt = new Attempt();
 
-  let isForgetting = $state(false);
+  let isDeleting = $state(false);
 
   type Change = "consumers.replay" | "consumers.drop";
 
@@ -41,77 +42,65 @@
     }
     answer.reload();
   }
+
+  const letters = $derived(answer.value?.letters ?? []);
+  const COLUMNS: Column<DeadLetter>[] = [
+    { title: "Message", kind: "name", value: ({ topic, sequence }) => `${topic} #${sequence}` },
+    { title: "Payload", cell: payload },
+    { title: "Last error", value: ({ reason }) => reason, tone: () => "bad" },
+    { title: "Attempts", kind: "number", width: 90, value: ({ tries }) => tries },
+    { title: "Since failure", kind: "age", width: 115, value: ({ died_ms }) => died_ms },
+    { title: "Actions", width: 135, cell: actions, isTitleHidden: true },
+  ];
 </script>
 
-<Loaded of={answer}>
-  {#snippet children({ letters })}
-    {#if attempt.problem}<p class="bad small" role="alert">{attempt.problem}</p>{/if}
+{#snippet payload(letter: DeadLetter)}
+  <span class="lines"><span class="name">{shown(bytesOf(letter, "payload").subarray(0, 900))}</span></span>
+{/snippet}
+{#snippet actions({ id, topic, sequence }: DeadLetter)}
+  {#if session.mayChange("topic:operate", topic)}
+    <button type="button" class="small" disabled={attempt.isBusy} onclick={() => change("consumers.replay", [id])}>
+      Retry<span class="visually-hidden"> {topic} #{count(sequence)}</span>
+    </button>
+    <button type="button" class="small danger" disabled={attempt.isBusy} onclick={() => change("consumers.drop", [id])}>
+      Delete<span class="visually-hidden"> {topic} #{count(sequence)}</span>
+    </button>
+  {/if}
+{/snippet}
+
+<Card title="Dead letters">
+  {#snippet aside()}
     {#if letters.length > 1 && session.mayChange("topic:operate", group.pattern)}
-      <p class="row">
-        <button
-          type="button"
-          class="small"
-          disabled={attempt.isBusy}
-          onclick={() => void attempt.run(() => changeAll("consumers.replay"))}>Try all again</button
-        >
-        <button type="button" class="small danger" onclick={() => (isForgetting = true)}>Forget all…</button>
-      </p>
-    {/if}
-    <ul>
-      {#each letters as letter (letter.id)}
-        <li>
-          <div class="row between">
-            <span>
-              <span class="name">{letter.topic}</span>
-              <span class="mono dim">#{count(letter.sequence)}</span>
-              <span class="small dim">
-                died <Since ms={letter.died_ms} /> ago after {plural(letter.tries, "try", "tries")}
-              </span>
-            </span>
-            {#if session.mayChange("topic:operate", letter.topic)}
-              <span class="row">
-                <button
-                  type="button"
-                  class="small"
-                  disabled={attempt.isBusy}
-                  onclick={() => change("consumers.replay", [letter.id])}>Try again</button
-                >
-                <button
-                  type="button"
-                  class="small danger"
-                  disabled={attempt.isBusy}
-                  onclick={() => change("consumers.drop", [letter.id])}>Forget</button
-                >
-              </span>
-            {/if}
-          </div>
-          {#if letter.reason}<div class="small bad name">{letter.reason}</div>{/if}
-          <div class="small name">{shown(bytesOf(letter, "payload").subarray(0, 900))}</div>
-        </li>
-      {:else}
-        <li class="small dim">There is none.</li>
-      {/each}
-    </ul>
-    {#if group.dead > letters.length && letters.length}
-      <p class="small dim">and {count(group.dead - letters.length)} more</p>
+      <button
+        type="button"
+        class="small"
+        disabled={attempt.isBusy}
+        onclick={() => void attempt.run(() => changeAll("consumers.replay"))}>Retry all</button
+      >
+      <button type="button" class="small danger" onclick={() => (isDeleting = true)}>Delete all…</button>
     {/if}
   {/snippet}
-</Loaded>
-{#if isForgetting}
+  {#if attempt.problem}<p class="bad small" role="alert">{attempt.problem}</p>{/if}
+  <List
+    of={answer}
+    items={letters}
+    columns={COLUMNS}
+    keyOf={({ id }) => id}
+    label="Dead letters"
+    noun="dead letter"
+    none="There are no dead letters."
+    isPartial={!!answer.value?.next}
+    step={10}
+  />
+</Card>
+{#if isDeleting}
   <Confirm
-    title="Forget the dead letters of {group.name}?"
-    verb="Forget all"
+    title="Delete all dead letters in {group.name}?"
+    verb="Delete all"
     name={group.name}
     act={() => changeAll("consumers.drop")}
-    close={() => (isForgetting = false)}
+    close={() => (isDeleting = false)}
   >
-    <p>Messages that their topics no longer keep are lost with them.</p>
+    <p>If a topic no longer retains one of these messages, the message is lost permanently.</p>
   </Confirm>
 {/if}
-
-<style>
-  li {
-    padding: 8px 0;
-    border-top: 1px solid var(--line);
-  }
-</style>

@@ -1,10 +1,18 @@
 <script lang="ts">
+  import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
+
   import { records } from "../../lib/systemkey";
   import { plural } from "../../lib/format";
+  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
-  import { read } from "../../state/resource.svelte";
-  import Cards from "../../ui/Cards.svelte";
+  import { read, resource } from "../../state/resource.svelte";
+  import Listing from "../../ui/Listing.svelte";
+  import type { Column } from "../../ui/table";
+  import { backlogOf, describeBacklog, TOPICS_COUNTED } from "./backlog";
   import Group from "./Group.svelte";
+
+  /** Each group's backlog costs a request, so only this many are loaded. */
+  const GROUPS_COUNTED = 50;
 
   // Consumer groups are stored in the topics domain.
   const answer = read("consumers.list", undefined, {
@@ -12,18 +20,74 @@
   });
   const groups = $derived(answer.value?.groups ?? []);
   const dead = $derived(groups.reduce((sum, group) => sum + group.dead, 0));
+  const matching = $derived(
+    place.name || place.isPast
+      ? []
+      : groups.filter((group) => wordsOf(group).some((word) => word.includes(place.wanted))),
+  );
+  /** A text, so that a reloaded list with the same names does not reload the backlogs. */
+  const counted = $derived(JSON.stringify(matching.slice(0, GROUPS_COUNTED).map(({ name }) => name)));
+  const backlogs = resource({
+    key: () => counted,
+    ask: async () => {
+      const requests = (JSON.parse(counted) as string[]).map(async (name) => {
+        const request = { namespace: place.namespace, name, limit: TOPICS_COUNTED };
+        // A group that was just deleted must not hide the backlogs of the others.
+        return [name, await cluster.client.call("consumers.positions", request).catch(() => undefined)] as const;
+      });
+      return new Map(await Promise.all(requests));
+    },
+    everyMs: 5_000,
+    isLiveOnly: true,
+  });
+
+  const COLUMNS: Column<ConsumerGroupInfo>[] = [
+    { title: "Topics", kind: "name", value: ({ pattern, patterns }) => patterns.join(", ") || pattern, isOptional: true },
+    {
+      title: "Backlog",
+      kind: "number",
+      width: 100,
+      value: ({ name }) => withBacklog(name, backlogOf),
+      text: ({ name }) => withBacklog(name, describeBacklog) ?? "–",
+    },
+    { title: "In flight", kind: "number", width: 95, value: ({ under_way }) => under_way, isOptional: true },
+    { title: "Awaiting retry", kind: "number", width: 125, value: ({ waiting }) => waiting, isOptional: true },
+    {
+      title: "Dead letters",
+      kind: "number",
+      width: 115,
+      value: ({ dead }) => dead,
+      tone: ({ dead }) => (dead ? "bad" : ""),
+      isOptional: true,
+    },
+  ];
+
+  function wordsOf({ name, pattern }: ConsumerGroupInfo): string[] {
+    return [name, pattern];
+  }
+
+  function withBacklog<T>(name: string, use: (answer: Parameters<typeof backlogOf>[0]) => T): T | undefined {
+    const positions = backlogs.value?.get(name);
+    return positions && use(positions);
+  }
 </script>
 
-<Cards
-  title="Consumer groups"
+<Listing
+  domain="consumers"
   of={answer}
   items={groups}
+  columns={COLUMNS}
   noun="consumer group"
-  about="{plural(groups.length, 'group')}{dead ? `, ${plural(dead, 'dead letter')}` : ''}."
+  about="{plural(groups.length, 'consumer group')}{dead ? `, ${plural(dead, 'dead letter')}` : ''}."
   filter="name or topic"
-  wordsOf={({ name, pattern }) => [name, pattern]}
-  none="No consumer group shares messages"
+  {wordsOf}
+  none="There are no consumer groups"
   command="coordctl consumer run billing 'orders.>' -- ./bill.sh"
 >
-  {#snippet card(group)}<Group {group} />{/snippet}
-</Cards>
+  {#snippet detail(group)}<Group {group} />{/snippet}
+</Listing>
+{#if matching.length > GROUPS_COUNTED}
+  <p class="small dim">
+    The backlog is shown and sorted only for the first {GROUPS_COUNTED} groups by name. Use the filter to see others.
+  </p>
+{/if}

@@ -1,34 +1,29 @@
-<!-- A group's backlog by topic; loaded when opened. -->
+<!-- A group's backlog by topic. -->
 <script lang="ts">
-  import { count } from "../../lib/format";
+  import type { ConsumerPosition, ConsumerPositionListResult } from "coordinator-sdk/protocol";
+
   import { href } from "../../state/place.svelte";
-  import { read } from "../../state/resource.svelte";
-  import Loaded from "../../ui/Loaded.svelte";
+  import type { Resource } from "../../state/resource.svelte";
+  import List from "../../ui/List.svelte";
+  import type { Column } from "../../ui/table";
 
-  let { name, isSelecting }: { name: string; isSelecting: boolean } = $props();
+  let { of }: { of: Resource<ConsumerPositionListResult> } = $props();
 
-  const answer = read("consumers.positions", () => ({ name }), { everyMs: 5_000 });
+  const COLUMNS: Column<ConsumerPosition>[] = [
+    { title: "Topic", kind: "name", value: ({ topic }) => topic },
+    { title: "Backlog", kind: "number", width: 100, value: ({ behind }) => behind },
+    { title: "Next sequence", kind: "number", width: 130, value: ({ next_sequence }) => next_sequence, isOptional: true },
+  ];
 </script>
 
-<Loaded of={answer}>
-  {#snippet children({ positions })}
-    <ul>
-      {#each positions.toSorted((a, b) => b.behind - a.behind) as { topic, behind } (topic)}
-        <li class="row between">
-          <a class="name" href={href("topics", [topic])}>{topic}</a>
-          <span class="small" class:dim={!behind}>
-            {behind ? `${isSelecting ? "up to " : ""}${count(behind)} to come` : "has all"}
-          </span>
-        </li>
-      {:else}
-        <li class="small dim">No topic fits yet.</li>
-      {/each}
-    </ul>
-  {/snippet}
-</Loaded>
-
-<style>
-  li {
-    padding: 2px 0;
-  }
-</style>
+<List
+  {of}
+  items={of.value?.positions.toSorted((a, b) => b.behind - a.behind) ?? []}
+  columns={COLUMNS}
+  keyOf={({ topic }) => topic}
+  href={({ topic }) => href("topics", [topic])}
+  label="Progress by topic"
+  noun="topic"
+  none="No topics match this group's pattern yet."
+  step={10}
+/>

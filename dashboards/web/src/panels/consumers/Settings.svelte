@@ -1,4 +1,4 @@
-<!-- Changes how a consumer group works; its members follow at once. -->
+<!-- Changes a consumer group's settings, which apply to its consumers immediately. -->
 <script lang="ts">
   import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
 
@@ -26,10 +26,10 @@
   }
 </script>
 
-<Confirm title="Settings of {group.name}" verb="Change settings" isDanger={false} isReady={isWell} {act} {close}>
+<Confirm title="Settings for {group.name}" verb="Save settings" isDanger={false} isReady={isWell} {act} {close}>
   <Field type="number" min="1" step="any" bind:value={seconds}>
-    Seconds of silence after which a message is redelivered
+    Seconds without an ack before a message is redelivered
   </Field>
-  <Field type="number" min="1" bind:value={tries}>Tries for each message</Field>
-  <label><input type="checkbox" bind:checked={hold} /> retention leaves what it has still to handle</label>
+  <Field type="number" min="1" bind:value={tries}>Maximum attempts per message</Field>
+  <label><input type="checkbox" bind:checked={hold} /> Retain messages until this group has processed them</label>
 </Confirm>

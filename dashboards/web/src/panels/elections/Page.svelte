@@ -3,10 +3,11 @@
 
   import { bytesOf, shown } from "../../lib/bytes";
   import type { Kind } from "../../lib/grants";
-  import { count, plural, process } from "../../lib/format";
+  import { plural, process } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
+  import type { Column } from "../../ui/table";
 
   const VALUE_MAX = 400;
 
@@ -15,44 +16,53 @@
     grantOf: ({ name, leader, candidates, waiting }) => ({ name, holder: leader, queue: candidates, waiting }),
     noun: "election",
     about: (led, standing) =>
-      `${count(led)} with a leader, ${plural(standing, "candidate")} behind them.`,
+      `${plural(led, "election")} with a leader, ${plural(standing, "candidate")} waiting.`,
     filter: "name or leader",
-    none: "No election has a leader",
-    noneFits: "No election that has a leader",
+    none: "No elections have a leader",
+    free: "has no leader",
     command: "coordctl elect scheduler host-1",
-    token: "term token",
+    token: "Fencing token",
     line: "Leader and candidates",
     holder: "Leader",
     mark: "◆",
-    held: "for",
-    waiting: "standing for",
-    nobody: "No other candidate",
-    changes: "Who has led",
+    held: "Leading for",
+    waiting: "Waiting for",
+    nobody: "No other candidates",
+    changes: "Leader history",
     permission: "election:operate",
-    verb: "Depose leader",
-    question: "Depose the leader of",
+    verb: "Remove leader",
+    question: "Remove the leader of",
     hasReason: false,
     end: (name, { ticket }) =>
       cluster.client.call("elections.cancel", { namespace: place.namespace, name, ticket }),
   };
+
+  const COLUMNS: Column<ElectionInfo>[] = [
+    { title: "Leader", kind: "name", value: ({ leader }) => leader?.owner, note: ({ leader }) => (leader ? process(leader) : "") },
+    { title: "Leading for", kind: "age", width: 110, value: ({ leader }) => leader?.since_ms, isOptional: true },
+    { title: "Candidates", kind: "number", width: 110, value: ({ waiting }) => waiting, isOptional: true },
+    { title: "Fencing token", kind: "number", width: 130, value: ({ leader }) => leader?.token, isOptional: true },
+    { title: "Value", kind: "name", value: ({ leader }) => (leader ? valueOf(leader) : ""), isOptional: true },
+  ];
+
+  function valueOf(leader: ElectionLeader): string {
+    return shown(bytesOf(leader, "value")).slice(0, VALUE_MAX);
+  }
 </script>
 
-<Grants kind={ELECTIONS}>
+<Grants kind={ELECTIONS} columns={COLUMNS}>
   {#snippet details(leader)}
     {#if leader.value}
-      <span class="small">
-        Proclaims
-        <span class="name">{shown(bytesOf(leader, "value")).slice(0, VALUE_MAX)}</span>
-      </span>
+      <span class="small">Value: <span class="name">{valueOf(leader)}</span></span>
     {/if}
   {/snippet}
   {#snippet loss(leader, next)}
     This ends the term of <strong class="name">{leader.owner}</strong> ({process(leader)}).
     {#if next}
-      <strong class="name">{next.owner}</strong> leads from then on.
+      <strong class="name">{next.owner}</strong> will become the leader.
     {:else}
-      Nobody else stands: there will be no leader until somebody does.
+      There are no other candidates, so the election will have no leader.
     {/if}
-    The old leader is told, and may stand again;
+    The former leader is notified and can campaign again.
   {/snippet}
 </Grants>

@@ -6,61 +6,81 @@
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
+  import type { Column } from "../../ui/table";
 
-  interface Member extends GroupPlace {
-    /** Whether it is at the barrier, while others are. */
+  interface Participant extends GroupPlace {
+    /** Its state at the current barrier; empty if there is none. */
     barrier: string;
   }
 
-  function grantOf({ name, size, members, reserve, arrived, barrier, places }: GroupInfo): Grant<Member> {
+  function grantOf({ name, size, members, reserve, arrived, barrier, places }: GroupInfo): Grant<Participant> {
     const holders = places
       .filter(({ rank }) => rank >= 0)
-      .map((member) => ({
-        ...member,
-        barrier: !arrived ? "" : `${member.has_arrived ? "waits" : "missing"} at barrier ${barrier}`,
+      .map((participant) => ({
+        ...participant,
+        barrier: !arrived ? "" : `${participant.has_arrived ? "waiting" : "missing"} at barrier ${barrier}`,
       }));
     const shared = { limit: size || members, taken: members, holders };
     const queue = places
       .filter(({ rank }) => rank < 0)
-      .map((member) => ({ ...member, timeout_ms: null }));
+      .map((participant) => ({ ...participant, timeout_ms: null }));
     return { name, holder: null, shared, queue, waiting: reserve };
   }
 
-  const GROUPS: Kind<GroupInfo, Member> = {
+  const GROUPS: Kind<GroupInfo, Participant> = {
     domain: "groups",
     grantOf,
     noun: "group",
     about: (groups) => `${plural(groups, "group")}.`,
     filter: "name",
-    none: "No group has members",
-    noneFits: "No group",
-    command: 'async with client.groups.join("training") as member: ...',
-    token: "members",
-    line: "Members and reserve",
-    holder: "Member",
-    held: "there for",
-    waiting: "in reserve for",
-    nobody: "Nobody is in reserve",
-    changes: "Members that came and went",
+    none: "No groups have participants",
+    free: "has no participants",
+    command: 'async with client.groups.join("training") as participant: ...',
+    token: "Participants",
+    line: "Participants and reserve",
+    holder: "Participant",
+    held: "Active for",
+    waiting: "In reserve for",
+    nobody: "No participants in reserve",
+    changes: "Participant history",
     permission: "lock:force-release",
-    verb: "Remove member",
-    question: "Remove a member of",
+    verb: "Remove participant",
+    question: "Remove a participant from",
     hasReason: true,
     end: (name, { ticket }, reason) =>
       cluster.client.call("groups.remove", { namespace: place.namespace, name, ticket, reason }),
   };
+
+  const COLUMNS: Column<GroupInfo>[] = [
+    {
+      title: "Participants",
+      kind: "number",
+      width: 120,
+      value: ({ members }) => members,
+      text: ({ members, size }) => `${count(members)}${size ? ` of ${count(size)}` : ""}`,
+    },
+    {
+      title: "Current barrier",
+      kind: "name",
+      value: ({ arrived, barrier }) => (arrived ? barrier : ""),
+      note: ({ arrived, members }) => (arrived ? `${count(arrived)} of ${count(members)} arrived` : ""),
+      isOptional: true,
+    },
+    { title: "Generation", kind: "number", width: 120, value: ({ generation }) => generation || undefined, isOptional: true },
+  ];
 </script>
 
-<Grants kind={GROUPS}>
-  {#snippet details(member)}
+<Grants kind={GROUPS} columns={COLUMNS}>
+  {#snippet details(participant)}
     <span class="small">
-      rank <span class="mono">{count(member.rank)}</span>
-      {#if member.barrier}· {member.barrier}{/if}
-      {#if member.reason}· {member.reason}{/if}
+      Rank <span class="mono">{count(participant.rank)}</span>
+      {#if participant.barrier}· {participant.barrier}{/if}
+      {#if participant.reason}· {participant.reason}{/if}
     </span>
   {/snippet}
-  {#snippet loss(member)}
-    This takes rank {count(member.rank)} from <strong class="name">{member.owner}</strong>
-    ({process(member)}). The others are told, and go on without it or with the next in reserve;
+  {#snippet loss(participant)}
+    <strong class="name">{participant.owner}</strong> ({process(participant)}) will lose rank
+    {count(participant.rank)}. The other participants are notified, and the first participant in reserve,
+    if there is one, takes over.
   {/snippet}
 </Grants>

@@ -2,87 +2,84 @@
 <script lang="ts">
   import type { JobInfo, JobRun } from "coordinator-sdk/protocol";
 
-  import { count, millis, process, span } from "../../lib/format";
+  import { count, process } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
+  import Card from "../../ui/Card.svelte";
   import Confirm from "../../ui/Confirm.svelte";
-  import Disclosure from "../../ui/Disclosure.svelte";
-  import NamedCard from "../../ui/NamedCard.svelte";
+  import Detail from "../../ui/Detail.svelte";
+  import GrantHistory from "../../ui/GrantHistory.svelte";
   import Since from "../../ui/Since.svelte";
   import TtlRing from "../../ui/TtlRing.svelte";
+  import { duration, toneOf } from "./jobs";
   import Outcome from "./Outcome.svelte";
 
   let { job }: { job: JobInfo } = $props();
 
-  const TONES: Record<string, string> = { running: "accent", done: "ok", failed: "bad" };
-  /** The run when the dialog was opened; a later run is not forgotten. */
-  let forgotten = $state.raw<JobRun | null>(null);
+  /** The run when the dialog was opened; a later run is not deleted. */
+  let deleted = $state.raw<JobRun | null>(null);
   const runner = $derived(job.runner);
   const last = $derived(job.last);
-  const mayForget = $derived(last && !runner && session.mayChange("job:operate", job.name));
+  const mayDelete = $derived(last && !runner && session.mayChange("job:operate", job.name));
 
-  function forget(): Promise<unknown> {
-    const { token } = forgotten!;
+  function remove(): Promise<unknown> {
+    const { token } = deleted!;
     return cluster.client.call("jobs.forget", { namespace: place.namespace, name: job.name, token });
-  }
-
-  function duration(ms: number): string {
-    return ms < 1_000 ? millis(ms) : span(ms);
   }
 </script>
 
-<NamedCard domain="jobs" name={job.name} changes="Who has run it">
-  {#snippet facts()}
-    <strong class="small {TONES[job.state] ?? 'dim'}">{job.state}</strong>
-  {/snippet}
+<Detail domain="jobs" name={job.name}>
+  {#snippet summary()}State: <strong class={toneOf(job)}>{job.state}</strong>{/snippet}
   {#snippet actions()}
-    {#if mayForget}
-      <button type="button" class="danger" onclick={() => (forgotten = last)}>Forget…</button>
+    {#if mayDelete}
+      <button type="button" class="danger" onclick={() => (deleted = last)}>Delete result…</button>
     {/if}
   {/snippet}
   {#if runner}
-    <div class="run row">
-      <TtlRing session={runner.session} />
-      <div>
-        <span class="name">{process(runner)}</span>
-        <span class="small dim">
-          runs it for <Since ms={runner.since_ms} />, fencing token
-          <span class="mono" data-fact="token">{count(runner.token)}</span> ·
-          <a class="name" href={href("sessions", [runner.session])}>{runner.session.slice(0, 6)}…</a>
-        </span>
-        {#if runner.work}<div class="small name">{runner.work}</div>{/if}
+    <Card title="Current run">
+      <div class="run row">
+        <TtlRing session={runner.session} />
+        <div>
+          <p class="name">{process(runner)}</p>
+          <p class="small dim">
+            Running for <Since ms={runner.since_ms} /> · Fencing token
+            <span class="mono" data-fact="token">{count(runner.token)}</span> ·
+            <a href={href("sessions", [runner.session])}>Session</a>
+          </p>
+          {#if runner.work}<p class="small name">{runner.work}</p>{/if}
+        </div>
       </div>
-    </div>
+    </Card>
   {/if}
   {#if last}
-    <div class="run">
-      <span class="name">{process(last)}</span>
-      <span class="small dim">
-        {last.error ? "failed" : "was done with it"}
-        <Since ms={last.ended_ms} /> ago, after {duration(last.ended_ms - last.started_ms)}
-      </span>
-      {#if last.work}<div class="small name">{last.work}</div>{/if}
-      {#if last.error}<div class="small bad name">{last.error}</div>{/if}
-    </div>
-    {#if !last.error}
-      <Disclosure title="Outcome"><Outcome name={job.name} /></Disclosure>
-    {/if}
+    <Card title="Last run">
+      <div class="run">
+        <p class="name">{process(last)}</p>
+        <p class="small dim">
+          {last.error ? "Failed" : "Finished"}
+          <Since ms={last.ended_ms} /> ago, after {duration(last)}
+        </p>
+        {#if last.work}<p class="small name">{last.work}</p>{/if}
+      </div>
+      {#if last.error}<p class="bad name">{last.error}</p>{:else}<Outcome name={job.name} />{/if}
+    </Card>
   {/if}
-</NamedCard>
-{#if forgotten}
+  <Card title="Run history"><GrantHistory domain="jobs" name={job.name} /></Card>
+</Detail>
+{#if deleted}
   <Confirm
-    title="Forget how {job.name} ended?"
-    verb="Forget outcome"
+    title="Delete the result of {job.name}?"
+    verb="Delete result"
     name={job.name}
-    act={forget}
-    close={() => (forgotten = null)}
+    act={remove}
+    close={() => (deleted = null)}
   >
     <p>
-      {#if forgotten.error}
-        Its error is removed. The next process that asks for the job runs it, as it would anyway.
+      {#if deleted.error}
+        This deletes the recorded error. A failed job runs again on the next request either way.
       {:else}
-        Its outcome is removed, and the next process that asks for the job runs it again.
+        This deletes the stored result. The next process that requests the job will run it again.
       {/if}
     </p>
   </Confirm>

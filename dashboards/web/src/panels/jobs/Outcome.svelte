@@ -1,4 +1,4 @@
-<!-- What a job has returned; loaded when opened, as lists omit it. -->
+<!-- A job's result, which lists omit. -->
 <script lang="ts">
   import { bytesOf, shown } from "../../lib/bytes";
   import { read } from "../../state/resource.svelte";

@@ -1,10 +1,12 @@
 <script lang="ts">
   import type { JobInfo } from "coordinator-sdk/protocol";
 
-  import { count, plural } from "../../lib/format";
+  import { count, plural, process } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
-  import Cards from "../../ui/Cards.svelte";
+  import Listing from "../../ui/Listing.svelte";
+  import type { Column } from "../../ui/table";
   import Job from "./Job.svelte";
+  import { duration, toneOf } from "./jobs";
 
   const answer = read("jobs.list");
   const jobs = $derived((answer.value?.jobs ?? []).toSorted((a, b) => activeAt(b) - activeAt(a)));
@@ -14,16 +16,32 @@
   function activeAt(job: JobInfo): number {
     return job.runner ? Number.MAX_SAFE_INTEGER : (job.last?.ended_ms ?? 0);
   }
+
+  const COLUMNS: Column<JobInfo>[] = [
+    { title: "State", width: 90, value: ({ state }) => state, tone: toneOf },
+    { title: "In state for", kind: "age", width: 110, value: ({ runner, last }) => runner?.since_ms ?? last?.ended_ms },
+    {
+      title: "Duration",
+      kind: "number",
+      width: 100,
+      value: ({ last }) => (last ? last.ended_ms - last.started_ms : undefined),
+      text: ({ last }) => (last ? duration(last) : "–"),
+      isOptional: true,
+    },
+    { title: "Process", kind: "name", value: ({ runner, last }) => ((runner ?? last) ? process((runner ?? last)!) : ""), isOptional: true },
+    { title: "Last error", value: ({ last }) => last?.error, tone: () => "bad", isOptional: true },
+  ];
 </script>
 
-<Cards
-  title="Jobs"
+<Listing
+  domain="jobs"
   of={answer}
   items={jobs}
+  columns={COLUMNS}
   noun="job"
   about="{plural(jobs.length, 'job')}, {count(running)} running."
-  none="No job runs or has run"
+  none="No jobs have run"
   command="coordctl once schema-7 -- alembic upgrade head"
 >
-  {#snippet card(job)}<Job {job} />{/snippet}
-</Cards>
+  {#snippet detail(job)}<Job {job} />{/snippet}
+</Listing>

@@ -37,7 +37,7 @@
         <span class="bad">− revision {count(Math.min(from, to.mod_revision))}</span>
         &nbsp;<span class="ok">+ revision {count(Math.max(from, to.mod_revision))}</span>
       </span>
-      <button type="button" class="small" onclick={close}>Close the comparison</button>
+      <button type="button" class="small" onclick={close}>Close comparison</button>
     </p>
     {#if lines}
       <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->

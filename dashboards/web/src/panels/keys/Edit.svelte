@@ -37,7 +37,7 @@
 
 <Confirm
   title="{restored ? 'Restore' : 'Edit'} {name}"
-  verb="Write"
+  verb="Save"
   isDanger={false}
   isReady={isWell}
   act={() => write(key, toBase64(bytes()), base?.mod_revision ?? 0)}
@@ -45,11 +45,11 @@
 >
   <p class="small dim">
     {#if base}
-      Written only if the key is still at revision {count(base.mod_revision)}; its lease stays.
+      The value is saved only if the key is still at revision {count(base.mod_revision)}. The key's lease is not changed.
     {:else}
-      Written only if there is still no such key.
+      The value is saved only if the key still does not exist.
     {/if}
   </p>
-  <label for="{uid}-value">{isText ? "Value" : "Value, as hexadecimal digits"}</label>
+  <label for="{uid}-value">{isText ? "Value" : "Value (hexadecimal)"}</label>
   <textarea id="{uid}-value" class="mono" rows="10" spellcheck="false" bind:value={typed}></textarea>
 </Confirm>

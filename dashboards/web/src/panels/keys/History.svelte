@@ -43,7 +43,7 @@
 <Loaded of={changes}>
   {#snippet children({ lines, more, compact_revision })}
     <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
-    <ol reversed tabindex="0" aria-label="Changes, the newest first">
+    <ol reversed tabindex="0" aria-label="Changes, newest first">
       {#each lines as line (line.revision)}
         {@const isGone = line.kind === "delete"}
         <li data-revision={line.revision} class:current={line.revision === shown}>
@@ -57,10 +57,10 @@
               {/if}
             </span>
           </div>
-          <span class="small dim">by {line.actor || line.cause || line.origin || "somebody"}</span>
+          <span class="small dim">by {line.actor || line.cause || line.origin || "an unknown client"}</span>
           <div class="row tight">
             <button type="button" class="small" onclick={() => place.travel(line.revision)}>
-              Show<span class="visually-hidden"> everything at revision {line.revision}</span>
+              View<span class="visually-hidden"> the dashboard at revision {line.revision}</span>
             </button>
             {#if !isGone && line.revision !== shown && shown}
               <button
@@ -80,12 +80,12 @@
           </div>
         </li>
       {:else}
-        <li class="dim">No change since revision {count(compact_revision)} is kept.</li>
+        <li class="dim">This key has not changed since revision {count(compact_revision)}.</li>
       {/each}
     </ol>
     {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}
     {#if more}
-      <button type="button" class="small" onclick={() => (limit += 2 * STEP)}>older changes</button>
+      <button type="button" class="small" onclick={() => (limit += 2 * STEP)}>Load older changes</button>
     {/if}
   {/snippet}
 </Loaded>

@@ -32,7 +32,7 @@
   const view = $derived(wished || bestView(bytes));
   /** The revision whose value is compared with the one that is shown; 0 for none. */
   let compared = $state(0);
-  const mayWrite = $derived(!place.isPast && session.mayWrite(key));
+  const mayWrite = $derived(session.mayWrite(key));
   let isEditing = $state(false);
   /** The key's version when the delete dialog was opened. */
   let deleted = $state.raw<KeyValue | null>(null);
@@ -65,7 +65,7 @@
           {/if}
           <p class="facts small dim">
             {plural(bytes.length, "byte")} · version {count(kv.version)} · created at revision
-            <span class="mono">{count(kv.create_revision)}</span>, changed at
+            <span class="mono">{count(kv.create_revision)}</span>, modified at
             <span class="mono" data-fact="mod-revision">{count(kv.mod_revision)}</span> ·
             {#if kv.lease === NO_LEASE}no lease{:else}
               lease <a class="name" href={href("sessions", [kv.lease])}>{kv.lease}</a>
@@ -80,15 +80,15 @@
         {:else}
           <p data-fact="missing">
             <span class="warn" aria-hidden="true">✕</span>
-            There is no such key {place.isPast ? `at revision ${count(place.rev)}` : "now"}. What it
-            was before is in its history.
+            This key {place.isPast ? `did not exist at revision ${count(place.rev)}` : "does not exist"}. Any earlier
+            values are listed in its history.
           </p>
         {/if}
       {/snippet}
     </Loaded>
   </Card>
   <Card title="History">
-    {#snippet aside()}as far as it is kept{/snippet}
+    {#snippet aside()}Since the last compaction{/snippet}
     <History
       {key}
       {mayWrite}
@@ -111,8 +111,8 @@
     close={() => (deleted = null)}
   >
     <p>
-      The key is deleted if it is still at revision {count(deleted.mod_revision)}. Its values stay in its
-      history until it is compacted; until then they can be restored from there.
+      The key is deleted only if it is still at revision {count(deleted.mod_revision)}. You can restore
+      earlier values from its history until they are compacted.
     </p>
   </Confirm>
 {/if}

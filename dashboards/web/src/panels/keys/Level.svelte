@@ -51,17 +51,17 @@
                 class="name"
                 href={href("keys", partsOf(entry.key), place.filters)}
                 aria-current={entry.key === chosen ? "true" : undefined}
-                >{entry.name || "(the empty name)"}</a
+                >{entry.name || "(empty name)"}</a
               >
             {/if}
           </li>
         {/each}
       </ul>
       {#if next}
-        <button type="button" class="small" onclick={() => (wanted += 2 * STEP)}>more keys</button>
+        <button type="button" class="small" onclick={() => (wanted += 2 * STEP)}>Load more keys</button>
       {/if}
     {:else}
-      <p class="dim">No key here{place.isPast ? " at this revision" : ""}.</p>
+      <p class="dim">There are no keys here{place.isPast ? " at this revision" : ""}.</p>
     {/if}
   {/snippet}
 </Loaded>

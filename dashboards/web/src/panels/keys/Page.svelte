@@ -21,12 +21,12 @@
 
 <Head title="Keys">
   {#snippet summary()}
-    {#if cluster.own && !place.isPast}{plural(cluster.own.live_keys, "key")} in all.{/if}
-    {#if prefix}Shown are those that begin with <code>{prefix}</code>.{/if}
+    {#if cluster.own && !place.isPast}{plural(cluster.own.live_keys, "key")} in total.{/if}
+    {#if prefix}Showing keys with the prefix <code>{prefix}</code>.{/if}
   {/snippet}
   {#snippet actions()}
-    <Filter name="prefix" label="Keys that begin with" />
-    {#if !place.isPast && session.mayWrite()}
+    <Filter name="prefix" label="Filter keys by prefix" />
+    {#if session.mayWrite()}
       <button type="button" onclick={() => (isCreating = true)}>New key…</button>
     {/if}
   {/snippet}
@@ -44,8 +44,8 @@
     {#key chosen}<Key key={chosen} />{/key}
   {:else}
     <Card title="Value">
-      <Empty command="coordctl put config/limits 100">
-        Choose a key to see its value and its history, also of what was deleted.
+      <Empty command="coordctl put config/limits 100" lead="Create a key with:">
+        Select a key to see its value and history.
       </Empty>
     </Card>
   {/if}

@@ -16,7 +16,7 @@
 </script>
 
 {#if rights.length}
-  <p class="small dim">You may see these keys:</p>
+  <p class="small dim">You can read these keys:</p>
   <ul>
     {#each rights as right (`${base64Of(right, "key")} ${base64Of(right, "range_end")}`)}
       {@const name = shown(bytesOf(right, "key"))}
@@ -26,13 +26,13 @@
           <a class="name" href={href("keys", [], new URLSearchParams({ prefix }))}>{prefix}…</a>
         {:else}
           <a class="name" href={href("keys", partsOf(base64Of(right, "key")))}>{name}</a>
-          {#if right.range_end}and behind{/if}
+          {#if right.range_end}and the range that starts there{/if}
         {/if}
       </li>
     {/each}
   </ul>
 {:else}
-  <p class="dim">You are not allowed to see any key.</p>
+  <p class="dim">You do not have permission to read any keys.</p>
 {/if}
 
 <style>

@@ -38,6 +38,6 @@ function table(bytes: Uint8Array): string {
     ).join("");
     rows.push(`${at.toString(16).padStart(6, "0")}  ${digits} ${text}`);
   }
-  if (bytes.length > HEX_BYTES_MAX) rows.push(`… of ${bytes.length} bytes`);
+  if (bytes.length > HEX_BYTES_MAX) rows.push(`… (${bytes.length} bytes in total)`);
   return rows.join("\n");
 }

@@ -17,7 +17,7 @@ async function unless(key: Bytes, modRevision: number, change: Change): Promise<
   if (!answer.succeeded) {
     throw new CoordinatorError(
       "conflict",
-      "Somebody else has changed the key meanwhile. Close this, look at the new value, and try again.",
+      "Another client has changed this key. Close this dialog, review the new value, and try again.",
     );
   }
 }

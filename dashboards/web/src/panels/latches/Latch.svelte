@@ -1,4 +1,4 @@
-<!-- One latch: the number of arrivals, with their names in a collapsed section. -->
+<!-- One latch: its state and its arrivals. -->
 <script lang="ts">
   import type { LatchInfo } from "coordinator-sdk/protocol";
 
@@ -6,9 +6,10 @@
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
+  import Card from "../../ui/Card.svelte";
+  import Changes from "../../ui/Changes.svelte";
   import Confirm from "../../ui/Confirm.svelte";
-  import Disclosure from "../../ui/Disclosure.svelte";
-  import NamedCard from "../../ui/NamedCard.svelte";
+  import Detail from "../../ui/Detail.svelte";
   import Arrivals from "./Arrivals.svelte";
 
   let { latch }: { latch: LatchInfo } = $props();
@@ -21,20 +22,21 @@
   }
 </script>
 
-<NamedCard domain="latches" {name}>
-  {#snippet facts()}
-    <strong class="small {latch.opened ? 'ok' : 'dim'}">{latch.opened ? "open" : "closed"}</strong>
+<Detail domain="latches" {name}>
+  {#snippet summary()}
+    <strong class:ok={latch.opened}>{latch.opened ? "Open" : "Closed"}:</strong>
+    {count(latch.arrived)} of {count(latch.count)} arrived.
   {/snippet}
   {#snippet actions()}
     {#if session.mayChange("lock:force-release", name)}
       <button type="button" class="danger" onclick={() => (isAsking = true)}>Reset…</button>
     {/if}
   {/snippet}
-  <p>{count(latch.arrived)} of {count(latch.count)} have arrived</p>
-  <Disclosure title="Arrivals"><Arrivals {name} /></Disclosure>
-</NamedCard>
+  <Card title="Arrivals"><Arrivals {name} /></Card>
+  <Card title="Change history"><Changes domain="latches" {name} /></Card>
+</Detail>
 {#if isAsking}
   <Confirm title="Reset {name}?" verb="Reset latch" {name} act={reset} close={() => (isAsking = false)}>
-    <p>Its arrivals are forgotten. Whoever waits from now on waits until all have arrived again.</p>
+    <p>This clears all arrivals. Clients that wait for the latch will block until every party has arrived again.</p>
   </Confirm>
 {/if}

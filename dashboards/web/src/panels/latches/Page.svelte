@@ -1,21 +1,36 @@
 <script lang="ts">
-  import { plural } from "../../lib/format";
+  import type { LatchInfo } from "coordinator-sdk/protocol";
+
+  import { count, plural } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
-  import Cards from "../../ui/Cards.svelte";
+  import Listing from "../../ui/Listing.svelte";
+  import type { Column } from "../../ui/table";
   import Latch from "./Latch.svelte";
 
   const answer = read("latches.list");
   const latches = $derived(answer.value?.latches ?? []);
+
+  const COLUMNS: Column<LatchInfo>[] = [
+    { title: "State", width: 80, value: ({ opened }) => (opened ? "open" : "closed"), tone: ({ opened }) => (opened ? "ok" : "") },
+    {
+      title: "Arrived",
+      kind: "number",
+      width: 110,
+      value: ({ arrived }) => arrived,
+      text: (latch) => `${count(latch.arrived)} of ${count(latch.count)}`,
+    },
+  ];
 </script>
 
-<Cards
-  title="Latches"
+<Listing
+  domain="latches"
   of={answer}
   items={latches}
+  columns={COLUMNS}
   noun="latch"
   about="{plural(latches.length, 'latch')}."
-  none="Nobody has arrived at a latch"
+  none="There are no latches"
   command="coordctl latch arrive warm 3"
 >
-  {#snippet card(latch)}<Latch {latch} />{/snippet}
-</Cards>
+  {#snippet detail(latch)}<Latch {latch} />{/snippet}
+</Listing>

@@ -1,28 +1,31 @@
-<!-- Who has units of a rate limit, and who waits for some, in the order of service. -->
+<!-- The clients that hold units of a rate limit, then the waiting ones in queue order. -->
 <script lang="ts">
-  import { plural, process } from "../../lib/format";
+  import type { LimitHolder, LimitWaiter } from "coordinator-sdk/protocol";
+
+  import { process } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
-  import Loaded from "../../ui/Loaded.svelte";
-  import Since from "../../ui/Since.svelte";
+  import List from "../../ui/List.svelte";
+  import type { Column } from "../../ui/table";
 
   let { name }: { name: string } = $props();
 
   const answer = read("limits.get", () => ({ name }));
+
+  const COLUMNS: Column<LimitHolder | LimitWaiter>[] = [
+    { title: "Process", kind: "name", value: process },
+    { title: "State", width: 90, value: (client) => ("token" in client ? "holding" : "waiting") },
+    { title: "Units", kind: "number", width: 100, value: ({ units }) => units },
+    { title: "Duration", kind: "age", width: 100, value: ({ since_ms }) => since_ms },
+  ];
 </script>
 
-<Loaded of={answer}>
-  {#snippet children({ holders, queue })}
-    <ol>
-      {#each [...holders, ...queue] as client (client.ticket)}
-        <li>
-          <span class="name">{process(client)}</span>
-          {"token" in client ? "has" : "waits for"}
-          {plural(client.units, "unit")},
-          <span class="small dim"><Since ms={client.since_ms} /></span>
-        </li>
-      {:else}
-        <li class="dim">Nobody at this moment</li>
-      {/each}
-    </ol>
-  {/snippet}
-</Loaded>
+<List
+  of={answer}
+  items={answer.value ? [...answer.value.holders, ...answer.value.queue] : []}
+  columns={COLUMNS}
+  keyOf={({ ticket }) => ticket}
+  label="Clients of {name}"
+  noun="client"
+  none="No clients are holding or waiting for units."
+  isPartial={!!answer.value && answer.value.waiting > answer.value.queue.length}
+/>

@@ -1,31 +1,49 @@
 <script lang="ts">
+  import type { LimitInfo } from "coordinator-sdk/protocol";
+
   import { count, plural, span } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
-  import Cards from "../../ui/Cards.svelte";
-  import Disclosure from "../../ui/Disclosure.svelte";
-  import NamedCard from "../../ui/NamedCard.svelte";
+  import Card from "../../ui/Card.svelte";
+  import Changes from "../../ui/Changes.svelte";
+  import Detail from "../../ui/Detail.svelte";
+  import Listing from "../../ui/Listing.svelte";
+  import type { Column } from "../../ui/table";
   import Clients from "./Clients.svelte";
 
   const answer = read("limits.list");
   const limits = $derived(answer.value?.limits ?? []);
+
+  const COLUMNS: Column<LimitInfo>[] = [
+    { title: "Rate", kind: "number", width: 180, value: ({ rate, per_ms }) => rate / per_ms, text: rateOf },
+    { title: "Waiting", kind: "number", width: 90, value: ({ waiting }) => waiting, isOptional: true },
+    { title: "Available", kind: "number", width: 110, value: ({ free }) => free, isOptional: true },
+    { title: "Burst", kind: "number", width: 110, value: ({ burst }) => burst, isOptional: true },
+  ];
+
+  function rateOf({ rate, per_ms }: LimitInfo): string {
+    return `${plural(rate, "unit")} per ${per_ms < 1_000 ? `${per_ms} ms` : span(per_ms)}`;
+  }
 </script>
 
-<Cards
-  title="Rate limits"
+<Listing
+  domain="limits"
   of={answer}
   items={limits}
+  columns={COLUMNS}
   noun="rate limit"
   about="{plural(limits.length, 'rate limit')} in use."
-  none="No rate limit is in use"
+  none="No rate limits are in use"
   command="coordctl limit set openai-tokens 90000 --per 60s"
 >
-  {#snippet card({ name, rate, per_ms, burst, free, waiting })}
-    <NamedCard domain="limits" {name}>
-      {#snippet facts()}
-        <strong class="small">{plural(rate, "unit")} in {span(per_ms)}</strong>
+  {#snippet detail(limit)}
+    {@const { name, free, burst, waiting } = limit}
+    <Detail domain="limits" {name}>
+      {#snippet summary()}
+        {rateOf(limit)}, {plural(waiting, "client")} waiting. Available at the last refill: {count(free)} of
+        {plural(burst, "unit")}.
       {/snippet}
-      <p>{count(free)} of {count(burst)} were free at the last count, {plural(waiting, "client")} waiting</p>
-      <Disclosure title="Clients"><Clients {name} /></Disclosure>
-    </NamedCard>
+      <Card title="Clients"><Clients {name} /></Card>
+      <Card title="Change history"><Changes domain="limits" {name} /></Card>
+    </Detail>
   {/snippet}
-</Cards>
+</Listing>

@@ -2,16 +2,17 @@
   import type { LockHolder, LockInfo } from "coordinator-sdk/protocol";
 
   import type { Grant, Kind } from "../../lib/grants";
-  import { count, plural, process } from "../../lib/format";
+  import { plural, process } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
+  import type { Column } from "../../ui/table";
 
   function grantOf({ shared, holders, ...lock }: LockInfo): Grant<LockHolder> {
     const queue = lock.queue.map((waiter) => ({
       ...waiter,
       reason: [
-        waiter.shared && "shares it",
+        waiter.shared && "shared mode",
         waiter.also.length && `together with ${waiter.also.join(", ")}`,
         waiter.reason,
       ]
@@ -26,12 +27,12 @@
     domain: "locks",
     grantOf,
     noun: "lock",
-    about: (held, waiting) => `${count(held)} held, ${plural(waiting, "client")} waiting.`,
+    about: (held, waiting) => `${plural(held, "lock")} held, ${plural(waiting, "client")} waiting.`,
     filter: "name or owner",
-    none: "No lock is held",
-    noneFits: "No lock that is held",
+    none: "No locks are held",
+    free: "is not held",
     command: "coordctl lock nightly-report -- ./report.sh",
-    token: "fencing token",
+    token: "Fencing token",
     permission: "lock:force-release",
     verb: "Release lock",
     question: "Release",
@@ -45,30 +46,45 @@
         ...(isShared && { ticket }),
       }),
   };
+
+  const COLUMNS: Column<LockInfo>[] = [
+    {
+      title: "Holder",
+      kind: "name",
+      value: ({ holder }) => holder?.owner,
+      note: ({ holder, shared, holders }) =>
+        shared ? `Shared, ${plural(holders.length, "holder")}` : holder ? process(holder) : "",
+      isOptional: true,
+    },
+    { title: "Held for", kind: "age", width: 100, value: ({ holder }) => holder?.since_ms },
+    { title: "Waiting", kind: "number", width: 90, value: ({ waiting }) => waiting },
+    { title: "Fencing token", kind: "number", width: 130, value: ({ holder }) => holder?.token, isOptional: true },
+    { title: "Reason", value: ({ holder }) => holder?.reason, isOptional: true },
+  ];
 </script>
 
-<Grants kind={LOCKS}>
+<Grants kind={LOCKS} columns={COLUMNS}>
   {#snippet details(holder)}
     {#if holder.reason}<span class="small">Reason: {holder.reason}</span>{/if}
     {#if holder.also.length}
-      <span class="small">Together with <span class="name">{holder.also.join(", ")}</span></span>
+      <span class="small">Acquired together with <span class="name">{holder.also.join(", ")}</span></span>
     {/if}
   {/snippet}
   {#snippet loss(holder, next, others)}
-    This takes the lock from <strong class="name">{holder.owner}</strong> ({process(holder)})
+    <strong class="name">{holder.owner}</strong> ({process(holder)}) will lose the lock.
+    {#if holder.also.length}
+      It will also lose <span class="name">{holder.also.join(", ")}</span>.
+    {/if}
     {#if others}
-      and leaves it to {plural(others, "other")}.
+      {plural(others, "other holder")} will keep the lock.
     {:else if next?.also?.length}
-      and keeps it for <strong class="name">{next.owner}</strong>, who also wants
+      The lock will be reserved for <strong class="name">{next.owner}</strong>, which is also waiting for
       <span class="name">{next.also.join(", ")}</span>.
     {:else if next}
-      and gives it to <strong class="name">{next.owner}</strong>.
+      <strong class="name">{next.owner}</strong> will acquire the lock next.
     {:else}
-      . Nobody waits for it: it will be free.
+      No clients are waiting, so the lock will be free.
     {/if}
-    {#if holder.also.length}
-      It loses <span class="name">{holder.also.join(", ")}</span>, too.
-    {/if}
-    The old holder keeps running and may not notice at once;
+    The former holder keeps running and may not notice immediately.
   {/snippet}
 </Grants>

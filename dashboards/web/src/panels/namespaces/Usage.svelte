@@ -1,12 +1,14 @@
 <!-- What a namespace or key prefix stores, against its limits and by kind. -->
 <script lang="ts">
-  import type { Usage } from "coordinator-sdk/protocol";
+  import type { KindUsage, Usage } from "coordinator-sdk/protocol";
 
   import { count, plural, size } from "../../lib/format";
+  import Table from "../../ui/Table.svelte";
+  import type { Column } from "../../ui/table";
+  import { NEARLY_FULL } from "./quota";
 
   let { usage, name }: { usage: Usage; name: string } = $props();
 
-  const NEARLY_FULL = 0.8;
   const limits = $derived([
     { unit: "bytes", used: usage.bytes ?? 0, limit: usage.max_bytes ?? 0, alone: size, of: size },
     {
@@ -17,6 +19,13 @@
       of: (value: number) => plural(value, "object"),
     },
   ]);
+
+  const COLUMNS: Column<KindUsage>[] = [
+    { title: "Kind", value: ({ kind }) => kind },
+    { title: "Size", kind: "number", width: 110, value: ({ bytes }) => bytes, text: ({ bytes }) => size(bytes) },
+    { title: "Objects", kind: "number", width: 110, value: ({ objects }) => objects },
+    { title: "Overhead", kind: "number", width: 110, value: (kind) => kind.overhead_bytes, text: (kind) => size(kind.overhead_bytes) },
+  ];
 </script>
 
 <div class="limits">
@@ -26,33 +35,19 @@
         {@const share = used / limit}
         <p>
           {alone(used)} of {of(limit)}
-          {#if share >= 1}<strong class="bad">full: writes are refused</strong>
-          {:else if share > NEARLY_FULL}<strong class="warn">nearly full</strong>{/if}
+          {#if share >= 1}<strong class="bad">Full: writes are rejected</strong>
+          {:else if share > NEARLY_FULL}<strong class="warn">Nearly full</strong>{/if}
         </p>
-        <meter aria-label="Quota of {unit} of {name}" value={share} optimum="0" low={NEARLY_FULL} high="0.999"
+        <meter aria-label="Quota usage of {name} in {unit}" value={share} optimum="0" low={NEARLY_FULL} high="0.999"
         ></meter>
       {:else}
-        <p>{of(used)} <span class="dim">without a limit</span></p>
+        <p>{of(used)} <span class="dim">(no limit)</span></p>
       {/if}
     </div>
   {/each}
 </div>
 {#if usage.kinds?.length}
-  <table class="small" aria-label="Usage of {name} by kind">
-    <thead class="dim">
-      <tr><th>Kind</th><th>Bytes</th><th>Objects</th><th>Overhead</th></tr>
-    </thead>
-    <tbody>
-      {#each usage.kinds as { kind, bytes, objects, overhead_bytes } (kind)}
-        <tr>
-          <th scope="row">{kind}</th>
-          <td>{size(bytes ?? 0)}</td>
-          <td>{count(objects ?? 0)}</td>
-          <td>{size(overhead_bytes ?? 0)}</td>
-        </tr>
-      {/each}
-    </tbody>
-  </table>
+  <Table items={usage.kinds} columns={COLUMNS} keyOf={({ kind }) => kind} label="Usage of {name} by kind" noun="kind" />
 {/if}
 
 <style>
@@ -60,32 +55,10 @@
     display: grid;
     grid-template-columns: repeat(auto-fit, minmax(220px, 1fr));
     gap: 8px 24px;
+    margin-bottom: 12px;
   }
 
   meter {
     width: 100%;
-  }
-
-  table {
-    width: 100%;
-    margin-top: 10px;
-    border-collapse: collapse;
-    table-layout: fixed;
-    font-variant-numeric: tabular-nums;
-  }
-
-  th,
-  td {
-    padding: 4px;
-    font-weight: inherit;
-    text-align: right;
-  }
-
-  th:first-child {
-    text-align: left;
-  }
-
-  tbody tr {
-    border-top: 1px solid var(--line);
   }
 </style>

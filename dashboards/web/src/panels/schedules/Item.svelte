@@ -1,20 +1,22 @@
 <!-- One schedule: its plan, its workers, and the outcomes of its last runs. -->
 <script lang="ts">
+  import type { ScheduledRunInfo, ScheduleWorker } from "coordinator-sdk/protocol";
+
   import { count, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
-  import { href, place } from "../../state/place.svelte";
+  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Confirm from "../../ui/Confirm.svelte";
-  import Disclosure from "../../ui/Disclosure.svelte";
+  import Detail from "../../ui/Detail.svelte";
   import Empty from "../../ui/Empty.svelte";
-  import Head from "../../ui/Head.svelte";
   import Loaded from "../../ui/Loaded.svelte";
-  import Since from "../../ui/Since.svelte";
-  import { mood, next, planned, timesZone } from "./schedules";
+  import Table from "../../ui/Table.svelte";
+  import type { Column } from "../../ui/table";
+  import { next, planned, timesZone, tone } from "./schedules";
 
   let { name }: { name: string } = $props();
 
@@ -26,41 +28,68 @@
       title: "Run",
       verb: "Run now",
       isDanger: false,
-      words: "The worker that has waited for the longest time runs it, besides its planned times.",
+      words: "This starts an extra run on the worker that has waited longest. The planned runs are not affected.",
     },
     pause: {
       title: "Pause",
       verb: "Pause",
       words:
-        "Planned times pass without a run until somebody resumes it. A run in progress continues.",
+        "No runs start until the schedule is resumed. A run in progress continues.",
     },
     resume: {
       title: "Resume",
       verb: "Resume",
       isDanger: false,
-      words: "It goes on with the next planned time. Those that have passed are not made up for.",
+      words: "The schedule continues at its next planned time. Runs that were due during the pause are skipped.",
     },
     remove: {
-      title: "Remove",
-      verb: "Remove schedule",
+      title: "Delete",
+      verb: "Delete schedule",
       words:
-        "It is deleted with its history, and a run in progress is cancelled. The next program that starts with its function defines it anew.",
+        "This deletes the schedule and its history, and cancels any run in progress. A program that defines the schedule will create it again when it starts.",
     },
   };
   /** The action that the user has chosen. */
   let change = $state<Change | null>(null);
+
+  const RUN_COLUMNS: Column<ScheduledRunInfo>[] = [
+    { title: "Planned time", kind: "name", width: 170, value: ({ planned_ms }) => planned_ms, text: planned },
+    {
+      title: "State",
+      width: 140,
+      value: ({ state }) => state,
+      text: ({ state, tries }) => (tries > 1 ? `${state} (attempt ${count(tries)})` : state),
+      tone: ({ state }) => tone(state),
+    },
+    {
+      title: "Duration",
+      kind: "number",
+      width: 100,
+      value: (run) => (run.started_ms ? durationMs(run) : undefined),
+      text: (run) => (run.started_ms ? span(durationMs(run)) : "–"),
+    },
+    { title: "Worker", kind: "name", value: (run) => (run.token ? process(run) : "") },
+    { title: "Details", value: ({ text }) => text },
+  ];
+  const WORKER_COLUMNS: Column<ScheduleWorker>[] = [
+    { title: "Process", kind: "name", value: process },
+    { title: "Ready for", kind: "age", width: 110, value: ({ since_ms }) => since_ms },
+  ];
+
+  function durationMs({ started_ms, ended_ms }: ScheduledRunInfo): number {
+    return (ended_ms || ticking.now) - started_ms;
+  }
 </script>
 
-<p><a href={href("schedules")}>← All schedules</a></p>
-<Head title={name} isName>
+<Detail domain="schedules" {name}>
   {#snippet summary()}
     {#if schedule.value}
       {@const { every, zone } = schedule.value}
       <span data-fact="schedule">
-        Every <code>{every}</code> ({timesZone(every, zone)}), next {next(schedule.value, ticking.now)}.
+        Timetable: <code>{every}</code> ({timesZone(every, zone)}). Next run: {next(schedule.value, ticking.now)}.
       </span>
     {:else if schedule.error}
-      There is no such schedule{place.isPast ? " at this revision" : ""}.
+      This schedule {place.isPast ? "did not exist at this revision" : "does not exist"}.
     {/if}
   {/snippet}
   {#snippet actions()}
@@ -68,60 +97,37 @@
       {@const pause = schedule.value.paused ? "resume" : "pause"}
       <button type="button" onclick={() => (change = "run")}>Run now…</button>
       <button type="button" onclick={() => (change = pause)}>{CHANGES[pause].verb}…</button>
-      <button type="button" class="danger" onclick={() => (change = "remove")}>Remove…</button>
+      <button type="button" class="danger" onclick={() => (change = "remove")}>Delete…</button>
     {/if}
   {/snippet}
-</Head>
-
-<Loaded of={schedule}>
-  {#snippet children({ zone, runs, workers, ready, late_ms })}
-    <Card title="Runs">
-      {#snippet aside()}planned times in {zone}, the newest first{/snippet}
-      {#if runs.length}
-        <ol class="divided">
-          {#each runs as run (run.planned_ms)}
-            <li data-run={run.state}>
-              <span class="mono small">{planned(run)}</span>
-              <span class={mood(run.state)}>
-                {run.state}{#if run.tries > 1}, try {count(run.tries)}{/if}
-              </span>
-              <span class="small dim">
-                {#if run.ended_ms && run.started_ms}took {span(run.ended_ms - run.started_ms)}
-                {:else if run.started_ms}for <Since ms={run.started_ms} />{/if}
-              </span>
-              <span class="small">
-                {#if run.token}{process(run)}{/if}
-                {#if run.text}<span class="name">{run.text}</span>{/if}
-              </span>
-            </li>
-          {/each}
-        </ol>
-      {:else}
-        <Empty>No planned time has come yet.</Empty>
-      {/if}
-    </Card>
-    <Card title="Workers that stand ready">
-      {#if workers.length}
-        <ol class="divided">
-          {#each workers as worker (`${worker.session} ${worker.owner}`)}
-            <li class="worker">
-              <span>{process(worker)}</span>
-              <span class="small dim">for <Since ms={worker.since_ms} /></span>
-            </li>
-          {/each}
-        </ol>
-        {#if ready > workers.length}
-          <p class="small dim">and {count(ready - workers.length)} more</p>
+  <Loaded of={schedule}>
+    {#snippet children({ zone, runs, workers, ready, late_ms })}
+      <Card title="Runs">
+        {#snippet aside()}Time zone: {zone}{/snippet}
+        {#if runs.length}
+          <Table items={runs} columns={RUN_COLUMNS} keyOf={({ planned_ms }) => planned_ms} label="Runs" noun="run" />
+        {:else}
+          <Empty>This schedule has not run yet.</Empty>
         {/if}
-      {:else}
-        <Empty>None. A run that comes due waits for one, for {span(late_ms)} at most.</Empty>
-      {/if}
-    </Card>
-  {/snippet}
-</Loaded>
-<Card>
-  <Disclosure title="Who changed it"><Changes domain="schedules" {name} /></Disclosure>
-</Card>
+      </Card>
+      <Card title="Ready workers">
+        {#if workers.length}
+          <Table
+            items={workers}
+            columns={WORKER_COLUMNS}
+            keyOf={({ session, owner }) => `${session} ${owner}`}
+            label="Ready workers"
+            noun="worker"
+            isPartial={ready > workers.length}
+          />
+        {:else}
+          <Empty>No workers are ready. A run that is due waits up to {span(late_ms)} for a worker.</Empty>
+        {/if}
+      </Card>
+    {/snippet}
+  </Loaded>
+  <Card title="Change history"><Changes domain="schedules" {name} /></Card>
+</Detail>
 
 {#if change}
   {@const { title, verb, words, isDanger = true } = CHANGES[change]}
@@ -136,23 +142,3 @@
     <p>{words}</p>
   </Confirm>
 {/if}
-
-<style>
-  li {
-    display: grid;
-    grid-template-columns: 150px 110px 90px minmax(0, 1fr);
-    gap: 10px;
-    align-items: baseline;
-    padding: 4px 0;
-  }
-
-  li.worker {
-    grid-template-columns: minmax(0, 1fr) 90px;
-  }
-
-  @media (max-width: 700px) {
-    li {
-      grid-template-columns: 150px minmax(0, 1fr);
-    }
-  }
-</style>

@@ -1,5 +1,7 @@
-<!-- All schedules of the namespace, each with its running run, or else its last one. -->
+<!-- All schedules of the namespace, each with its latest run. -->
 <script lang="ts">
+  import type { ScheduleInfo } from "coordinator-sdk/protocol";
+
   import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -8,13 +10,33 @@
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
-  import { mood, next } from "./schedules";
+  import { problemsOf } from "../../ui/problems";
+  import type { Column } from "../../ui/table";
+  import { next, tone } from "./schedules";
 
   const answer = read("schedules.list");
   const schedules = $derived(answer.value?.schedules ?? []);
   const idle = $derived(
     schedules.filter(({ ready, runs }) => !ready && runs.at(-1)?.state !== "running").length,
   );
+
+  const COLUMNS: Column<ScheduleInfo>[] = [
+    { title: "Name", kind: "name", value: ({ name }) => name },
+    {
+      title: "Last run",
+      width: 95,
+      value: ({ runs }) => runs.at(-1)?.state,
+      tone: ({ runs }) => tone(runs.at(-1)?.state ?? ""),
+    },
+    {
+      title: "Next run",
+      width: 105,
+      value: ({ paused, next_ms }) => (paused ? undefined : next_ms),
+      text: (schedule) => next(schedule, ticking.now),
+    },
+    { title: "Timetable", kind: "name", width: 170, value: ({ every }) => every, isOptional: true },
+    { title: "Ready workers", kind: "number", width: 130, value: ({ ready }) => ready, isOptional: true },
+  ];
 </script>
 
 <Head title="Schedules">
@@ -33,27 +55,11 @@
     items={schedules.filter(({ name }) => name.includes(place.wanted))}
     keyOf={({ name }) => name}
     href={({ name }) => href("schedules", [name])}
+    problems={({ name }) => problemsOf("schedules", name)}
+    columns={COLUMNS}
     label="Schedules"
     noun="schedule"
-    none="There is no schedule in this namespace."
+    none="There are no schedules in this namespace."
     command={'@client.schedules.every("0 3 * * *", "nightly-report")'}
-    rowHeight={40}
-    maxHeight={640}
-    columns="minmax(0, 1fr) 150px 110px 110px 90px"
-    narrow="minmax(0, 1fr) 90px 80px"
-    isBroad
-  >
-    {#snippet head()}
-      <span>Schedule</span><span class="wide">Every</span><span>Next</span>
-      <span class="wide">Workers</span><span>Last run</span>
-    {/snippet}
-    {#snippet row(schedule)}
-      {@const last = schedule.runs.at(-1)}
-      <strong class="name cut">{schedule.name}</strong>
-      <span class="mono small cut wide">{schedule.every}</span>
-      <span class="cut">{next(schedule, ticking.now)}</span>
-      <span class="cut wide">{schedule.ready ? `${count(schedule.ready)} ready` : "none ready"}</span>
-      <span class={last ? mood(last.state) : "dim"}>{last?.state ?? "none yet"}</span>
-    {/snippet}
-  </List>
+  />
 </Card>

@@ -14,8 +14,8 @@ export function planned(run: ScheduledRunInfo): string {
   return there.toISOString().slice(0, 19).replace("T", " ");
 }
 
-/** How a state is coloured: what needs somebody's attention stands out. */
-export function mood(state: string): string {
+/** The class that colors a run's state. */
+export function tone(state: string): string {
   if (state === "failed" || state === "lost") return "bad";
   return state === "missed" || state === "skipped" ? "warn" : "";
 }

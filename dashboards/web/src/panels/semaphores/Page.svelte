@@ -6,11 +6,12 @@
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
+  import type { Column } from "../../ui/table";
 
   function grantOf({ name, limit, taken, holders, queue, waiting }: SemaphoreInfo): Grant<SemaphoreHolder> {
     const waiters = queue.map((waiter) => ({
       ...waiter,
-      reason: [`wants ${plural(waiter.permits, "permit")}`, waiter.reason].filter(Boolean).join(" · "),
+      reason: [`requested ${plural(waiter.permits, "permit")}`, waiter.reason].filter(Boolean).join(" · "),
     }));
     return { name, holder: null, shared: { limit, taken, holders }, queue: waiters, waiting };
   }
@@ -19,12 +20,12 @@
     domain: "semaphores",
     grantOf,
     noun: "semaphore",
-    about: (used, waiting) => `${count(used)} in use, ${plural(waiting, "client")} waiting.`,
+    about: (used, waiting) => `${plural(used, "semaphore")} in use, ${plural(waiting, "client")} waiting.`,
     filter: "name",
-    none: "No semaphore is in use",
-    noneFits: "No semaphore in use",
+    none: "No semaphores are in use",
+    free: "is not in use",
     command: "coordctl lock gpu --permits 4 -- ./train.sh",
-    token: "permits taken",
+    token: "Permits in use",
     line: "Holders and queue",
     permission: "lock:force-release",
     verb: "Release permits",
@@ -33,9 +34,21 @@
     end: (name, { ticket }, reason) =>
       cluster.client.call("semaphores.cancel", { namespace: place.namespace, name, ticket, reason }),
   };
+
+  const COLUMNS: Column<SemaphoreInfo>[] = [
+    {
+      title: "Permits in use",
+      kind: "number",
+      width: 120,
+      value: ({ taken }) => taken,
+      text: ({ taken, limit }) => `${count(taken)} of ${count(limit)}`,
+    },
+    { title: "Available", kind: "number", width: 120, value: ({ taken, limit }) => Math.max(0, limit - taken), isOptional: true },
+    { title: "Waiting", kind: "number", width: 80, value: ({ waiting }) => waiting },
+  ];
 </script>
 
-<Grants kind={SEMAPHORES}>
+<Grants kind={SEMAPHORES} columns={COLUMNS}>
   {#snippet details(holder)}
     <span class="small">
       {plural(holder.permits, "permit")}, fencing token
@@ -44,8 +57,8 @@
     </span>
   {/snippet}
   {#snippet loss(holder)}
-    This takes {plural(holder.permits, "permit")} from <strong class="name">{holder.owner}</strong>
-    ({process(holder)}) and gives them to those who wait. The old holder keeps running and may not
-    notice at once;
+    <strong class="name">{holder.owner}</strong> ({process(holder)}) will lose
+    {plural(holder.permits, "permit")}, which waiting clients can then acquire. The former holder keeps
+    running and may not notice immediately.
   {/snippet}
 </Grants>

@@ -1,18 +1,20 @@
-<!-- One service: its instances, the ones in trouble first. -->
+<!-- One service: its instances, unhealthy ones first. -->
 <script lang="ts">
   import type { Instance } from "coordinator-sdk/protocol";
 
   import { count, moment, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
+  import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
+  import Detail from "../../ui/Detail.svelte";
   import Filter from "../../ui/Filter.svelte";
-  import Head from "../../ui/Head.svelte";
-  import List from "../../ui/List.svelte";
   import Statuses from "../../ui/Statuses.svelte";
-  import { SIGNS, STATUSES } from "../../ui/statuses";
+  import { SIGNS } from "../../ui/statuses";
+  import Actions from "./Actions.svelte";
+  import History from "./History.svelte";
   import { instancesOf } from "./instances.svelte";
-  import Line from "./Line.svelte";
+  import Instances from "./Instances.svelte";
   import SetStatus from "./SetStatus.svelte";
   import StatusFilter from "./StatusFilter.svelte";
 
@@ -26,12 +28,6 @@
   let operated = $state.raw<{ instance: Instance; status: string } | null>(null);
 
   const all = $derived(instances.value ?? []);
-  const status = $derived(place.filters.get("status") ?? "");
-  const shown = $derived(
-    all
-      .filter((instance) => (!status || instance.status === status) && fits(instance))
-      .toSorted((a, b) => rank(a) - rank(b) || (a.instance < b.instance ? -1 : 1)),
-  );
   const statuses = $derived.by(() => {
     const counts: Record<string, number> = {};
     for (const { status } of all) counts[status] = (counts[status] ?? 0) + 1;
@@ -49,27 +45,29 @@
     }
     return [...found.values()].sort((a, b) => b.instances.length - a.instances.length);
   });
-  const chosen = $derived(all.find(({ instance }) => instance === place.filters.get("instance")));
-  const mayOperate = $derived(session.mayChange("service:operate", name));
+  const chosenId = $derived(place.filters.get("instance") ?? "");
+  const chosen = $derived(all.find(({ instance }) => instance === chosenId));
+  const operate = $derived(
+    session.mayChange("service:operate", name)
+      ? (instance: Instance, status: string) => void (operated = { instance, status })
+      : undefined,
+  );
 
-  function isTold([field, value]: [string, unknown]): boolean {
+  const history = read("services.history", () => ({ service: name, instances: chosenId ? [chosenId] : [] }), {
+    everyMs: 3_000,
+  });
+
+  function isShown([field, value]: [string, unknown]): boolean {
     const isEmpty = typeof value === "object" ? !value || !Object.keys(value).length : !value;
-    return !isEmpty && !["namespace", "service", "instance"].includes(field);
+    return !isEmpty && !["namespace", "service", "instance", "session"].includes(field);
   }
 
-  /** Sort key: unknown statuses first, then from worst to best. */
-  function rank({ status }: Instance): number {
-    return Math.max(0, STATUSES.findIndex((name) => name === status));
-  }
-
-  function fits({ instance, address, zone, version, status_reason, tags }: Instance): boolean {
-    const words = [instance, address, zone, version, status_reason, ...tags];
-    return words.some((word) => word.includes(place.wanted));
+  function reveal(element: HTMLElement): void {
+    element.scrollIntoView({ block: "center" });
   }
 </script>
 
-<p><a href={href("services")}>← All services</a></p>
-<Head title={name} isName>
+<Detail domain="services" {name}>
   {#snippet summary()}
     {#if instances.value}
       {plural(all.length, "instance")}{#if all.length}: <Statuses {statuses} total={Infinity} />{:else}.{/if}
@@ -77,66 +75,58 @@
   {/snippet}
   {#snippet actions()}
     <StatusFilter />
-    <Filter label="Filter instances by id, address, zone, version or tag" />
+    <Filter label="Filter instances by ID, address, zone, version or tag" />
   {/snippet}
-</Head>
-
-{#if reasons.length}
-  <Card title="Why">
-    <ul class="divided" data-fact="reasons">
-      {#each reasons.slice(0, REASONS_SHOWN) as { status, reason, instances } (`${status} ${reason}`)}
-        <li>
-          <strong class={status}><span aria-hidden="true">{SIGNS[status] ?? "?"}</span> {reason}</strong>
-          <span class="small dim">
-            {status}: {instances.slice(0, NAMES_SHOWN).join(", ")}
-            {#if instances.length > NAMES_SHOWN}and {count(instances.length - NAMES_SHOWN)} more{/if}
-          </span>
-        </li>
-      {/each}
-    </ul>
-    {#if reasons.length > REASONS_SHOWN}
-      <p class="small dim">and {plural(reasons.length - REASONS_SHOWN, "other reason")}</p>
-    {/if}
-  </Card>
-{/if}
-{#if chosen}
-  <Card title={chosen.instance}>
-    {#snippet aside()}
-      <button type="button" class="small" onclick={() => place.filter("instance", "")}>Close</button>
-    {/snippet}
-    <dl data-fact="instance">
-      {#each Object.entries(chosen).filter(isTold) as [field, value] (field)}
-        <dt class="dim small">{field.replace(/_ms$/, "").replaceAll("_", " ")}</dt>
-        <dd class="name">
-          {#if field.endsWith("_ms") && typeof value === "number"}{moment(value)}
-          {:else if typeof value === "object"}{JSON.stringify(value)}
-          {:else}{value}{/if}
-        </dd>
-      {/each}
-    </dl>
-  </Card>
-{/if}
-<Card>
-  <List
-    of={instances}
-    total={all.length}
-    items={shown}
-    keyOf={({ instance }) => instance}
-    label="Instances of {name}"
-    noun="instance"
-    none="No instance of this service is registered{place.isPast ? ' at this revision' : ''}."
-    command="coordctl service register {name} 10.0.0.5:8080"
-    rowHeight={64}
-    maxHeight={720}
-    columns="130px minmax(0, 1.2fr) minmax(0, 1fr) minmax(0, 0.8fr) minmax(0, 1fr) auto"
-    narrow="96px minmax(0, 1fr) auto"
-    isBroad
-  >
-    {#snippet row(instance)}
-      <Line {instance} operate={mayOperate ? (status) => (operated = { instance, status }) : undefined} />
-    {/snippet}
-  </List>
-</Card>
+  {#if reasons.length}
+    <Card title="Status reasons">
+      <ul class="divided" data-fact="reasons">
+        {#each reasons.slice(0, REASONS_SHOWN) as { status, reason, instances } (`${status} ${reason}`)}
+          <li>
+            <strong class={status}><span aria-hidden="true">{SIGNS[status] ?? "?"}</span> {reason}</strong>
+            <span class="small dim">
+              {status}: {instances.slice(0, NAMES_SHOWN).join(", ")}
+              {#if instances.length > NAMES_SHOWN}and {count(instances.length - NAMES_SHOWN)} more{/if}
+            </span>
+          </li>
+        {/each}
+      </ul>
+      {#if reasons.length > REASONS_SHOWN}
+        <p class="small dim">and {plural(reasons.length - REASONS_SHOWN, "other reason")}</p>
+      {/if}
+    </Card>
+  {/if}
+  {#if chosen}
+    {#key chosen.instance}
+      <Card title={chosen.instance}>
+        {#snippet aside()}
+          {#if operate}<Actions instance={chosen} {operate} />{/if}
+          <button type="button" class="small" onclick={() => place.filter("instance", "")}>Close</button>
+        {/snippet}
+        <dl data-fact="instance" {@attach reveal}>
+          {#each Object.entries(chosen).filter(isShown) as [field, value] (field)}
+            <dt class="dim small">{field.replace(/_ms$/, "").replaceAll("_", " ")}</dt>
+            <dd class="name">
+              {#if field.endsWith("_ms") && typeof value === "number"}{moment(value)}
+              {:else if typeof value === "object"}{JSON.stringify(value)}
+              {:else}{value}{/if}
+            </dd>
+          {/each}
+          <dt class="dim small">session</dt>
+          <dd class="name">
+            {#if /^0+$/.test(chosen.session)}none (permanent registration)
+            {:else}<a href={href("sessions", [chosen.session])}>{chosen.session}</a>{/if}
+          </dd>
+        </dl>
+      </Card>
+    {/key}
+  {/if}
+  <Card title="Instances"><Instances service={name} of={instances} {operate} /></Card>
+  {#if !place.isPast}
+    <Card title={chosenId ? `Status history of ${chosenId}` : "Status history"}>
+      <History of={history} />
+    </Card>
+  {/if}
+</Detail>
 {#if operated}
   <SetStatus
     instance={operated.instance}
@@ -156,6 +146,10 @@
     grid-template-columns: minmax(90px, auto) minmax(0, 1fr);
     gap: 4px 16px;
     margin: 0;
+  }
+
+  dt::first-letter {
+    text-transform: uppercase;
   }
 
   dd {

@@ -1,4 +1,6 @@
 <script lang="ts">
+  import type { ServiceSummary } from "coordinator-sdk/protocol";
+
   import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
@@ -6,8 +8,11 @@
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
+  import { problemsOf } from "../../ui/problems";
   import Statuses from "../../ui/Statuses.svelte";
   import { trouble } from "../../ui/statuses";
+  import type { Column } from "../../ui/table";
+  import Departed from "./Departed.svelte";
   import StatusFilter from "./StatusFilter.svelte";
 
   const answer = read("services.list");
@@ -19,12 +24,32 @@
       .toSorted((a, b) => trouble(b) - trouble(a) || (a.service < b.service ? -1 : 1)),
   );
   const instances = $derived(services.reduce((sum, service) => sum + service.instances, 0));
+
+  const COLUMNS: Column<ServiceSummary>[] = [
+    { title: "Name", kind: "name", value: ({ service }) => service },
+    { title: "Status", value: (service) => -trouble(service), cell: health, isOptional: true },
+    {
+      title: "Healthy",
+      kind: "number",
+      width: 120,
+      value: healthy,
+      text: (service) => `${count(healthy(service))} of ${count(service.instances)}`,
+      tone: (service) => (!healthy(service) ? "bad" : trouble(service) ? "warn" : ""),
+    },
+  ];
+
+  /** The number of instances that discovery returns. */
+  function healthy({ statuses }: ServiceSummary): number {
+    return (statuses["passing"] ?? 0) + (statuses["warning"] ?? 0);
+  }
 </script>
+
+{#snippet health({ statuses, instances }: ServiceSummary)}<Statuses {statuses} total={instances} />{/snippet}
 
 <Head title="Services">
   {#snippet summary()}
     {#if answer.value}
-      {plural(services.length, "service")} with {plural(instances, "instance")} in all.
+      {plural(services.length, "service")} with {plural(instances, "instance")} in total.
     {/if}
   {/snippet}
   {#snippet actions()}
@@ -40,22 +65,12 @@
     items={shown}
     keyOf={({ service }) => service}
     href={({ service }) => href("services", [service])}
+    problems={({ service }) => problemsOf("services", service)}
+    columns={COLUMNS}
     label="Services"
     noun="service"
-    none="No instance is registered in this namespace."
+    none="No services are registered in this namespace."
     command="coordctl service register orders 10.0.0.5:8080"
-    rowHeight={44}
-    maxHeight={720}
-    columns="minmax(0, 300px) minmax(0, 1fr) 90px"
-    narrow="minmax(0, 1fr) auto"
-  >
-    {#snippet row({ service, statuses, instances })}
-      <strong class="name cut">{service}</strong>
-      <Statuses {statuses} total={instances} />
-      <span class="number wide">
-        {count((statuses["passing"] ?? 0) + (statuses["warning"] ?? 0))}/{count(instances)}
-        <span class="visually-hidden">instances take traffic</span>
-      </span>
-    {/snippet}
-  </List>
+  />
 </Card>
+{#if !place.isPast && answer.value}<Departed present={new Set(services.map(({ service }) => service))} />{/if}

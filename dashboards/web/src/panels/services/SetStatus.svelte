@@ -9,9 +9,14 @@
 
   const VERBS: Record<string, string> = {
     draining: "Drain",
-    maintenance: "Put into maintenance",
-    passing: "Put back into traffic",
+    maintenance: "Start maintenance",
+    passing: "Return to service",
   };
+  const TITLES = $derived<Record<string, string>>({
+    draining: `Drain ${instance.instance}?`,
+    maintenance: `Start maintenance on ${instance.instance}?`,
+    passing: `Return ${instance.instance} to service?`,
+  });
   let reason = $state("");
 
   function act(): Promise<unknown> {
@@ -24,7 +29,7 @@
 </script>
 
 <Confirm
-  title="{VERBS[status]}: {instance.instance}?"
+  title={TITLES[status] ?? status}
   verb={VERBS[status] ?? status}
   isDanger={status !== "passing"}
   {act}
@@ -32,16 +37,15 @@
 >
   <p>
     {#if status === "draining"}
-      Whoever discovers <strong class="name">{instance.service}</strong> is no longer given this
-      instance. It stays registered and finishes what it has begun.
+      Clients that discover <strong class="name">{instance.service}</strong> will no longer receive this
+      instance. The instance stays registered and can finish its current work.
     {:else if status === "maintenance"}
-      Whoever discovers <strong class="name">{instance.service}</strong> is no longer given this
-      instance until somebody puts it back. It stays registered, even if it reports that it is healthy.
+      Clients that discover <strong class="name">{instance.service}</strong> will not receive this instance
+      until you return it to service, even if it reports that it is healthy. The instance stays registered.
     {:else}
-      Whoever discovers <strong class="name">{instance.service}</strong> is given this instance
-      again.
+      Clients that discover <strong class="name">{instance.service}</strong> will receive this instance again.
     {/if}
-    The status is kept by the cluster and outlives a restart of any member.
+    The cluster stores the status, so it survives member restarts.
   </p>
-  <Field maxlength={200} bind:value={reason}>Reason, shown beside the status</Field>
+  <Field maxlength={200} bind:value={reason}>Reason (shown next to the status)</Field>
 </Confirm>

@@ -7,11 +7,11 @@
 </script>
 
 <select
-  aria-label="Status of instances"
+  aria-label="Instance status"
   value={chosen}
   onchange={(event) => place.filter("status", event.currentTarget.value)}
 >
-  <option value="">every status</option>
+  <option value="">All statuses</option>
   {#each STATUSES as status (status)}<option value={status}>{SIGNS[status]} {status}</option>{/each}
 </select>
 

@@ -5,7 +5,7 @@
 
   import { decoded, shown, toBase64 } from "../../lib/bytes";
   import { partsOf } from "../../lib/keynames";
-  import { count, process, span } from "../../lib/format";
+  import { count, plural, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { panelOf } from "../../state/panels";
   import { href, place } from "../../state/place.svelte";
@@ -52,16 +52,12 @@
         .map((key) => decoded(key, lease?.keys_encoding))
         .map((key) => ({ name: shown(key), path: href("keys", partsOf(toBase64(key))) })),
   );
-  const mayEnd = $derived(!place.isPast && session.may(info ? "session:operate" : "lease:use"));
+  const mayEnd = $derived(session.canChange && session.may(info ? "session:operate" : "lease:use"));
 
   function pathOf(held: string): string | undefined {
     const [domain = "", namespace, ...parts] = held.split("/");
-    const panel = panelOf(domain);
-    const name = parts.join("/");
-    if (!panel || namespace !== place.namespace) return undefined;
-    return panel.loadItem
-      ? href(domain, [name])
-      : href(domain, [], new URLSearchParams({ filter: name }));
+    const isLinked = panelOf(domain) && namespace === place.namespace;
+    return isLinked ? href(domain, [parts.join("/")]) : undefined;
   }
 
   function end(): Promise<unknown> {
@@ -71,7 +67,7 @@
   }
 </script>
 
-<p><a href={href("sessions")}>← All sessions and leases</a></p>
+<p><a href={href("sessions")}>← Sessions and leases</a></p>
 <Head title={info ? process(info) : id} isName>
   {#snippet summary()}
     {info ? "Session" : "Lease"} <code>{id}</code>{#if info?.actor}{" "}of user
@@ -80,7 +76,7 @@
   {#snippet actions()}
     {#if mayEnd && (info || lease)}
       <button type="button" class="danger" onclick={() => (isEnding = true)}>
-        {info ? "End session…" : "Revoke lease…"}
+        {info ? "Close session…" : "Revoke lease…"}
       </button>
     {/if}
   {/snippet}
@@ -93,46 +89,47 @@
         <div class="stack">
           <Time leftMs={remaining_ms} ttlMs={ttl_ms} />
           <p class="dim">
-            Lives {span(ttl_ms)} without renewal{#if info}; open for <Since ms={info.opened_ms} />{/if}.
+            The TTL is {span(ttl_ms)}.
+            {#if info}The session was opened <Since ms={info.opened_ms} /> ago.{/if}
             {#each Object.entries(info?.metadata ?? {}) as [name, value] (name)}
               <span class="tag">{name}={value}</span>{" "}
             {/each}
           </p>
-          <h2>{info ? "Holds" : "Keys"}</h2>
+          <h2>{info ? "Held objects" : "Attached keys"}</h2>
           <ul>
             {#each links.slice(0, LINKS_SHOWN) as { name, path } (path ?? name)}
               <li><svelte:element this={path ? "a" : "span"} class="name" href={path}>{name}</svelte:element></li>
             {:else}
-              <li class="dim">{info ? "nothing" : "none"}</li>
+              <li class="dim">None</li>
             {/each}
             {#if links.length > LINKS_SHOWN}<li class="dim">and {count(links.length - LINKS_SHOWN)} more</li>{/if}
           </ul>
         </div>
       {:else}
-        <Empty>It has ended: what hung on it was released or deleted.</Empty>
+        <Empty>This session or lease no longer exists. Everything attached to it was released or deleted.</Empty>
       {/if}
     {/snippet}
   </Loaded>
 </Card>
 {#if isEnding}
   <Confirm
-    title={info ? "End this session?" : "Revoke this lease?"}
-    verb={info ? "End session" : "Revoke lease"}
+    title={info ? "Close this session?" : "Revoke this lease?"}
+    verb={info ? "Close session" : "Revoke lease"}
     name={id}
     act={end}
     close={() => (isEnding = false)}
   >
     {#if info}
       <p>
-        Everything that <strong class="name">{process(info)}</strong>
-        holds through it goes at once, in one revision: locks to those who wait, leaderships to the
-        next candidates, instances out of discovery. The process itself keeps running.
+        This immediately releases everything that <strong class="name">{process(info)}</strong> holds in this
+        session. Its locks pass to the next waiters, its elections choose new leaders, and its instances are
+        deregistered. The process itself keeps running.
       </p>
       {#if info.holds.length}
-        <p class="small">Held now: {info.holds.slice(0, 10).join(", ")}{info.holds.length > 10 ? " …" : ""}</p>
+        <p class="small">Currently held: {info.holds.slice(0, 10).join(", ")}{info.holds.length > 10 ? " …" : ""}</p>
       {/if}
     {:else}
-      <p>All its keys ({count(lease?.keys.length ?? 0)}) are deleted at once, in one revision.</p>
+      <p>This immediately deletes the lease and its {plural(lease?.keys.length ?? 0, "attached key")}.</p>
     {/if}
   </Confirm>
 {/if}

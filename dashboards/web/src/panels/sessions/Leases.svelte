@@ -1,34 +1,35 @@
 <script lang="ts">
+  import type { LeaseInfo } from "coordinator-sdk/protocol";
+
   import { span } from "../../lib/format";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import List from "../../ui/List.svelte";
+  import type { Column } from "../../ui/table";
   import Time from "./Time.svelte";
 
   const answer = read("leases.list", undefined, { everyMs: 3_000 });
   const leases = $derived(
     (answer.value?.leases ?? []).toSorted((a, b) => a.remaining_ms - b.remaining_ms),
   );
+
+  const COLUMNS: Column<LeaseInfo>[] = [
+    { title: "Lease", kind: "name", value: ({ lease }) => lease },
+    { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, cell: remaining },
+    { title: "TTL", kind: "number", width: 90, value: ({ ttl_ms }) => ttl_ms, text: ({ ttl_ms }) => span(ttl_ms), isOptional: true },
+  ];
 </script>
+
+{#snippet remaining({ remaining_ms, ttl_ms }: LeaseInfo)}<Time leftMs={remaining_ms} ttlMs={ttl_ms} />{/snippet}
 
 <List
   of={answer}
-  total={leases.length}
   items={leases}
+  columns={COLUMNS}
   keyOf={({ lease }) => lease}
   href={({ lease }) => href("sessions", [lease])}
   label="Leases"
   noun="lease"
-  none="There is no lease without a client."
+  none="There are no leases other than sessions."
   command="coordctl lease grant 60"
-  rowHeight={44}
-  maxHeight={400}
-  columns="minmax(0, 1fr) 130px 90px"
-  narrow="minmax(0, 1fr) 130px"
->
-  {#snippet row({ lease, remaining_ms, ttl_ms })}
-    <span class="mono">{lease}</span>
-    <Time leftMs={remaining_ms} ttlMs={ttl_ms} />
-    <span class="small dim wide">TTL {span(ttl_ms)}</span>
-  {/snippet}
-</List>
+/>

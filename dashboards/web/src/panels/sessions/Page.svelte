@@ -1,17 +1,18 @@
 <script lang="ts">
   import type { SessionInfo } from "coordinator-sdk/protocol";
 
-  import { plural, process, span } from "../../lib/format";
+  import { count, plural, process, span } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
+  import type { Column } from "../../ui/table";
   import Leases from "./Leases.svelte";
   import Time from "./Time.svelte";
 
-  const HOLDS_SHOWN = 4;
+  const HOLDS_SHOWN = 3;
   const answer = read("sessions.list", undefined, { everyMs: 2_000 });
   const sessions = $derived(answer.value?.sessions ?? []);
   // Sessions closest to expiry come first.
@@ -21,45 +22,41 @@
     const words = [session, application, host, actor, String(pid), ...holds];
     return words.some((word) => word.includes(place.wanted));
   }
+
+  const COLUMNS: Column<SessionInfo>[] = [
+    { title: "Process", kind: "name", value: process, note: ({ session, actor }) => (actor ? `${session} · ${actor}` : session) },
+    { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, cell: remaining },
+    { title: "Holds", value: ({ holds }) => holds.length, cell: held, isOptional: true },
+    { title: "TTL", kind: "number", width: 90, value: ({ ttl_ms }) => ttl_ms, text: ({ ttl_ms }) => span(ttl_ms), isOptional: true },
+    { title: "Age", kind: "age", width: 100, value: ({ opened_ms }) => opened_ms, isOptional: true },
+  ];
 </script>
+
+{#snippet remaining({ remaining_ms, ttl_ms }: SessionInfo)}<Time leftMs={remaining_ms} ttlMs={ttl_ms} />{/snippet}
+{#snippet held({ holds }: SessionInfo)}
+  {#each holds.slice(0, HOLDS_SHOWN) as name (name)}<span class="tag cut">{name}</span>{" "}{/each}
+  {#if holds.length > HOLDS_SHOWN}<span class="small dim">and {count(holds.length - HOLDS_SHOWN)} more</span>{/if}
+{/snippet}
 
 <Head title="Sessions and leases">
   {#snippet summary()}
     {#if answer.value}
-      {plural(sessions.length, "session")}: a client that holds something. Leases without a client are
-      below.
+      {plural(sessions.length, "session")}. When a session expires, everything that it holds is released.
     {/if}
   {/snippet}
-  {#snippet actions()}<Filter label="Filter sessions by process, user or what they hold" />{/snippet}
+  {#snippet actions()}<Filter label="Filter sessions by process, user or held object" />{/snippet}
 </Head>
 <Card title="Sessions">
   <List
     of={answer}
     total={sessions.length}
     items={shown}
+    columns={COLUMNS}
     keyOf={({ session }) => session}
     href={({ session }) => href("sessions", [session])}
     label="Sessions"
     noun="session"
-    none="Nobody has a session: no locks, no leaderships and no instances hang on one."
-    rowHeight={52}
-    columns="minmax(0, 1fr) 130px minmax(0, 1.2fr) 90px"
-    narrow="minmax(0, 1fr) 90px"
-  >
-    {#snippet row(session)}
-      <span class="lines">
-        <span class="name">{process(session)}</span>
-        <span class="small dim mono">{session.session}{session.actor ? ` · ${session.actor}` : ""}</span>
-      </span>
-      <Time leftMs={session.remaining_ms} ttlMs={session.ttl_ms} />
-      <span class="cut wide">
-        {#each session.holds.slice(0, HOLDS_SHOWN) as held (held)}<span class="tag">{held}</span>{" "}{/each}
-        {#if session.holds.length > HOLDS_SHOWN}
-          <span class="small">+ {session.holds.length - HOLDS_SHOWN}</span>
-        {/if}
-      </span>
-      <span class="small dim wide">TTL {span(session.ttl_ms)}</span>
-    {/snippet}
-  </List>
+    none="No sessions are open."
+  />
 </Card>
 <Card title="Leases"><Leases /></Card>

@@ -1,4 +1,4 @@
-<!-- What is left of a TTL, as a bar. -->
+<!-- The remaining TTL, as a bar. -->
 <script lang="ts">
   import { span } from "../../lib/format";
 
@@ -8,7 +8,7 @@
 </script>
 
 <span class="time">
-  <span class="small mono">{leftMs < 0 ? "ended" : `${span(leftMs)} left`}</span>
+  <span class="small mono">{leftMs < 0 ? "expired" : `${span(leftMs)} left`}</span>
   <span class="bar" aria-hidden="true"><i class:scarce={share < 0.25} style:width="{share * 100}%"></i></span>
 </span>
 

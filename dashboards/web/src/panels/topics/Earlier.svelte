@@ -50,9 +50,9 @@
   }
 </script>
 
-<Card title="Go to a message">
+<Card title="Find messages">
   <div class="row">
-    <label for="{uid}-from">Number</label>
+    <label for="{uid}-from">Sequence</label>
     <input
       id="{uid}-from"
       class="mono"
@@ -87,7 +87,7 @@
       <button type="button" class="quiet" onclick={() => go(0)}>Close</button>
     {/if}
     {#if header && !Object.keys(headers).length}
-      <span class="bad" role="alert">A header is written as name=value.</span>
+      <span class="bad" role="alert">Enter the header as name=value.</span>
     {/if}
     {#if search.problem}<span class="bad" role="alert">{search.problem}</span>{/if}
   </div>
@@ -95,18 +95,18 @@
     <Loaded of={answer}>
       {#snippet children()}
         {#if from < topic.first_sequence}
-          <p class="dim small">Messages below {count(topic.first_sequence)} are no longer kept.</p>
+          <p class="dim small">Messages before sequence {count(topic.first_sequence)} are no longer retained.</p>
         {/if}
         {#if messages.length}
-          <ol class="divided" aria-label="Messages from {count(from)} on" data-fact="earlier">
+          <ol class="divided" aria-label="Messages from sequence {count(from)}" data-fact="earlier">
             {#each messages as message (message.sequence)}<Message {message} />{/each}
           </ol>
         {:else}
           <Empty>
             {#if header && next <= topic.last_sequence}
-              None from {count(from)} to {count(next - 1)} has this header; there are later ones.
+              No message from {count(from)} to {count(next - 1)} has this header. Select Later to keep searching.
             {:else}
-              No message from {count(from)} on yet; the last one is {count(topic.last_sequence)}.
+              No messages were found from sequence {count(from)} onward. The latest sequence is {count(topic.last_sequence)}.
             {/if}
           </Empty>
         {/if}

@@ -3,14 +3,13 @@
   import { records } from "../../lib/systemkey";
   import { count, plural, size } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
-  import { href, place } from "../../state/place.svelte";
+  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
   import Changes from "../../ui/Changes.svelte";
   import Confirm from "../../ui/Confirm.svelte";
-  import Disclosure from "../../ui/Disclosure.svelte";
-  import Head from "../../ui/Head.svelte";
+  import Detail from "../../ui/Detail.svelte";
   import Earlier from "./Earlier.svelte";
   import Keep from "./Keep.svelte";
   import Messages from "./Messages.svelte";
@@ -31,22 +30,21 @@
   const measured = new Rates();
   const rate = $derived(topic.value && !place.isPast && measured.add([topic.value], Date.now()).get(name));
   let dialog = $state<"" | "keep" | "delete">("");
-  const mayOperate = $derived(!place.isPast && session.may("topic:operate", name, place.namespace));
-  const mayPublish = $derived(!place.isPast && session.may("topic:publish", name, place.namespace));
+  const mayOperate = $derived(session.mayChange("topic:operate", name));
+  const mayPublish = $derived(session.mayChange("topic:publish", name));
 </script>
 
-<p><a href={href("topics")}>← All topics</a></p>
-<Head title={name} isName>
+<Detail domain="topics" {name}>
   {#snippet summary()}
     {#if topic.value}
       {@const { messages, first_sequence, last_sequence, bytes, retention } = topic.value}
       <span data-fact="topic">
-        {plural(messages, "message")} kept{#if messages}, {count(first_sequence)} to {count(last_sequence)}{/if};
-        {size(bytes)}; keeps {keeps(retention)}.
-        {#if typeof rate === "number"}<strong data-fact="rate">{perSecond(rate)}</strong> come in.{/if}
+        {plural(messages, "stored message")}{messages ? ` (${count(first_sequence)} to ${count(last_sequence)})` : ""},
+        {size(bytes)}. Retention: {keeps(retention)}.
+        {#if typeof rate === "number"}Publish rate: <strong data-fact="rate">{perSecond(rate)}</strong>.{/if}
       </span>
     {:else if topic.error}
-      There is no such topic{place.isPast ? " at this revision" : ""}.
+      This topic {place.isPast ? "did not exist at this revision" : "does not exist"}.
     {/if}
   {/snippet}
   {#snippet actions()}
@@ -55,28 +53,23 @@
       <button type="button" class="danger" onclick={() => (dialog = "delete")}>Delete…</button>
     {/if}
   {/snippet}
-</Head>
-
-{#if place.isPast}
-  <Card title="Messages">
-    {#snippet aside()}the newest that were there{/snippet}
-    {#if topic.value}<Messages {name} last={topic.value.last_sequence} />{/if}
-  </Card>
-{:else}
-  {#if topic.value && isAtMessage}<Earlier topic={topic.value} />{/if}
-  <div class="beside" class:alone={!mayPublish}>
-    <Tail {name} />
-    {#if mayPublish}<Card title="Publish"><Publish {name} /></Card>{/if}
-  </div>
-  {#if topic.value && !isAtMessage}<Earlier topic={topic.value} />{/if}
-  {#if mayPublish}{#key place.namespace}<Planned topic={name} />{/key}{/if}
-  <Card title="Subscriptions at this member"><Subscriptions topic={name} /></Card>
-{/if}
-<Card>
-  <Disclosure title="Who created it or changed its retention">
-    <Changes domain="topics" {name} />
-  </Disclosure>
-</Card>
+  {#if place.isPast}
+    <Card title="Messages">
+      {#snippet aside()}The newest messages at this revision{/snippet}
+      {#if topic.value}<Messages {name} last={topic.value.last_sequence} />{/if}
+    </Card>
+  {:else}
+    {#if topic.value && isAtMessage}<Earlier topic={topic.value} />{/if}
+    <div class="beside" class:alone={!mayPublish}>
+      <Tail {name} />
+      {#if mayPublish}<Card title="Publish"><Publish {name} /></Card>{/if}
+    </div>
+    {#if topic.value && !isAtMessage}<Earlier topic={topic.value} />{/if}
+    {#if mayPublish}{#key place.namespace}<Planned topic={name} />{/key}{/if}
+    <Card title="Subscriptions on this member"><Subscriptions topic={name} /></Card>
+  {/if}
+  <Card title="Change history"><Changes domain="topics" {name} /></Card>
+</Detail>
 {#if dialog === "keep" && topic.value}
   <Keep topic={topic.value} close={() => (dialog = "")} />
 {:else if dialog === "delete" && topic.value}
@@ -88,8 +81,8 @@
     close={() => (dialog = "")}
   >
     <p>
-      The topic goes with its {plural(topic.value.messages, "message")}, and with those that are still to
-      come. Subscribers are notified; a later publish creates it again.
+      This deletes the topic, its {plural(topic.value.messages, "stored message")} and any delayed messages.
+      Subscribers are notified. Publishing to the topic creates it again.
     </p>
   </Confirm>
 {/if}

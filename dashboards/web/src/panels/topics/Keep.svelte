@@ -33,7 +33,7 @@
 </script>
 
 <Confirm
-  title={topic ? `Retention of ${topic.topic}` : "New topic"}
+  title={topic ? `Retention for ${topic.topic}` : "New topic"}
   verb={topic ? "Change retention" : "Create topic"}
   isDanger={Boolean(topic)}
   isReady={isWell && Boolean(topic || name)}
@@ -41,14 +41,14 @@
   {close}
 >
   {#if topic}
-    <p>What is above a lower limit is removed at once, the oldest messages first. 0 is no limit.</p>
+    <p>If you lower a limit, the oldest messages are deleted immediately. Enter 0 for no limit.</p>
   {:else}
     <Field class="mono" bind:value={name}>
-      Name: words joined by dots, such as <code>orders.created</code>
+      Name (words separated by dots, such as <code>orders.created</code>)
     </Field>
-    <p class="small dim">The oldest messages go first; 0 is no limit.</p>
+    <p class="small dim">When a limit is reached, the oldest messages are deleted. Enter 0 for no limit.</p>
   {/if}
-  <Field type="number" min="0" step="any" bind:value={hours}>Keep for hours</Field>
-  <Field type="number" min="0" bind:value={messages}>Keep messages</Field>
-  <Field type="number" min="0" step="any" bind:value={mebibytes}>Keep MiB</Field>
+  <Field type="number" min="0" step="any" bind:value={hours}>Maximum age (hours)</Field>
+  <Field type="number" min="0" bind:value={messages}>Maximum number of messages</Field>
+  <Field type="number" min="0" step="any" bind:value={mebibytes}>Maximum size (MiB)</Field>
 </Confirm>

@@ -21,11 +21,11 @@
 <Loaded of={answer}>
   {#snippet children()}
     {#if messages.length}
-      <ol class="divided" aria-label="Messages, the newest first">
+      <ol class="divided" aria-label="Messages, newest first">
         {#each messages as message (message.sequence)}<Message {message} />{/each}
       </ol>
     {:else}
-      <Empty>No message from that time is kept any more.</Empty>
+      <Empty>Messages from that time are no longer retained.</Empty>
     {/if}
   {/snippet}
 </Loaded>

@@ -1,4 +1,6 @@
 <script lang="ts">
+  import type { TopicInfo } from "coordinator-sdk/protocol";
+
   import { records } from "../../lib/systemkey";
   import { count, plural, size } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
@@ -8,7 +10,9 @@
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
+  import { problemsOf } from "../../ui/problems";
   import Subscriptions from "../../ui/Subscriptions.svelte";
+  import type { Column } from "../../ui/table";
   import Keep from "./Keep.svelte";
   import { keeps, perSecond, Rates } from "./topics";
 
@@ -22,12 +26,26 @@
   const measured = new Rates();
   const rates = $derived(place.isPast ? new Map<string, number>() : measured.add(topics, Date.now()));
   const messages = $derived(topics.reduce((sum, topic) => sum + topic.messages, 0));
+
+  const COLUMNS: Column<TopicInfo>[] = [
+    { title: "Name", kind: "name", value: ({ topic }) => topic },
+    { title: "Rate", kind: "number", width: 80, value: ({ topic }) => rates.get(topic), text: ({ topic }) => perSecond(rates.get(topic)) },
+    { title: "Messages", kind: "number", width: 100, value: ({ messages }) => messages },
+    { title: "Sequences", kind: "number", width: 170, value: ({ last_sequence }) => last_sequence, text: sequences, isOptional: true },
+    { title: "Size", kind: "number", width: 90, value: ({ bytes }) => bytes, text: ({ bytes }) => size(bytes), isOptional: true },
+    { title: "Retention", width: 250, text: ({ retention }) => keeps(retention), tone: () => "dim", isOptional: true },
+  ];
+
+  function sequences({ messages, first_sequence, last_sequence }: TopicInfo): string {
+    if (messages) return `${count(first_sequence)} – ${count(last_sequence)}`;
+    return last_sequence ? `after ${count(last_sequence)}` : "–";
+  }
 </script>
 
 <Head title="Topics">
   {#snippet summary()}
     {#if answer.value}
-      {plural(topics.length, "topic")} with {plural(messages, "message")} kept.
+      {plural(topics.length, "topic")} with {plural(messages, "stored message")}.
     {/if}
   {/snippet}
   {#snippet actions()}
@@ -45,33 +63,13 @@
     items={topics.filter(({ topic }) => topic.includes(place.wanted))}
     keyOf={({ topic }) => topic}
     href={({ topic }) => href("topics", [topic])}
+    problems={({ topic }) => problemsOf("topics", topic)}
+    columns={COLUMNS}
     label="Topics"
     noun="topic"
-    none="There is no topic in this namespace."
+    none="There are no topics in this namespace."
     command={`coordctl topic publish orders.created '{"id": 1}'`}
-    rowHeight={40}
-    maxHeight={640}
-    columns="minmax(0, 1fr) 80px 90px 170px 80px 230px"
-    narrow="minmax(0, 1fr) 52px 66px"
-    isBroad
-  >
-    {#snippet head()}
-      <span>Topic</span><span class="right">Rate</span><span class="right">Messages</span>
-      <span class="right wide">Sequences</span><span class="right wide">Size</span>
-      <span class="wide">Keeps</span>
-    {/snippet}
-    {#snippet row({ topic, messages, first_sequence, last_sequence, bytes, retention })}
-      <strong class="name cut">{topic}</strong>
-      <span class="number" data-fact="rate">{perSecond(rates.get(topic))}</span>
-      <span class="number">{count(messages)}<span class="visually-hidden"> messages</span></span>
-      <span class="number wide">
-        {#if messages}{count(first_sequence)} – {count(last_sequence)}
-        {:else if last_sequence}after {count(last_sequence)}{/if}
-      </span>
-      <span class="number wide">{size(bytes)}</span>
-      <span class="small dim wide">{keeps(retention)}</span>
-    {/snippet}
-  </List>
+  />
 </Card>
-{#if !place.isPast}<Card title="Subscriptions at this member"><Subscriptions /></Card>{/if}
+{#if !place.isPast}<Card title="Subscriptions on this member"><Subscriptions /></Card>{/if}
 {#if isCreating}<Keep close={() => (isCreating = false)} />{/if}

@@ -1,7 +1,6 @@
-<!-- The messages that are still to be published, which can be cancelled here; hidden if there are none. -->
+<!-- A topic's delayed messages, which can be canceled here; hidden if there are none. -->
 <script lang="ts">
   import type { PlannedMessage } from "coordinator-sdk/protocol";
-  import { MediaQuery } from "svelte/reactivity";
 
   import { bytesOf, shown } from "../../lib/bytes";
   import { records } from "../../lib/systemkey";
@@ -13,17 +12,17 @@
   import Card from "../../ui/Card.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import List from "../../ui/List.svelte";
+  import type { Column } from "../../ui/table";
 
   let { topic }: { topic: string } = $props();
 
   /** Messages on one page. */
   const PAGE = 500;
-  const isNarrow = new MediaQuery("max-width: 640px");
 
   /** The page tokens visited so far; the last one is shown. */
   let pages = $state([""]);
   let hasTurned = $state(false);
-  let cancelled = $state<PlannedMessage | null>(null);
+  let canceled = $state<PlannedMessage | null>(null);
   const answer = resource({
     key: () => [topic, pages.at(-1)],
     ask: () =>
@@ -59,13 +58,36 @@
     const payload = bytesOf(message, "payload");
     return shown(payload) + (message.size > payload.length ? "…" : "");
   }
+
+  const COLUMNS: Column<PlannedMessage>[] = [
+    { title: "Publish time", width: 190, value: ({ at_ms }) => at_ms, text: ({ at_ms }) => moment(at_ms), note: ({ at_ms }) => until(at_ms) },
+    { title: "Payload", cell: payload },
+    { title: "Size", kind: "number", width: 90, value: (message) => message.size, text: (message) => size(message.size) },
+    { title: "ID", kind: "name", value: ({ id }) => id },
+    { title: "Actions", width: 100, cell: actions, isTitleHidden: true },
+  ];
 </script>
 
+{#snippet payload(message: PlannedMessage)}
+  <span class="lines">
+    {#if message.size && !message.payload}
+      <span class="small dim">You do not have permission to read this topic.</span>
+    {:else}
+      <span class="name">{beginning(message)}</span>
+    {/if}
+  </span>
+{/snippet}
+{#snippet actions(message: PlannedMessage)}
+  <button type="button" class="small danger" onclick={() => (canceled = message)}>
+    Cancel…<span class="visually-hidden"> {message.id}</span>
+  </button>
+{/snippet}
+
 {#if messages.length || isPaged || answer.error}
-  <Card title="Still to come">
+  <Card title="Delayed messages">
     {#snippet aside()}
       {#if isPaged}
-        {PAGE} at a time, by id
+        Pages of {PAGE}, ordered by ID
         <button
           type="button"
           class="small"
@@ -74,76 +96,36 @@
         >
         <button type="button" class="small" disabled={!next} onclick={() => turn([...pages, next])}>Next</button>
       {:else if messages.length}
-        {plural(messages.length, "message")}{messages.length > 1 ? ", the next one first" : ""}
+        {plural(messages.length, "message")}
       {/if}
     {/snippet}
     <div data-fact="planned">
       <List
         of={answer}
-        total={messages.length}
         items={messages}
+        columns={COLUMNS}
         keyOf={({ id }) => id}
-        label="Messages that are still to be published"
+        label="Delayed messages"
         noun="message"
-        none="Nothing is left on this page."
-        rowHeight={isNarrow.current ? 72 : 40}
-        maxHeight={360}
-        columns="minmax(0, 1fr) auto"
-      >
-        {#snippet row(message)}
-          <span class="message">
-            <time class="cut" datetime={new Date(message.at_ms).toISOString()}>
-              {moment(message.at_ms)} <span class="small dim wide">{until(message.at_ms)}</span>
-            </time>
-            {#if message.size && !message.payload}
-              <span class="small dim cut">You may not read this topic.</span>
-            {:else}
-              <span class="name cut">{beginning(message)}</span>
-            {/if}
-            <span class="small dim cut">{size(message.size)} · <span class="mono">{message.id}</span></span>
-          </span>
-          <button type="button" class="small danger" onclick={() => (cancelled = message)}>
-            Take back…<span class="visually-hidden"> {message.id}</span>
-          </button>
-        {/snippet}
-      </List>
+        none="There are no messages on this page."
+        isPartial={isPaged}
+        step={10}
+      />
     </div>
   </Card>
 {/if}
-{#if cancelled}
-  {@const { id, at_ms } = cancelled}
+{#if canceled}
+  {@const { id, at_ms } = canceled}
   <Confirm
-    title="Take back message {id}?"
-    verb="Take back"
+    title="Cancel message {id}?"
+    verb="Cancel message"
     name={id}
     act={async () => {
       await cluster.client.call("topics.cancel", { namespace: place.namespace, topic, id });
       answer.reload();
     }}
-    close={() => (cancelled = null)}
+    close={() => (canceled = null)}
   >
-    <p>It was to be published at {moment(at_ms)}. Nobody will get it, and its payload is gone.</p>
+    <p>This message is scheduled for {moment(at_ms)}. It will be deleted without being published.</p>
   </Confirm>
 {/if}
-
-<style>
-  .message {
-    display: grid;
-    grid-template-columns: 250px minmax(0, 1fr) minmax(0, 200px);
-    gap: 0 12px;
-    align-items: center;
-    font-size: 13px;
-  }
-
-  @media (max-width: 1100px) {
-    .message {
-      grid-template-columns: 250px minmax(0, 1fr) minmax(0, 110px);
-    }
-  }
-
-  @media (max-width: 640px) {
-    .message {
-      grid-template-columns: minmax(0, 1fr);
-    }
-  }
-</style>

@@ -22,7 +22,7 @@
         ...{ payload, headers: parsed(headers) },
         at_ms: at ? new Date(at).getTime() : 0,
       });
-      published = answer.sequence ? `Published as #${count(answer.sequence)}.` : `Comes at ${moment(answer.at_ms)}.`;
+      published = answer.sequence ? `Published as #${count(answer.sequence)}.` : `Scheduled for ${moment(answer.at_ms)}.`;
     });
   }
 
@@ -36,9 +36,9 @@
 <form onsubmit={submit}>
   <label for="{uid}-payload">Message</label>
   <textarea id="{uid}-payload" class="mono" rows="3" spellcheck="false" bind:value={payload}></textarea>
-  <label for="{uid}-headers">Headers, one <code>name: value</code> a line</label>
+  <label for="{uid}-headers">Headers (one <code>name: value</code> per line)</label>
   <textarea id="{uid}-headers" class="mono" rows="2" spellcheck="false" bind:value={headers}></textarea>
-  <label for="{uid}-at">Not before, for a message that is still to come</label>
+  <label for="{uid}-at">Delay until (optional)</label>
   <input id="{uid}-at" type="datetime-local" step="1" bind:value={at} />
   <div class="row">
     <button type="submit" class="primary" disabled={attempt.isBusy}>Publish to {name}</button>

@@ -46,8 +46,8 @@
   {#snippet aside()}
     {#if tail.dropped}<span class="warn" data-fact="dropped">{count(tail.dropped)} not shown</span>{/if}
     <label class="row">
-      Keep
-      <select bind:value={tail.limit} aria-label="How many messages to keep">
+      Show last
+      <select bind:value={tail.limit} aria-label="Number of messages to show">
         {#each [50, 100, 500] as number (number)}<option value={number}>{number}</option>{/each}
       </select>
     </label>
@@ -55,19 +55,19 @@
       type="button"
       class="small"
       aria-pressed={tail.isPaused}
-      onclick={() => (tail.isPaused = !tail.isPaused)}>{tail.isPaused ? "Go on" : "Pause"}</button
+      onclick={() => (tail.isPaused = !tail.isPaused)}>{tail.isPaused ? "Resume" : "Pause"}</button
     >
     <button type="button" class="small" onclick={() => tail.clear()}>Clear</button>
   {/snippet}
   {#if tail.error}<p class="bad" role="alert">{tail.error}</p>{/if}
   {#if tail.messages.length}
     <!-- svelte-ignore a11y_no_noninteractive_tabindex -- scrollable areas must be focusable -->
-    <ol class="divided" tabindex="0" aria-label="Messages, the newest first" data-fact="tail">
+    <ol class="divided" tabindex="0" aria-label="Messages, newest first" data-fact="tail">
       {#each tail.messages as message (message.sequence)}<Message {message} />{/each}
     </ol>
   {:else}
-    <Empty command="coordctl topic publish {name} hello">
-      No message is kept, and none has come yet.
+    <Empty command="coordctl topic publish {name} hello" lead="Publish one with:">
+      There are no messages to show.
     </Empty>
   {/if}
 </Card>

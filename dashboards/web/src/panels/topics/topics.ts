@@ -10,7 +10,7 @@ export function keeps({ max_age_ms, max_messages, max_bytes }: Retention): strin
     max_messages && plural(max_messages, "message"),
     max_bytes && size(max_bytes),
   ];
-  return limits.filter(Boolean).join(", ") || "everything";
+  return limits.filter(Boolean).join(", ") || "unlimited";
 }
 
 /** Messages per second, computed from successive counts. */

@@ -1,6 +1,7 @@
-<!-- Who waits for whom, over locks and permits: a picture, and the same in sentences. -->
+<!-- The clients that wait for locks and permits, and their blockers: as a graph and as a table. -->
 <script lang="ts">
   import { plural, span } from "../../lib/format";
+  import { panelOf } from "../../state/panels";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
@@ -8,7 +9,9 @@
   import Empty from "../../ui/Empty.svelte";
   import Head from "../../ui/Head.svelte";
   import Loaded from "../../ui/Loaded.svelte";
-  import Since from "../../ui/Since.svelte";
+  import { problemsOf } from "../../ui/problems";
+  import Table from "../../ui/Table.svelte";
+  import type { Column } from "../../ui/table";
   import { graphOf, type Node } from "./graph";
   import Picture from "./Picture.svelte";
 
@@ -26,14 +29,39 @@
   function names(nodes: Node[]): string {
     return nodes.map(({ owner }) => owner).join(", ");
   }
+
+  /** The findings about the locks and semaphores with these names. */
+  function findingsOf(objects: Set<string>) {
+    return [...objects].flatMap((name) => problemsOf(kinds.get(name) ?? "locks", name));
+  }
+
+  const COLUMNS: Column<Node>[] = [
+    {
+      title: "Waiter",
+      kind: "name",
+      value: ({ owner }) => owner,
+      note: ({ process, others }) => (others ? `${process} and ${plural(others, "other waiter")}` : process),
+      tone: ({ isInCircle }) => (isInCircle ? "bad" : ""),
+    },
+    { title: "Needs", value: ({ wants }) => [...wants].join(), cell: wanted },
+    { title: "Blocked by", kind: "name", value: ({ behind }) => names([...behind].map((id) => byId.get(id)!)) },
+    { title: "Holds", kind: "name", value: ({ holds }) => [...holds].join(", ") },
+    { title: "Wait time", kind: "age", width: 105, value: ({ sinceMs }) => sinceMs },
+  ];
 </script>
 
-<Head title="Who waits for whom">
+{#snippet wanted({ wants }: Node)}
+  {#each wants as name, at (name)}
+    {at ? ", " : ""}<a class="name" href={href(kinds.get(name) ?? "locks", [name])}>{name}</a>
+  {/each}
+{/snippet}
+
+<Head title={panelOf("waits")!.title}>
   {#snippet summary()}
     {#if answer.value}
       {answer.value.total
-        ? `${plural(answer.value.total, "lock or semaphore", "locks and semaphores")} awaited. The green ones hold up the others.`
-        : "Nobody waits for a lock or permit."}
+        ? `Clients are waiting for ${plural(answer.value.total, "lock or semaphore", "locks and semaphores")}.`
+        : "No clients are waiting for a lock or a permit."}
     {/if}
   {/snippet}
 </Head>
@@ -41,44 +69,36 @@
   {#snippet children({ total })}
     {#if circle.length}
       <p class="warning bad" role="alert" data-fact="circle">
-        <strong>{names(circle)} wait for each other.</strong>
+        <strong>Deadlock: {names(circle)} are waiting for each other.</strong>
         {#if endsMs < Infinity}
-          It ends by itself in {span(endsMs - ticking.now)}, when the first of them gives up; or release
-          one of the locks by force.
-        {:else}Release one of the locks by force.{/if}
+          The deadlock ends in {span(endsMs - ticking.now)}, when the first request times out. To end it
+          sooner, force-release one of the locks.
+        {:else}Force-release one of the locks to end the deadlock.{/if}
       </p>
     {/if}
     {#if near.length}
       <p class="warning" role="status" data-fact="near">
-        <strong>A circle is about to close:</strong> the processes of {names(near)} wait for each other with
-        different tasks. It closes if one task needs what the other holds.
+        <strong>Possible deadlock:</strong> the processes of {names(near)} are waiting for each other in
+        different tasks. They will deadlock if a task that holds one of these locks depends on a waiting task.
       </p>
     {/if}
     <Card>
       {#if total}
-        <Picture {graph} />
-        <ul class="divided">
-          {#each waiters as node (node.id)}
-            <li class:bad={node.isInCircle}>
-              <strong class="name">{node.owner}</strong> <span class="small dim">{node.process}</span>
-              has waited <Since ms={node.sinceMs} /> for
-              {#each node.wants as name, at (name)}{at ? ", " : ""}<a
-                  class="name"
-                  href={href(kinds.get(name) ?? "locks", [name])}>{name}</a
-                >{/each}{#if node.behind.size}, which
-                <strong class="name">{names([...node.behind].map((id) => byId.get(id)!))}</strong>
-                {node.behind.size > 1 ? "have" : "has"}{/if}{#if node.holds.size}; has
-                <span class="name">{[...node.holds].join(", ")}</span> meanwhile{/if}.
-              {#if node.others}<span class="dim">{plural(node.others, "more waits", "more wait")} for it.</span>{/if}
-            </li>
-          {/each}
-        </ul>
+        <Picture {graph} isStuck={({ holds }) => findingsOf(holds).length > 0} />
+        <Table
+          items={waiters}
+          columns={COLUMNS}
+          keyOf={({ id }) => id}
+          problems={({ wants }) => findingsOf(wants)}
+          label="Waiters"
+          noun="waiter"
+        />
         {#if total > awaited.length}
-          <p class="dim small">Shown are the {awaited.length} that have been awaited longest.</p>
+          <p class="dim small">Only the {awaited.length} locks and semaphores with the longest waits are shown.</p>
         {/if}
       {:else}
-        <Empty command="coordctl lock nightly-report -- sleep 60" lead="Run this twice, and one waits for the other:">
-          Nobody waits here: every lock and permit is given at once.
+        <Empty command="coordctl lock nightly-report -- sleep 60" lead="To see a wait, run this command in two terminals:">
+          There are no waits to show.
         </Empty>
       {/if}
     </Card>
@@ -95,13 +115,5 @@
   .warning.bad {
     background: var(--bad-weak);
     color: var(--fg);
-  }
-
-  ul {
-    margin-top: 14px;
-  }
-
-  li {
-    padding: 6px 0;
   }
 </style>

@@ -4,7 +4,7 @@
   import Since from "../../ui/Since.svelte";
   import type { Graph, Node } from "./graph";
 
-  let { graph }: { graph: Graph } = $props();
+  let { graph, isStuck }: { graph: Graph; isStuck: (node: Node) => boolean } = $props();
 
   const uid = $props.id();
   const WIDTH = 220;
@@ -58,7 +58,8 @@
     {#each graph.nodes as node (node.id)}
       <div
         class="node"
-        class:first={!node.behind.size}
+        class:blocker={!node.behind.size}
+        class:stuck={isStuck(node)}
         class:circle={node.isInCircle}
         class:near={node.isNearCircle}
         style:left="{left(node)}px"
@@ -70,10 +71,10 @@
           ><span class="name">{node.owner}</span>{#if node.others}{" "}and {plural(node.others, "other")}{/if}</strong
         >
         <span class="small dim cut">{node.process}</span>
-        {#if node.holds.size}<span class="small cut">has <strong class="name">{[...node.holds].join(", ")}</strong></span>{/if}
+        {#if node.holds.size}<span class="small cut">Holds <strong class="name">{[...node.holds].join(", ")}</strong></span>{/if}
         {#if node.wants.size}
           <span class="small cut">
-            wants <strong class="name">{[...node.wants].join(", ")}</strong> for <Since ms={node.sinceMs} />
+            Waiting <Since ms={node.sinceMs} /> for <strong class="name">{[...node.wants].join(", ")}</strong>
           </span>
         {/if}
       </div>
@@ -126,9 +127,14 @@
     line-height: 18px;
   }
 
-  .first {
-    border: 2px solid var(--accent);
-    background: var(--accent-weak);
+  .blocker {
+    border: 2px solid var(--control);
+    background: var(--sunken);
+  }
+
+  .stuck {
+    border: 2px solid var(--warn);
+    background: var(--warn-weak);
   }
 
   .near {

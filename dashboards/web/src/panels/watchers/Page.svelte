@@ -8,15 +8,16 @@
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
   import Subscriptions from "../../ui/Subscriptions.svelte";
+  import type { Column } from "../../ui/table";
   import { rangeOf } from "./ranges";
   import Slow from "./Slow.svelte";
 
   const STATES: Record<string, string> = {
-    synced: "has everything",
-    waiting: "waits for a revision to come",
-    ready: "is being fed",
-    blocked: "has no credit: its client asks for no more",
-    stalled: "its client does not read",
+    synced: "up to date",
+    waiting: "waiting for a future revision",
+    ready: "sending events",
+    blocked: "client has granted no credit",
+    stalled: "client is not reading",
   };
   const LAG = 1_000;
 
@@ -29,51 +30,46 @@
       [peer, user, operation, range].some((word) => word.includes(place.wanted)),
     ),
   );
+
+  const COLUMNS: Column<(typeof streams)[number]>[] = [
+    { title: "Target", kind: "name", value: ({ range }) => range, note: ({ operation }) => operation },
+    { title: "Client", kind: "name", value: ({ peer }) => peer, note: ({ user, client }) => user || client },
+    { title: "State", value: ({ state }) => state, note: ({ state }) => STATES[state] ?? "" },
+    {
+      title: "Lag (revisions)",
+      kind: "number",
+      width: 130,
+      value: ({ lag }) => lag,
+      text: ({ lag }) => `${lag > LAG ? "▲ " : ""}${count(lag)}`,
+      tone: ({ lag }) => (lag > LAG ? "warn" : ""),
+    },
+  ];
 </script>
 
 <Head title="Watchers and subscriptions">
   {#snippet summary()}
     {#if answer.value}
-      {plural(answer.value.total, "stream")} of clients at member {cluster.hello?.member_name}, the
-      slowest first{#if answer.value.others}; {plural(answer.value.others, "watch")} over gRPC
-        or of the member itself{/if}.
+      Member <code>{cluster.hello?.member_name}</code> serves {plural(answer.value.total, "client stream")}.
+      {#if answer.value.others}
+        It also has {plural(answer.value.others, "gRPC or internal watch")}.
+      {/if}
     {/if}
   {/snippet}
-  {#snippet actions()}<Filter label="Filter streams by client, user or what they watch" />{/snippet}
+  {#snippet actions()}<Filter label="Filter streams by client, user or target" />{/snippet}
 </Head>
-<Card title="Streams over WebSockets">
+<Card title="WebSocket streams">
   <List
     of={answer}
     total={streams.length}
     items={shown}
+    columns={COLUMNS}
     keyOf={({ at }) => at}
     label="Streams"
     noun="stream"
-    none="No stream is open."
-    rowHeight={48}
-    columns="minmax(0, 1.4fr) minmax(0, 1fr) 80px 90px"
-    narrow="minmax(0, 1fr) 80px"
-  >
-    {#snippet head()}
-      <span>What</span><span class="wide">Client</span><span class="wide">State</span>
-      <span class="right">Behind</span>
-    {/snippet}
-    {#snippet row({ range, operation, peer, user, client, state, lag })}
-      <span class="lines">
-        <span class="name">{range}</span>
-        <span class="small dim">{operation}</span>
-      </span>
-      <span class="lines wide">
-        <span class="mono small">{peer}</span>
-        <span class="small dim">{user || client}</span>
-      </span>
-      <span class="small dim wide" title={STATES[state]}>{state}</span>
-      <span class="number" class:warn={lag > LAG}>
-        {#if lag > LAG}<span aria-hidden="true">▲</span>{/if}
-        {count(lag)}<span class="visually-hidden"> revisions behind</span>
-      </span>
-    {/snippet}
-  </List>
+    none="No streams are open."
+    isPartial={(answer.value?.total ?? 0) > streams.length}
+    step={20}
+  />
 </Card>
-<Card title="Subscriptions to topics"><Subscriptions /></Card>
-<Card title="Slowest requests of the last hour"><Slow /></Card>
+<Card title="Topic subscriptions"><Subscriptions /></Card>
+<Card title="Slowest requests in the last hour"><Slow /></Card>

@@ -1,47 +1,38 @@
 <!-- This member's slowest requests, and their callers. -->
 <script lang="ts">
   import { day, millis, span } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { read } from "../../state/resource.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Since from "../../ui/Since.svelte";
+  import Table from "../../ui/Table.svelte";
+  import type { Column } from "../../ui/table";
 
   const answer = read("cluster.slow", undefined, { everyMs: 5_000 });
+
+  const COLUMNS: Column<NonNullable<typeof answer.value>["requests"][number]>[] = [
+    { title: "Request", kind: "name", value: ({ operation }) => operation, note: ({ about }) => about },
+    { title: "Client", kind: "name", value: ({ peer }) => peer, note: ({ user }) => user },
+    { title: "Time", width: 130, value: ({ at_ms }) => at_ms, text: ({ at_ms }) => day(at_ms) },
+    {
+      title: "Duration",
+      kind: "number",
+      width: 100,
+      value: ({ took_us }) => took_us,
+      text: ({ took_us }) => (took_us < 1e7 ? millis : span)(took_us / 1_000),
+    },
+  ];
 </script>
 
 <Loaded of={answer}>
   {#snippet children({ requests, since_ms })}
     {#if requests.length}
-      <table class="narrow" data-fact="slow">
-        <thead>
-          <tr><th class="number">Took</th><th>Request</th><th>Who</th><th>When</th></tr>
-        </thead>
-        <tbody>
-          {#each requests as request, at (at)}
-            {@const ms = request.took_us / 1_000}
-            <tr>
-              <td data-label="Took" class="number"><span>{ms < 10_000 ? millis(ms) : span(ms)}</span></td>
-              <td data-label="Request">
-                <span>{request.operation} <span class="name">{request.about}</span></span>
-              </td>
-              <td data-label="Who" class="name">
-                <span>{request.user} <span class="dim">{request.peer}</span></span>
-              </td>
-              <td data-label="When">{day(request.at_ms)}</td>
-            </tr>
-          {/each}
-        </tbody>
-      </table>
-      <p class="small dim">Measured for <Since ms={since_ms} /> at member {cluster.hello?.member_name}.</p>
+      <div data-fact="slow">
+        <Table items={requests} columns={COLUMNS} keyOf={(_, index) => index} label="Slowest requests" noun="request" />
+      </div>
+      <p class="small dim">This member has been recording slow requests for <Since ms={since_ms} />.</p>
     {:else}
-      <Empty>No request took 50 ms or longer; measured for <Since ms={since_ms} />.</Empty>
+      <Empty>No request took 50 ms or longer in the last <Since ms={since_ms} />.</Empty>
     {/if}
   {/snippet}
 </Loaded>
-
-<style>
-  .number {
-    padding-right: 16px;
-  }
-</style>

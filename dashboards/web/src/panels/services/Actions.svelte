@@ -1,0 +1,27 @@
+<!-- The buttons that take an instance out of service, or return it. -->
+<script lang="ts">
+  import type { Instance } from "coordinator-sdk/protocol";
+
+  let { instance, operate }: { instance: Instance; operate: (instance: Instance, status: string) => void } = $props();
+
+  const choices = $derived(
+    instance.status === "draining" || instance.status === "maintenance"
+      ? { passing: "Return to service…" }
+      : { draining: "Drain…", maintenance: "Start maintenance…" },
+  );
+</script>
+
+<span class="row">
+  {#each Object.entries(choices) as [status, label] (status)}
+    <button type="button" class="small" onclick={() => operate(instance, status)}>
+      {label}<span class="visually-hidden"> {instance.instance}</span>
+    </button>
+  {/each}
+</span>
+
+<style>
+  .row {
+    justify-content: flex-end;
+    gap: 6px;
+  }
+</style>

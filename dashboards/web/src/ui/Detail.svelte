@@ -1,0 +1,34 @@
+<!-- The frame of an item's page: a link to its list, its name, and its findings. -->
+<script lang="ts">
+  import { onMount, type Snippet } from "svelte";
+
+  import { panelOf } from "../state/panels";
+  import { href } from "../state/place.svelte";
+  import Findings from "./Findings.svelte";
+  import Head from "./Head.svelte";
+  import { problemsOf } from "./problems";
+
+  interface Props {
+    domain: string;
+    name: string;
+    summary?: Snippet;
+    actions?: Snippet;
+    children: Snippet;
+  }
+
+  let { domain, name, summary, actions, children }: Props = $props();
+
+  const findings = $derived(problemsOf(domain, name));
+
+  // The row that led here is gone, and the keyboard focus with it.
+  onMount(() => {
+    scrollTo(0, 0);
+    if (document.activeElement !== document.body) return;
+    document.querySelector<HTMLElement>("main h1")?.focus({ preventScroll: true });
+  });
+</script>
+
+<p><a href={href(domain)}>← {panelOf(domain)!.title}</a></p>
+<Head title={name} isName {summary} {actions} />
+<Findings {findings} />
+{@render children()}

@@ -1,0 +1,94 @@
+<!-- The page of a domain: a table of its items, or the details of the item that the URL names. -->
+<script lang="ts" generics="A, T extends { name: string }">
+  import type { Snippet } from "svelte";
+
+  import { panelOf } from "../state/panels";
+  import { href, place } from "../state/place.svelte";
+  import type { Resource } from "../state/resource.svelte";
+  import Card from "./Card.svelte";
+  import Detail from "./Detail.svelte";
+  import Empty from "./Empty.svelte";
+  import Filter from "./Filter.svelte";
+  import Head from "./Head.svelte";
+  import List from "./List.svelte";
+  import Loaded from "./Loaded.svelte";
+  import { problemsOf } from "./problems";
+  import type { Column } from "./table";
+
+  interface Props {
+    domain: string;
+    of: Resource<A>;
+    /** All items, in the default order. */
+    items: T[];
+    /** The columns after the name. */
+    columns: Column<T>[];
+    /** The noun for one item. */
+    noun: string;
+    /** A one-line summary of all items. */
+    about: string;
+    /** Names the fields that the filter matches, for its label. */
+    filter?: string;
+    wordsOf?: (item: T) => string[];
+    /** The text for an empty list, and the command that creates an item. */
+    none: string;
+    command?: string;
+    /** Whether the items belong to the whole cluster, and not to the selected namespace. */
+    isOfCluster?: boolean;
+    /** The detail page; omitted if the caller handles a URL with a name. */
+    detail?: Snippet<[T]>;
+  }
+
+  let {
+    domain,
+    of,
+    items,
+    columns,
+    noun,
+    about,
+    filter = "name",
+    wordsOf = ({ name }) => [name],
+    none,
+    command = "",
+    isOfCluster = false,
+    detail,
+  }: Props = $props();
+
+  const NAME: Column<T> = { title: "Name", kind: "name", value: ({ name }) => name };
+  const title = $derived(panelOf(domain)!.title);
+  const selected = $derived(place.name ? items.find(({ name }) => name === place.name) : undefined);
+</script>
+
+{#if selected}
+  {#key selected.name}{@render detail?.(selected)}{/key}
+  {#if of.error}<Loaded {of}>{#snippet children()}{/snippet}</Loaded>{/if}
+{:else if place.name}
+  <Detail {domain} name={place.name}>
+    <Card>
+      <Loaded {of}>
+        {#snippet children()}
+          <Empty>The {noun} “{place.name}” {place.isPast ? "did not exist at this revision" : "does not exist"}.</Empty>
+        {/snippet}
+      </Loaded>
+    </Card>
+  </Detail>
+{:else}
+  <Head {title}>
+    {#snippet summary()}{#if of.value}{about}{/if}{/snippet}
+    {#snippet actions()}<Filter label="Filter {title.toLowerCase()} by {filter}" />{/snippet}
+  </Head>
+  <Card>
+    <List
+      {of}
+      total={items.length}
+      items={items.filter((item) => wordsOf(item).some((word) => word.includes(place.wanted)))}
+      columns={[NAME, ...columns]}
+      keyOf={({ name }) => name}
+      href={({ name }) => href(domain, [name])}
+      problems={({ name }) => problemsOf(domain, name)}
+      label={title}
+      {noun}
+      none="{none}{isOfCluster ? '' : ' in this namespace'}."
+      {command}
+    />
+  </Card>
+{/if}
