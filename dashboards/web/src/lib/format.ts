@@ -73,3 +73,8 @@ export function day(ms: number): string {
 export function shellWord(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`;
 }
+
+/** Name a holder by its owner, or by its process if the SDK generated the owner, such as `Task-3#1`. */
+export function holderName(holder: Process & { owner: string }): string {
+  return /#\d+$/.test(holder.owner) && holder.application ? process(holder) : holder.owner;
+}

@@ -37,7 +37,7 @@
     </p>
     <p class="small">
       The outage began at {clock(sinceMs)}. Until it ends, the dashboard is read-only and shows the last state of
-      member <code>{own}</code>.
+      member '{own}'.
     </p>
   </section>
 {:else if isSilent}

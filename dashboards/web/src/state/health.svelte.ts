@@ -31,9 +31,7 @@ class Health {
 
   /** The findings that no banner shows. */
   get issues(): readonly ClusterFinding[] {
-    const isLeaderless = this.findings.some(({ kind }) => kind === "no_leader");
-    // The banner of a lost quorum already names the missing members.
-    return this.findings.filter((finding) => !isOutage(finding) && !(isLeaderless && finding.kind === "member_lost"));
+    return this.findings.filter((finding) => !isOutage(finding));
   }
 
   /** The findings that belong to a page in the current namespace. */
@@ -61,7 +59,9 @@ class Health {
         client.call("cluster.findings", {}),
         client.call("cluster.events", { after }),
       ]);
-      this.findings = wrong.findings;
+      const isLeaderless = wrong.findings.some(({ kind }) => kind === "no_leader");
+      // The `no_leader` finding already names the missing members.
+      this.findings = wrong.findings.filter(({ kind }) => !(isLeaderless && kind === "member_lost"));
       this.sinceMs = Math.max(happened.since_ms, happened.time_ms - HOUR_MS);
       this.#mergeEvents(isSameConnection ? this.events : [], happened.events);
       this.#epoch = epoch;

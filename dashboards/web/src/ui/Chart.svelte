@@ -44,14 +44,15 @@
         height,
         cursor: { points: { size: 6 }, y: false, ...(together && { sync: { key: together } }) },
         legend: { show: false },
+        padding: [8, 28, 0, 0],
         scales: {
           // A single point has no width: extend the axis a little into the past.
           x: { range: (_, min, max) => [min === max && max !== null ? max - ALONE_S : min, max] },
           y: { range: (_, __, max) => [0, Math.max((max ?? 0) * 1.15, 1)] },
         },
         axes: [
-          { ...axis, size: 28, space: 80, values: (_, ticks) => ticks.map(time) },
-          { ...axis, size: 48, space: 34 },
+          { ...axis, size: 28, space: 70, values: (_, ticks) => ticks.map(time) },
+          { ...axis, size: 42, space: 30 },
         ],
         series: [
           {},

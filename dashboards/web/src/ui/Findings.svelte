@@ -12,9 +12,13 @@
 
   /** Up to this many findings are shown in full. */
   const FULL_MAX = 4;
+  /** Up to this many findings show their whole cause. */
+  const WRAPPED_MAX = 8;
   /** Up to this many findings show the first line of their advice. */
-  const ADVISED_MAX = 10;
+  const ADVISED_MAX = 12;
   const SHOWN_MAX = 18;
+  /** The first sentence or clause, which says what is wrong; the rest gives the cause. */
+  const HEADLINE = /^.*?[.:](?= )/;
 
   const expanded = new SvelteSet<string>();
   let showsAll = $state(false);
@@ -53,14 +57,16 @@
     {#each keyed as { finding, key } (key)}
       {@const address = addressOf(finding)}
       {@const { namespace } = subjectOf(finding)}
+      {@const text = `${finding.found}.`}
+      {@const headline = HEADLINE.exec(text)?.[0] ?? text}
       {@const isFull = !isCompact || expanded.has(key)}
       <li class:bad={finding.level === "bad"} data-finding={finding.kind}>
         <span class="sign" role="img" aria-label={finding.level === "bad" ? "Critical" : "Warning"}>
           {finding.level === "bad" ? "✕" : "▲"}
         </span>
-        <p class="found">
+        <p class="found" class:cut={!isFull && findings.length > WRAPPED_MAX}>
           {#if namespace && namespace !== place.namespace}<span class="tag" title="Namespace">{namespace}</span>{/if}
-          <Sentence text="{finding.found}." />
+          <strong><Sentence text={headline} /></strong><Sentence text={text.slice(headline.length)} />
         </p>
         <span class="tools small">
           {#if finding.since_ms}<span class="dim">since {clock(finding.since_ms)}</span>{/if}
@@ -136,7 +142,7 @@
     font-size: 12px;
   }
 
-  .found {
+  strong {
     font-weight: 600;
   }
 
@@ -185,6 +191,10 @@
 
     .tools {
       grid-area: 3 / 2;
+    }
+
+    .found.cut {
+      white-space: normal;
     }
 
     .advice.cut {

@@ -20,11 +20,11 @@
 <div class="first">
   <Card title="Register your first service">
     <div class="stack">
-      <p>No services are registered. Run this command in a terminal, and the service appears here:</p>
+      <p>No services are registered. To register one, run this command in a terminal:</p>
       <pre class="pre" data-fact="first-service">{command}</pre>
       <p class="dim">
         The instance stays registered until you press <kbd>Ctrl</kbd> <kbd>C</kbd>. In a source checkout, use
-        <code>.venv/bin/coordctl</code>. To register a service from Python, follow the
+        <code>.venv/bin/coordctl</code>. For Python, see the
         <a href="/manual/docs/getting-started.html">tutorial</a>.
       </p>
     </div>

@@ -1,6 +1,6 @@
 <!-- The leader of each election. -->
 <script lang="ts">
-  import { plural } from "../../lib/format";
+  import { holderName, plural } from "../../lib/format";
   import Summary from "./Summary.svelte";
   import { polled } from "./polled";
 
@@ -19,6 +19,6 @@
 >
   {#snippet detail({ leader, waiting })}
     {#if waiting}<span class="dim">{plural(waiting, "other candidate")} ·</span>{/if}
-    <span class="dim">led by</span> <span class="name">{leader?.owner}</span>
+    <span class="dim">led by</span> <span class="name">{leader && holderName(leader)}</span>
   {/snippet}
 </Summary>

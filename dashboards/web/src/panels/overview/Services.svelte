@@ -3,7 +3,6 @@
   import type { ServiceSummary } from "coordinator-sdk/protocol";
 
   import { count } from "../../lib/format";
-  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { STATUSES, trouble } from "../../ui/statuses";
@@ -21,7 +20,7 @@
   }
 </script>
 
-{#if answer.value && !services.length && !place.isPast && session.may("service:register")}
+{#if answer.value && !services.length && session.mayChange("service:register")}
   <FirstService />
 {:else}
   <Summary
