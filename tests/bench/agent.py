@@ -1,6 +1,6 @@
 """``python -m tests.bench.agent [--check]``: what 1,000 blocking queries cost the agent.
 
-The figures go into docs/howto/agent.md.
+The figures go into tests/bench/README.md.
 """
 
 from __future__ import annotations
@@ -25,11 +25,10 @@ import uvloop
 from coordinator_sdk import Client
 from tests.bench.measure import Idleness, machine_facts
 from tests.bench.meter import cpu_seconds_of
-from tests.bench.report import ROOT, replaced
+from tests.bench.report import PAGE, ROOT, replaced
 from tests.bench.server import serving
 from tests.compat.consul.servers import running_agent
 
-PAGE = ROOT / "docs" / "howto" / "agent.md"
 BEGIN = "<!-- agent: written by `python -m tests.bench.agent` -->"
 END = "<!-- end of agent -->"
 QUERIES = 1000
@@ -179,15 +178,15 @@ def main(argv: list[str]) -> int:
     is_within &= medians[1] <= ANSWER_FACTOR_MAX * medians[0]
     machine = machine_facts(ROOT)
     method = (
-        f"One agent holds {QUERIES:,} blocking queries of `health/service`, each on its own "
-        f"connection. One member has {SERVICES} services of {INSTANCES} instances. The SDK changes "
-        f"an instance's status {CHANGES} times; each time is measured from before that call until "
-        "the last concerned query has its answer, so it includes the member's write to disk. "
-        f"Taken on {machine['cores']} cores of {machine['cpu']}, {machine['system']}, "
-        f"{machine['python']}, of which other programs took {max(others):.0f} % of one."
+        f"One agent holds {QUERIES:,} blocking `health/service` queries, each on its own "
+        f"connection. One member stores {SERVICES} services with {INSTANCES} instances each. "
+        f"The SDK changes an instance's status {CHANGES} times. Latency runs from that call until "
+        "the last affected query returns, so it includes the member's disk write. "
+        f"Measured with {machine['cores']} cores of {machine['cpu']}, {machine['system']}, "
+        f"{machine['python']}. Other programs used {max(others):.0f} % of one core."
     )
     head = [
-        "| queries that a change concerns | median | slowest | agent's CPU time | agent's memory |",
+        "| Affected queries | Median | Slowest | Agent CPU time | Agent memory |",
         "| --- | --- | --- | --- | --- |",
     ]
     part = "\n".join([BEGIN, "", method, "", *head, *rows, "", END])

@@ -98,7 +98,7 @@ def of_checkout(folder: Path, best: Figures) -> None:
 def table(plain: Figures, compiled: Figures) -> list[str]:
     """Give both figures of each row, and what is saved."""
     return [
-        "| | as it is | compiled | saved |",
+        "| Request | Interpreted | Compiled | Time saved |",
         "| --- | --- | --- | --- |",
         *[
             f"| {row} | {cost:.1f} µs | {compiled[row]:.1f} µs | {1 - compiled[row] / cost:.0%} |"
@@ -114,9 +114,12 @@ def compare(plain: Path, compiled: Path) -> list[str]:
         of_checkout(plain, costs[0])
         of_checkout(compiled, costs[1])
     version = ".".join(map(str, sys.version_info[:3]))
-    facts = f"Taken {datetime.now(UTC):%Y-%m-%d} on Python {version}, the least of many short runs"
-    busy = os.getloadavg()[0] > (os.cpu_count() or 1)
-    facts += ", beside other work: a few percent say nothing." if busy else "."
+    facts = (
+        f"Measured on {datetime.now(UTC):%Y-%m-%d} with Python {version}. "
+        "Figures are the minimum over many short runs."
+    )
+    if os.getloadavg()[0] > (os.cpu_count() or 1):
+        facts += " The machine was busy, so differences of a few percent are noise."
     return [BEGIN, "", *table(*costs), "", facts, "", END]
 
 

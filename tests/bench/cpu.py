@@ -387,15 +387,15 @@ def line(title: str, measured: tuple[float, _Tracer]) -> str:
 
 
 WORKLOADS: dict[str, Callable[[], tuple[float, _Tracer]]] = {
-    "put, alone in its turn": lambda: uvloop.run(of_member(1)),
-    "put, one of 64 in a frame": lambda: uvloop.run(of_member(64)),
-    "put, one of 64 in a frame, by three members": lambda: uvloop.run(of_member(64, members=3)),
-    "publish, one of 64 in a frame, to a subscriber": lambda: uvloop.run(of_member(64, _Publisher)),
-    "lock or unlock, alone in its turn": lambda: uvloop.run(of_member(1, _Locker)),
-    "lock to the next of 10, or queue for it": lambda: uvloop.run(of_member(1, _Queue)),
+    "unbatched put": lambda: uvloop.run(of_member(1)),
+    "put in a batch of 64": lambda: uvloop.run(of_member(64)),
+    "put in a batch of 64, total for three members": lambda: uvloop.run(of_member(64, members=3)),
+    "publish in a batch of 64, one subscriber": lambda: uvloop.run(of_member(64, _Publisher)),
+    "unbatched lock acquire or release": lambda: uvloop.run(of_member(1, _Locker)),
+    "lock hand-over or enqueue, 10 contenders": lambda: uvloop.run(of_member(1, _Queue)),
     "put over gRPC": lambda: uvloop.run(of_member(1, partial(_GrpcClient, f"{KV}Put"))),
     "get over gRPC": lambda: uvloop.run(of_member(1, partial(_GrpcClient, f"{KV}Range"))),
-    "a put's application, by the state machine alone": of_machine,
+    "applying a put in the state machine": of_machine,
 }
 
 
@@ -409,7 +409,7 @@ def main() -> int:
     """Measure, and rewrite the part of the page."""
     be_steady()
     lines = [
-        "| what | CPU | calls | byte codes | of which, by package |",
+        "| Request | CPU time | Calls | Instructions | Instructions by package |",
         "| --- | --- | --- | --- | --- |",
         *[line(title, measure()) for title, measure in WORKLOADS.items()],
     ]

@@ -1,7 +1,7 @@
 """``python -m tests.bench.embedded [--check]``: how long tests wait for their coordinators.
 
 Starts them in this process, as the fixtures for pytest do, and as processes; the table goes into
-docs/howto/testing.md.
+tests/bench/README.md.
 """
 
 from __future__ import annotations
@@ -18,9 +18,8 @@ from typing import Any
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import embedded, embedded_cluster, running, running_cluster
 from tests.bench.measure import Idleness, machine_facts
-from tests.bench.report import ROOT, replaced
+from tests.bench.report import PAGE, ROOT, replaced
 
-PAGE = ROOT / "docs" / "howto" / "testing.md"
 BEGIN = "<!-- embedded: written by `python -m tests.bench.embedded` -->"
 END = "<!-- end of embedded -->"
 RUNS = 9
@@ -66,24 +65,24 @@ def main(argv: list[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.bench.embedded", description=__doc__)
     parser.add_argument("--check", action="store_true", help="exit 1 if embedding saves too little")
     arguments = parser.parse_args(argv)
-    rows = {"the first `coordinator_server` of a process, which loads the server": first_ms()}
+    rows = {"first `coordinator_server` in a process, including imports": first_ms()}
     idleness = Idleness()
-    ready = rows["each further one"] = ready_ms(embedded)
+    ready = rows["each subsequent `coordinator_server`"] = ready_ms(embedded)
     rows["`coordinator_cluster`"] = ready_ms(embedded_cluster)
-    rows["an hour passes: `clock.advance(3600)`"] = hour_ms()
+    rows["`clock.advance(3600)`"] = hour_ms()
     others = idleness.others_percent(0)
-    process = rows["`running()`, a process"] = ready_ms(running, 3)
+    process = rows["`running()`, a separate process"] = ready_ms(running, 3)
     rows["`running_cluster()`"] = ready_ms(running_cluster, 3)
     machine = machine_facts(ROOT)
     facts = (
-        f"Taken on {machine['cores']} cores of {machine['cpu']}, {machine['system']}, "
-        f"{machine['python']}, of which other programs took {others:.0f} % of one."
+        f"Measured with {machine['cores']} cores of {machine['cpu']}, {machine['system']}, "
+        f"{machine['python']}. Other programs used {others:.0f} % of one core."
     )
     table = [
         f"| {what} | {median(taken):,.0f} ms | {min(taken):,.0f} ms |"
         for what, taken in rows.items()
     ]
-    head = ["| until it is ready | median | quickest |", "| --- | --- | --- |"]
+    head = ["| Step | Median | Fastest |", "| --- | --- | --- |"]
     lines = [BEGIN, "", facts, "", *head, *table, "", END]
     PAGE.write_text(replaced(PAGE.read_text(), "\n".join(lines)))
     print("\n".join(lines))

@@ -1,4 +1,4 @@
-"""``python -m tests.bench.engines``: own Raft, etcd and PostgreSQL as the log, side by side.
+"""``python -m tests.bench.engines``: compare built-in Raft, etcd and PostgreSQL as the log.
 
 All run at once on this machine, and are loaded in turns, so that the others' share is the same for
 each. The table goes into tests/bench/README.md, with its heading.
@@ -53,13 +53,13 @@ WORKLOADS = {
     "lock acquire and release, one caller": (lock_uncontended, "p50_ms", "ms p50"),
     "lock hand-over to the next of 10 waiters": (lock_handover, "p50_ms", "ms p50"),
 }
-KILLED = "no write acknowledged after `kill -9` of who served the writer, median of the longest"
+KILLED = "longest write pause after `kill -9` of the writer's member, median"
 INTRO = """\
 ## On a shared log
 
-Own Raft beside replicas on [an etcd or a PostgreSQL](../../docs/howto/shared-log.md), all at once
-on the same cores and disk, and loaded in turns: compare the columns with each other, and not with
-the figures above.
+`make bench NAME=engines` compares the built-in Raft engine with replicas that keep their log in
+[etcd or PostgreSQL](../../docs/howto/shared-log.md). All three setups run on the same cores and
+disk, and receive the load in turn.
 """
 
 Members = list[CoordinatorProcess]
@@ -95,8 +95,8 @@ async def running(scratch: Path) -> AsyncIterator[dict[str, Members]]:
         stack.callback(postgres.stop, signal.SIGQUIT)
         endpoints = ",".join(server.url for server in etcd)
         engines = {
-            f"own Raft, {SIZE} members": cluster.members,
-            f"{SIZE} replicas on an etcd of {len(etcd)} members": replicas(
+            f"Built-in Raft, {SIZE} members": cluster.members,
+            f"{SIZE} replicas on etcd, {len(etcd)} members": replicas(
                 scratch / "etcd",
                 "--engine=etcd",
                 f"--etcd-endpoints={endpoints}",
@@ -168,7 +168,7 @@ async def measure(scratch: Path, rounds: int) -> dict[str, dict[str, float]]:
 def table(figures: dict[str, dict[str, float]]) -> list[str]:
     """Give the figures as a table."""
     engines = list(next(iter(figures.values())))
-    lines = [f"| | {' | '.join(engines)} |", "| --- |" + " --- |" * len(engines)]
+    lines = [f"| Workload | {' | '.join(engines)} |", "| --- |" + " --- |" * len(engines)]
     for name, by_engine in figures.items():
         unit = WORKLOADS[name][2] if name in WORKLOADS else "ms"
         cells = (f"{number(by_engine[engine])} {unit}" for engine in engines)
@@ -193,8 +193,9 @@ def main(argv: list[str]) -> int:
         taken = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
         machine = facts["machine"]
         intro = (
-            f"Taken {taken} on {machine['cores']} cores of {machine['cpu']}, "
-            f"load {machine['load_before']:.1f} before; medians of {arguments.rounds}. A write of "
+            f"Measured at {taken} with {machine['cores']} cores of {machine['cpu']}, at an initial "
+            f"load average of {machine['load_before']:.1f}. "
+            f"Figures are medians of {arguments.rounds} runs. A write of "
             f"2.3 kB with fdatasync took {facts['disk']['p50_ms']:.2f} ms (p50)."
         )
         part = "\n".join([BEGIN, "", INTRO, intro, "", *lines, "", END])

@@ -29,7 +29,7 @@ CLIENTS = {"s": 50, "m": 200, "l": 500}
 LOADS = {
     f"`etcdctl check perf --load={load}`, {clients} clients": load
     for load, clients in CLIENTS.items()
-} | {"`h2load`, 100 puts at a time over 10 connections": "h2load"}
+} | {"`h2load`, 100 concurrent puts over 10 connections": "h2load"}
 SIZES = (1, 3)
 PUT = "/etcdserverpb.KV/Put"
 PUTS = 60_000
@@ -94,7 +94,7 @@ def measure(load: str, size: int, scratch: Path) -> tuple[str, float]:
 
 def part_of_page(outcomes: dict[str, list[str]], facts: str) -> str:
     """Give the generated part of the page."""
-    lines = ["| load | one member | three members |", "| --- | --- | --- |"]
+    lines = ["| Load | One member | Three members |", "| --- | --- | --- |"]
     lines += [f"| {title} | {' | '.join(outcomes[load])} |" for title, load in LOADS.items()]
     return "\n".join([BEGIN, "", *lines, "", facts, "", END])
 
@@ -121,8 +121,9 @@ def main(argv: list[str]) -> int:
                 print(f"{load}, members: {size}: {outcome}", flush=True)
     if not arguments.loads:
         facts = (
-            f"Taken {datetime.now(UTC):%Y-%m-%d} on {machine['cores']} cores of {machine['cpu']}, "
-            f"{machine['python']}; other programs took {most:.0f} % of one core at most."
+            f"Measured on {datetime.now(UTC):%Y-%m-%d} with {machine['cores']} cores of "
+            f"{machine['cpu']}, {machine['python']}. "
+            f"Other programs used at most {most:.0f} % of one core."
         )
         PAGE.write_text(replaced(PAGE.read_text(), part_of_page(outcomes, facts)))
         print(f"{PAGE} has these figures")

@@ -35,13 +35,13 @@ NAMES = (
 )
 SYNCS = re.compile(r"^etcd_disk_wal_fsync_duration_seconds_sum (\S+)$", re.MULTILINE)
 TEXT = """\
-### Limiting resources
+### Bottlenecks
 
-Where the time of a workload goes: the thread of the serving or leading member, in its own code and
-in system calls; syncs of the log; everything else that members do; and the client, which is one
-thread. A thread that is always busy is the limit. If none is, each call waits for the disk and for
-one process to wake the other. The last column shows how long a single caller's call takes, and how
-long it would take if the member's own code cost nothing. `make bench NAME=limits` measures it."""
+`make bench NAME=limits` shows how busy each resource is during a workload, as a share of elapsed
+time. The first two resources are the main thread of the serving member, which in a cluster is the
+leader. A thread that is always busy is the bottleneck. If no thread is, calls are waiting for the
+disk and for process wake-ups. The last column shows a single caller's latency, followed by an
+estimate of that latency if the member's code took no time."""
 ALONE = ("put_c1", "lock_uncontended", "lock_handover", "put_c1_on_three")
 """Where one call follows the other."""
 
@@ -109,9 +109,9 @@ def measure(name: str, scratch: Path) -> tuple[Spent, float, float]:
 
 def table(measured: dict[str, tuple[Spent, float]]) -> list[str]:
     """Give the shares as a table, and what a call would take without the member's own code."""
-    heads = "serving thread | its system calls | syncs | other threads and members | client"
+    heads = "Member code | System calls | Log syncs | Other threads and members | Client"
     lines = [
-        f"| | {heads} | a call; without the member's code |",
+        f"| Workload | {heads} | Latency; without member code |",
         "| --- |" + " --- |" * (len(Spent.__struct_fields__) + 1),
     ]
     for name, (spent, call_ms) in measured.items():
@@ -141,8 +141,9 @@ def main(argv: list[str]) -> int:
     print("\n".join(lines))
     if not arguments.names:
         facts = (
-            f"Taken {datetime.now(UTC):%Y-%m-%d} on {machine['cores']} cores of {machine['cpu']}, "
-            f"{machine['python']}; other programs took {others:.0f} % of one core at most."
+            f"Measured on {datetime.now(UTC):%Y-%m-%d} with {machine['cores']} cores of "
+            f"{machine['cpu']}, {machine['python']}. "
+            f"Other programs used at most {others:.0f} % of one core."
         )
         part = "\n".join([BEGIN, "", TEXT, "", *lines, "", facts, "", END])
         PAGE.write_text(replaced(PAGE.read_text(), part))

@@ -36,9 +36,9 @@ def figures() -> Figures:
     wal.QUICK_SYNC_SECONDS = float("inf")  # type: ignore[misc]
     cpu.RUNS = RUNS
     return {
-        "put, alone in its turn": uvloop.run(cpu.of_member(1))[0],
-        "put, one of 64 in a frame": uvloop.run(cpu.of_member(64))[0],
-        "a put's application": cpu.of_machine()[0],
+        "unbatched put": uvloop.run(cpu.of_member(1))[0],
+        "put in a batch of 64": uvloop.run(cpu.of_member(64))[0],
+        "applying a put": cpu.of_machine()[0],
     }
 
 
@@ -46,12 +46,12 @@ def table(measured: dict[str, Figures]) -> list[str]:
     """Give the figures, one column for each Python, and name the quickest."""
     names = list(measured)
     rows = list(measured[names[0]])
-    lines = ["| µs | " + " | ".join(names) + " |", "| --- |" + " --- |" * len(names)]
+    lines = ["| CPU time in µs | " + " | ".join(names) + " |", "| --- |" + " --- |" * len(names)]
     lines += [
         f"| {row} | " + " | ".join(f"{measured[name][row]:.1f}" for name in names) + " |"
         for row in rows
     ]
-    return [*lines, "", f"{quickest(measured)} is the quickest."]
+    return [*lines, "", f"{quickest(measured)} is the fastest."]
 
 
 def quickest(measured: dict[str, Figures]) -> str:
@@ -110,9 +110,10 @@ def main(argv: list[str]) -> int:
         measured = {f"Python {name}": json.loads(path.read_text()) for name, path in kept.items()}
         busy = os.getloadavg()[0] / (os.cpu_count() or 1)
         facts = (
-            f"Taken {datetime.now(UTC):%Y-%m-%d}, the least of all runs; less than a tenth says "
+            f"Measured on {datetime.now(UTC):%Y-%m-%d}. Figures are the minimum over all runs, and "
+            "differences below a tenth are noise."
         )
-        facts += "nothing" + (", as the machine had other work." if busy > 1 else ".")
+        facts += " The machine was busy during the run." if busy > 1 else ""
         part = "\n".join([BEGIN, "", *table(measured), facts, "", END])
         PAGE.write_text(replaced(PAGE.read_text(), part))
         print(f"{PAGE} has these figures")

@@ -1,6 +1,6 @@
-"""``python -m tests.bench.report [FILE]``: put the figures of a run into tests/bench/README.md.
+"""``python -m tests.bench.report [FILE]``: print the results of `make bench` as a table.
 
-What stands between the marks is generated; the rest of the page is written by hand.
+The other benchmarks use this module to format numbers and to update their part of a page.
 """
 
 from __future__ import annotations
@@ -13,8 +13,6 @@ from typing import Any
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 PAGE = HERE / "README.md"
-BEGIN = "<!-- figures: written by `python -m tests.bench.report` -->"
-END = "<!-- end of figures -->"
 
 ROWS: dict[str, tuple[str, tuple[tuple[str, str], ...]]] = {
     "put_c1": ("put, one caller", (("p50_ms", "ms p50"), ("puts_per_s", "/s"))),
@@ -39,7 +37,7 @@ ROWS: dict[str, tuple[str, tuple[tuple[str, str], ...]]] = {
     ),
     "lock_closed": (
         "10 clients looping on one lock",
-        (("handovers_per_s", "hand-overs/s"), ("max_to_min", "luckiest to unluckiest client")),
+        (("handovers_per_s", "hand-overs/s"), ("max_to_min", "max/min grants per client")),
     ),
     "semaphore_closed": (
         "20 clients looping on a semaphore of 4",
@@ -67,7 +65,7 @@ ROWS: dict[str, tuple[str, tuple[tuple[str, str], ...]]] = {
         (("messages_per_s", "signals/s"), ("p50_ms", "ms p50")),
     ),
     "requests": (
-        "request and its answer, 64 callers",
+        "request and reply, 64 callers",
         (("requests_per_s", "requests/s"), ("p50_ms", "ms p50")),
     ),
     "fanout": (
@@ -93,24 +91,24 @@ ROWS |= {
     for name in ("put_c1", "put_c64", "get_c1", "get_c64", "lock_uncontended", "lock_handover")
 } | {
     "put_c64_on_a_follower": (
-        "put, 64 callers of a follower; three members",
+        "put, 64 callers through a follower; three members",
         (("puts_per_s", "/s"), ("p50_ms", "ms p50")),
     )
 }
-"""On three members, all of them on the machine that one has for itself otherwise."""
+"""Workloads on three members, which share one machine."""
 
 
 def number(value: float) -> str:
-    """Write a number with about three digits that count."""
+    """Format a number with about three significant digits."""
     if value >= 100:
         return f"{value:,.0f}"
     return f"{value:.1f}" if value >= 10 else f"{value:.2f}"
 
 
 def table(report: dict[str, Any]) -> list[str]:
-    """Give the figures as a table."""
+    """Format the results as a table."""
     lines = [
-        "| what | median | range of the first figure | others' CPU |",
+        "| Workload | Median | Range of the first figure | Background CPU |",
         "| --- | --- | --- | --- |",
     ]
     for name, (title, figures) in ROWS.items():
@@ -128,34 +126,32 @@ def table(report: dict[str, Any]) -> list[str]:
     return lines
 
 
-def page_part(report: dict[str, Any]) -> str:
-    """Give the generated part of the page."""
+def summary(report: dict[str, Any]) -> str:
+    """Describe the machine and the run, followed by the table."""
     machine, before, after = report["machine"], report["disk_before"], report["disk_after"]
     runs = max(len(result["runs"]) for result in report["workloads"].values())
     facts = (
-        f"Taken {report['taken_at']} on {machine['cores']} cores of {machine['cpu']}, "
+        f"Measured at {report['taken_at']} on {machine['cores']} cores of {machine['cpu']}, "
         f"{machine['memory_gb']} GB, {machine['system']}, {machine['filesystem']}, "
         f"{machine['python']}; {runs} runs of each workload. In the same run a write of 2.3 kB "
         f"with fdatasync took {before['p50_ms']:.2f} ms before and {after['p50_ms']:.2f} ms after "
-        f'(p50; p99 {before["p99_ms"]:.2f} and {after["p99_ms"]:.2f} ms). "Others\' CPU" is what '
-        "other programs took meanwhile, in percent of one core."
+        f"(p50; p99 {before['p99_ms']:.2f} and {after['p99_ms']:.2f} ms). Background CPU is what "
+        "other programs used during the run, as a percentage of one core."
     )
-    return "\n".join([BEGIN, "", facts, "", *table(report), "", END])
+    return "\n".join([facts, "", *table(report)])
 
 
 def replaced(text: str, part: str) -> str:
-    """Put a generated part, which begins and ends with its marks, in the place of the last one."""
+    """Replace a generated part of a page. The first and last lines of ``part`` are its markers."""
     begin, end = part.split("\n", 1)[0], part.rsplit("\n", 1)[1]
     head, _, rest = text.partition(begin)
     return head + part + rest.partition(end)[2]
 
 
 def main(argv: list[str]) -> int:
-    """Rewrite the table."""
+    """Print the table."""
     source = Path(argv[0]) if argv else ROOT / "bench-results" / "bench.json"
-    page = replaced(PAGE.read_text(), page_part(json.loads(source.read_text())))
-    PAGE.write_text(page)
-    print(f"{PAGE} has the figures of {source}")
+    print(summary(json.loads(source.read_text())))
     return 0
 
 

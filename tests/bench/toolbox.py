@@ -58,9 +58,9 @@ async def semaphore(url: str, waiters: int) -> Steps:
             ]
             while (await clients[0].semaphores.list())[0].waiting < waiters:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
-            yield "wait for permits of one semaphore"
+            yield "queue for a semaphore"
         await asyncio.gather(*waiting)
-        yield "get permits and give them back"
+        yield "acquire and release permits"
 
 
 async def schedules(url: str, number: int) -> Steps:
@@ -81,12 +81,12 @@ async def schedules(url: str, number: int) -> Steps:
         client.schedules.every(every, f"bench-{name}")(run)
     async with client:
         await client.schedules.ready()
-        yield "schedules are defined, with a worker each"
+        yield "define schedules, each with a worker"
         assert not ran, "the machine is too slow: they came due before all were defined"
         await asyncio.sleep(due_at - time.time())
         yield WAITED
         await have_all_run.wait()
-        yield "schedules run that come due in the same second"
+        yield "run schedules that are due in the same second"
 
 
 async def group(url: str, members: int) -> Steps:
@@ -119,15 +119,15 @@ async def group(url: str, members: int) -> Steps:
         parts += [take_part(clients[number % CLIENTS]) for number in range(1, members)]
         tasks = [asyncio.create_task(part) for part in parts]
         for done in (
-            "members join a group",
-            "members pass a barrier",
-            "members go on when one was replaced",
+            "join a group",
+            "pass a barrier",
+            "regroup after a participant is replaced",
         ):
             await step.wait()
             yield done
         leaving.set()
         await asyncio.gather(*tasks)
-        yield "members leave"
+        yield "leave a group"
 
 
 SIZES: dict[Callable[[str, int], Steps], tuple[int, ...]] = {
@@ -243,7 +243,7 @@ def measure(name: str, sizes: tuple[int, ...], scratch: Path) -> Measured:
 def table(workloads: list[Measured]) -> list[str]:
     """Give the costs as a table."""
     lines = [
-        "| what | how many | CPU of the member for each | all of them take | slowest put beside |",
+        "| Step | Items | Member CPU per item | Total time | Slowest concurrent put |",
         "| --- | --- | --- | --- | --- |",
     ]
     for measured in workloads:

@@ -30,18 +30,21 @@ END = "<!-- end of growth -->"
 TEXT = """\
 ## Scaling with data size
 
-The CPU time that one call costs a member, in microseconds, against the number of keys, watches,
-sessions and so on. For lists it is the cost per item. Both axes are logarithmic, so a level line
-means that the number does not matter. etcd is measured with the same client and calls.
+The charts show a member's CPU time per call, in microseconds, against the number of keys, watches,
+sessions and other objects. Both axes are logarithmic, so a flat line means that the cost does not
+depend on the size. etcd is measured with the same client and calls.
 
-![What a call costs, against the number of things there are](../../docs/img/growth.svg)
+![CPU time per call against the number of objects](../../docs/img/growth.svg)
 
-`make bench NAME=growth` measures each subject once. With `CHECK=1` it fails if a call costs over
-twice as much at the largest size as at the smaller ones, if another client's slowest put takes over
-50 times as long as on an idle member, or if a dashboard page or Prometheus costs over ten times as
-much as the median page. A write that follows the deletion of very many keys waits for it, because
-the log is ordered and each key has its place in history. A dash means that no put overlapped the
-calls."""
+`make bench NAME=growth` measures each operation once. With `CHECK=1`, it fails in these cases:
+
+- A call costs more than twice as much at the largest size as at the smaller sizes.
+- Another client's slowest put takes more than 50 times as long as on an idle member.
+- A dashboard page or Prometheus costs more than ten times as much as the median page.
+
+The first table shows another client's slowest put during each operation. A dash means that no put
+overlapped the operation. A put waits for a preceding bulk deletion, because the log is ordered and
+every deleted key is recorded in the history. The second table shows the cost of monitoring."""
 PICTURE = ROOT / "docs" / "img" / "growth.svg"
 RESULTS = ROOT / "bench-results" / "growth"
 PEERS = ROOT / ".data" / "bench-peers"
@@ -74,7 +77,7 @@ def measure(name: str, part: int, scratch: Path) -> Outcome:
     """Measure one subject, or the pages."""
     facts = machine_facts(scratch)
     taken = (
-        f"{datetime.now(UTC):%Y-%m-%d} on {facts['cores']} cores of {facts['cpu']}, "
+        f"{datetime.now(UTC):%Y-%m-%d} with {facts['cores']} cores of {facts['cpu']}, "
         f"{facts['system']}, {facts['python']}"
     )
     idleness = Idleness()
@@ -94,7 +97,7 @@ def tables(outcomes: list[Outcome]) -> list[str]:
     """Give the part of the page that is written by the machine."""
     taken = "; ".join(dict.fromkeys(outcome.taken for outcome in outcomes))
     others = max(outcome.others_percent for outcome in outcomes)
-    facts = f"Taken {taken}. Other programs took {others:.0f} % of one core at most meanwhile."
+    facts = f"Measured on {taken}. Other programs used at most {others:.0f} % of one core."
     curves = [curve for outcome in outcomes for curve in outcome.curves]
     pages = {page: cost for outcome in outcomes for page, cost in outcome.pages.items()}
     return [BEGIN, "", TEXT, "", facts, "", *slowest(curves), "", *page_table(pages), "", END]

@@ -26,7 +26,7 @@ GROWTH_MAX = 2.0
 """What a call may cost among the most things, as so many times what it costs among fewer."""
 PUT_FACTOR_MAX = 50.0
 """How long a put may take during any request, as a multiple of the slowest on an idle member."""
-NOTHING = "nothing else"
+NOTHING = "idle member"
 """Stands for what is measured to know how quiet the machine is."""
 SETTLE_SECONDS = 0.25
 """For so long a member has to do little but the puts beside before it is measured."""

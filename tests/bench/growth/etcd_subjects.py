@@ -51,11 +51,11 @@ async def keys(port: int, sizes: tuple[int, ...]) -> Sizes:
                 return _unread(grpc, "/etcdserverpb.Maintenance/Snapshot")
 
             yield [
-                Call("put, beside keys", put),
+                Call("put, by number of keys", put),
                 Call("read 100 keys", page),
                 Call("read the last key", last, 20),
-                Call("read all keys, each", everything, 1, size),
-                Call("back up all keys, each", save, 1, size),
+                Call("read all keys, per key", everything, 1, size),
+                Call("back up all keys, per key", save, 1, size),
             ]
 
 
@@ -86,7 +86,7 @@ async def watches(port: int, sizes: tuple[int, ...]) -> Sizes:
                 if number % AT_ONCE:
                     await talk.hear()
             made = size
-            yield [Call("put, beside watches", _putter(grpc))]
+            yield [Call("put, by number of watches", _putter(grpc))]
 
 
 async def listeners(port: int, sizes: tuple[int, ...]) -> Sizes:
@@ -108,7 +108,7 @@ async def listeners(port: int, sizes: tuple[int, ...]) -> Sizes:
                 for talk in talks:
                     assert (await talk.hear()).events
 
-            yield [Call("tell all who watch a key, each", tell_all, 3, size)]
+            yield [Call("notify watchers, per watcher", tell_all, 3, size)]
 
 
 def _putter(grpc: Grpc) -> Callable[[int], Awaitable[object]]:
@@ -135,5 +135,5 @@ async def leases(port: int, sizes: tuple[int, ...]) -> Sizes:
 
             yield [
                 Call("grant and revoke a lease", once),
-                Call("list all leases, each", every, 3, size),
+                Call("list leases, per lease", every, 3, size),
             ]

@@ -92,8 +92,8 @@ def _settle(server: Server, percent: float) -> None:
 def page_table(costs: dict[str, float]) -> list[str]:
     """Give the costs as a table, the highest first."""
     sizes = ", ".join(f"{size:,} {subject.__name__}" for subject, size in CONTENTS)
-    what = f"an open tab, or {SCRAPE} each {SCRAPE_SECONDS} s"
-    lines = [f"| {what}; beside {sizes} | of a core |", "| --- | --- |"]
+    what = f"Open dashboard page, or {SCRAPE} scrape every {SCRAPE_SECONDS} s"
+    lines = [f"| {what} ({sizes}) | Share of one core |", "| --- | --- |"]
     ordered = sorted(costs.items(), key=lambda item: -item[1])
     return lines + [f"| {panel} | {percent:.2f} % |" for panel, percent in ordered]
 

@@ -33,7 +33,7 @@ def sheet(curves: list[Curve]) -> str:
         x, y = place % COLUMNS * WIDTH, place // COLUMNS * HEIGHT
         parts.append(f'<g transform="translate({x},{y})">{_picture(by_name[name])}</g>')
     size = f'viewBox="0 0 {COLUMNS * WIDTH} {rows * HEIGHT}" width="{COLUMNS * WIDTH}"'
-    described = "CPU time of each call, in microseconds, against the number of things there are"
+    described = "CPU time of each call, in microseconds, against the number of objects"
     return (
         f'<svg xmlns="http://www.w3.org/2000/svg" {size} role="img" aria-label="{described}">'
         f"<style>{STYLE}</style>\n" + "\n".join(parts) + "\n</svg>\n"
@@ -92,7 +92,7 @@ def slowest(curves: list[Curve]) -> list[str]:
     own = [curve for curve in curves if curve.slowest_put_ms]
     nothing = [took for curve in own if curve.name == NOTHING for took in curve.slowest_put_ms]
     own = [curve for curve in own if curve.name != NOTHING]
-    lines = ["| beside | slowest put |", "| --- | --- |"]
+    lines = ["| Operation and sizes | Slowest concurrent put |", "| --- | --- |"]
     for sizes, group in groupby(own, lambda curve: curve.sizes):
         shown = " · ".join(f"{size:,}" for size in sizes)
         for curve in group:

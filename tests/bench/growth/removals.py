@@ -53,10 +53,10 @@ async def removals(port: int, sizes: tuple[int, ...]) -> Sizes:
                     for first in range(0, size, PUBLISHED_MAX)
                 )
             yield [
-                Call("delete keys together, each", delete_keys, 1, size),
-                Call("compact deleted keys, each", compact, 1, size),
-                Call("trim a topic, each message", trim, 1, size),
-                Call("delete a topic, each message", delete_topic, 1, size),
+                Call("bulk delete, per key", delete_keys, 1, size),
+                Call("compact deleted keys, per key", compact, 1, size),
+                Call("trim a topic, per message", trim, 1, size),
+                Call("delete a topic, per message", delete_topic, 1, size),
             ]
 
 

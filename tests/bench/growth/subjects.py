@@ -73,8 +73,8 @@ async def sessions(port: int, sizes: tuple[int, ...]) -> Sizes:
 
             yield [
                 Call("open and close a session", once),
-                Call("list all sessions, each", every, 3, size),
-                Call("open sessions that expire together, each", end_together, 1, size),
+                Call("list sessions, per session", every, 3, size),
+                Call("mass expiry, per session", end_together, 1, size),
             ]
 
 
@@ -100,11 +100,11 @@ async def instances(port: int, sizes: tuple[int, ...]) -> Sizes:
                 return client.services.discover("web", zone="nowhere")
 
             yield [
-                Call("register an instance again", once),
-                Call("discover all instances, each", every, 3, size),
-                Call("filter all instances, each", filtered, 3, size),
+                Call("re-register an instance", once),
+                Call("discover instances, per instance", every, 3, size),
+                Call("filter instances, per instance", filtered, 3, size),
                 Call(
-                    "search all names, each", lambda number: client.cluster.search("none"), 3, size
+                    "search names, per name", lambda number: client.cluster.search("none"), 3, size
                 ),
             ]
 
@@ -117,8 +117,10 @@ async def topics(port: int, sizes: tuple[int, ...]) -> Sizes:
             await do_all(ask(TopicPublish(NS, f"t{number}", b"x")) for number in range(made, size))
             made = size
             yield [
-                Call("publish, beside topics", lambda number: client.topics.publish("t0", b"x")),
-                Call("list all topics, each", lambda number: client.topics.list(), 3, size),
+                Call(
+                    "publish, by number of topics", lambda number: client.topics.publish("t0", b"x")
+                ),
+                Call("list topics, per topic", lambda number: client.topics.list(), 3, size),
             ]
 
 
@@ -139,7 +141,7 @@ async def subscriptions(port: int, sizes: tuple[int, ...]) -> Sizes:
             def publish(number: int) -> Awaitable[object]:
                 return client.topics.publish(f"n{number % 100}", b"x")
 
-            yield [Call("publish, beside subscriptions", publish)]
+            yield [Call("publish, by number of subscriptions", publish)]
 
 
 async def subscribers(port: int, sizes: tuple[int, ...]) -> Sizes:
@@ -160,7 +162,7 @@ async def subscribers(port: int, sizes: tuple[int, ...]) -> Sizes:
                 for reader in readers:
                     await anext(reader)
 
-            yield [Call("send all subscribers a message, each", tell_all, 3, size)]
+            yield [Call("fan out a message, per subscriber", tell_all, 3, size)]
 
 
 async def consumer_groups(port: int, sizes: tuple[int, ...]) -> Sizes:
@@ -189,12 +191,12 @@ async def consumer_groups(port: int, sizes: tuple[int, ...]) -> Sizes:
 
             yield [
                 Call(
-                    "publish, beside consumer groups",
+                    "publish, by number of groups",
                     lambda number: client.topics.publish("t", b"x"),
                 ),
-                Call("have each group handle a message, each", tell_all, 2, size),
+                Call("consume a message, per group", tell_all, 2, size),
                 Call(
-                    "list all consumer groups, each",
+                    "list consumer groups, per group",
                     lambda number: client.consumers.list(),
                     2,
                     size,
@@ -231,11 +233,11 @@ async def backlog(port: int, sizes: tuple[int, ...]) -> Sizes:
 
             yield [
                 Call(
-                    "publish, beside a backlog", lambda number: client.topics.publish("work", b"x")
+                    "publish, by backlog size", lambda number: client.topics.publish("work", b"x")
                 ),
-                Call("take and acknowledge 100 messages of a backlog", take, 5),
-                Call("begin a group behind a backlog", begin_late, 20),
-                Call("subscribe to a backlog, each message", read_all, 1, size),
+                Call("consume 100 backlog messages", take, 5),
+                Call("create a group with a backlog", begin_late, 20),
+                Call("read a backlog, per message", read_all, 1, size),
             ]
 
 
@@ -255,7 +257,7 @@ async def waiters(port: int, sizes: tuple[int, ...]) -> Sizes:
                 ticket = f"late{number}"
                 await ask(LockAcquire(NS, "busy", session, ticket, ticket, 0))
 
-            yield [Call("ask for a lock that many await", wait_and_leave)]
+            yield [Call("try a lock, by number of waiters", wait_and_leave)]
 
 
 async def toolbox(port: int, sizes: tuple[int, ...]) -> Sizes:
@@ -288,12 +290,19 @@ async def toolbox(port: int, sizes: tuple[int, ...]) -> Sizes:
                     pass
 
             yield [
-                Call("take and release a lock", lock),
-                Call("take and release a permit", permit),
-                Call("list all locks, each", lambda number: client.locks.list(), 2, size),
-                Call("list all semaphores, each", lambda number: client.semaphores.list(), 2, size),
-                Call("list all jobs, each", lambda number: client.jobs.list(), 2, size),
-                Call("list all schedules, each", lambda number: client.schedules.list(), 2, size),
+                Call("acquire and release a lock", lock),
+                Call("acquire and release a permit", permit),
+                Call("list locks, per lock", lambda number: client.locks.list(), 2, size),
+                Call(
+                    "list semaphores, per semaphore",
+                    lambda number: client.semaphores.list(),
+                    2,
+                    size,
+                ),
+                Call("list jobs, per job", lambda number: client.jobs.list(), 2, size),
+                Call(
+                    "list schedules, per schedule", lambda number: client.schedules.list(), 2, size
+                ),
             ]
 
 

@@ -60,7 +60,7 @@ def byte_codes(other_quotas: int, *, is_batched: bool) -> float:
 
 
 @pytest.mark.parametrize(
-    ("row", "is_batched"), [("put, alone in its turn", False), ("put, one of 64 in a frame", True)]
+    ("row", "is_batched"), [("unbatched put", False), ("put in a batch of 64", True)]
 )
 def test_accounting_is_at_most_a_twentieth_of_a_put(repository: Path, row: str, is_batched: bool):
     """The whole put is as tests/bench/README.md has measured it."""
