@@ -324,7 +324,9 @@ def test_a_waiting_host_takes_over_the_cron_job(
 ) -> None:
     """The day's run is not lost if its host is killed after another host has started."""
     files_of(repository / "docs/howto/cron.md", tmp_path)
-    program = (tmp_path / "nightly.py").read_text()
+    # The server is shared with other tests, so the job needs another name.
+    program = (tmp_path / "nightly.py").read_text().replace("nightly-report", "killed-report")
+    (tmp_path / "nightly.py").write_text(program)
     hung = program.replace("return socket.gethostname()", "__import__('signal').pause()")
     assert hung != program
     (tmp_path / "hung.py").write_text(hung)
