@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from heapq import nlargest
-from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import check_choice, invalid
 from coordinator.api.login.authorization import authorize
 from coordinator.api.registry import Live, Operation
+from coordinator.api.revisions import authors_of, newest_in_turns
 from coordinator.api.route import Route
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.permissions.audit_log import AUTH_KEPT, AuditRecord
@@ -35,10 +34,6 @@ _Change = tuple[int, int, str, str]
 Parts = Mapping[str, tuple[str, Sequence[str]]]
 """Maps the name of a sub-resource, such as consumer groups, to its domain and record kinds. Only
 changes of the first kind are reported."""
-
-ItemT = TypeVar("ItemT", bound=tuple[Any, ...])
-
-_NO_AUTHOR: Final = AuditRecord("", "", "", "", "", 0)
 
 
 def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
@@ -68,7 +63,7 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
 
     route = Route(
         "GET /cluster/blame",
-        "Who changed a key, a lock, a service, a topic, an election or a job",
+        "Show who changed a key, a lock, a service, a topic, an election or a job",
         descriptions={
             "key": "The key, unless `domain` is given.",
             "domain": "A domain such as `locks`, or `consumers`, or `auth`; used with `name`.",
@@ -93,41 +88,6 @@ async def blame(node: Node, op: Blame, parts: Parts, since: int = 0) -> BlameRes
         _line(revision, kind, what, authors[revision]) for revision, _, kind, what in newest[:limit]
     ]
     return BlameResult(lines, first, len(newest) > limit)
-
-
-async def newest_in_turns(
-    node: Node,
-    items: Iterator[ItemT],
-    count: int,
-    before: int,
-    per_turn: int,
-    key: Callable[[ItemT], Any] = tuple,
-) -> list[ItemT]:
-    """Return one page of history, the newest item first.
-
-    Args:
-        node: The member.
-        items: Tuples in any order; each begins with a revision.
-        count: The size of the page.
-        before: Only items with a lower revision are returned; 0 for all.
-        per_turn: How many items are compared before other requests get a turn.
-        key: Returns the sort key of an item.
-    """
-    newest: list[ItemT] = []
-    async with node.turns:
-        while batch := list(islice(items, per_turn)):
-            wanted = (item for item in batch if not before or item[0] < before)
-            newest = nlargest(count, chain(newest, wanted), key=key)
-            if len(batch) == per_turn:
-                await node.turns.next()
-    return newest
-
-
-async def authors_of(node: Node, revisions: list[int]) -> dict[int, AuditRecord]:
-    """Return the audit record of each revision; an empty one where the audit log has none."""
-    starts = {revision: node.machine.audit_log.find(revision) for revision in revisions}
-    records = await node.audit_records(sorted(set(starts.values())))
-    return {revision: records.get(start, _NO_AUTHOR) for revision, start in starts.items()}
 
 
 async def _blame_auth(node: Node, op: Blame, limit: int) -> BlameResult:

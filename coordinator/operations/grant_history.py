@@ -14,8 +14,8 @@ import msgspec
 
 from coordinator.api.field_rules import check_choice
 from coordinator.api.registry import Live, Operation
+from coordinator.api.revisions import authors_of, newest_in_turns, values_of
 from coordinator.api.route import Route
-from coordinator.operations.audit import authors_of, newest_in_turns
 from coordinator.state.grants.grant_records import Holder, decode_ticket
 from coordinator.state.grants.planned_handover import NOT_LEFT
 from coordinator.state.keyspace.records import SYSTEM, Version
@@ -92,7 +92,7 @@ async def _answer(connection: Connection, id: int, op: GrantHistory) -> None:
         node, held, limit + 1, op.before, HOLDERS_PER_TURN, key=lambda grant: grant[:2]
     )
     shown = newest[:limit]
-    values = await _values(node, [grant.record for grant in shown])
+    values = await values_of(node, [grant.record for grant in shown])
     authors = await authors_of(node, [grant.end for grant in shown if grant.end])
     grants = [
         await _past_grant(node, op, grant, value, authors)
@@ -123,19 +123,6 @@ def _of_record(store: Space, key: bytes) -> Iterator[_Held]:
             last = None
     if live is not None and live.lease:
         yield _Held(live.create_revision, live.lease, live, 0)
-
-
-async def _values(node: Node, records: list[KeyValue | Version]) -> list[bytes | None]:
-    """Return the values of records; None for those compacted meanwhile."""
-    resolve = node.keyspace.resolve
-    in_memory = [resolve(record) if isinstance(record, Version) else record for record in records]
-    missing = [
-        (record.mod_revision, record.sub)
-        for record, state in zip(records, in_memory, strict=True)
-        if state is None and isinstance(record, Version)
-    ]
-    old = iter(await node.old_values(missing) if missing else ())
-    return [next(old) if state is None else state.value for state in in_memory]
 
 
 async def _past_grant(
@@ -190,14 +177,14 @@ def _describe_ending(grant: PastGrant) -> str:
 
 async def _is_own(node: Node, session: int, author: AuditRecord) -> bool:
     """Return whether the author of a change is the session's own client."""
-    values = await _values(node, _versions(node, sessions.key(session))[-1:])
+    values = await values_of(node, _versions(node, sessions.key(session))[-1:])
     return any(value and sessions.decode(value).origin == author.origin for value in values)
 
 
 async def _value_at(node: Node, key: bytes, revision: int) -> bytes | None:
     """Return the value that a revision wrote to a key; None if it wrote none."""
     written = [record for record in _versions(node, key) if record.mod_revision == revision]
-    return (await _values(node, written[-1:]))[0] if written else None
+    return (await values_of(node, written[-1:]))[0] if written else None
 
 
 def _versions(node: Node, key: bytes) -> list[KeyValue | Version]:

@@ -6,7 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.field_rules import invalid
-from coordinator.api.login.authorization import redacted
+from coordinator.api.login.authorization import authorize, redact
+from coordinator.api.monitoring.monitor import worst_first
 from coordinator.api.registry import Live, Operation
 from coordinator.api.route import Route
 from coordinator_sdk.protocol.monitoring import (
@@ -60,15 +61,23 @@ def operations(monitor: Monitor) -> dict[type[Any], Operation]:
 
 def _findings(monitor: Monitor, connection: Connection, id: int, op: ClusterFindings) -> None:
     node = connection.node
+    requester = authorize(node, connection.caller, op)
     result = ClusterFindingsResult(monitor.findings(), node.replica.wall_ms)
-    connection.answer(id, node.revision, redacted(node, connection.caller, op, result))
+    readable = redact(node, requester, op, result).findings
+    result.findings = worst_first(
+        [each for each in readable if requester is None or monitor.is_readable(requester, each)]
+    )
+    connection.answer(id, node.revision, result)
 
 
 def _events(monitor: Monitor, connection: Connection, id: int, op: ClusterEvents) -> None:
     node = connection.node
     now_ms = node.replica.wall_ms
     result = ClusterEventsResult(monitor.events.after(op.after, now_ms), monitor.since_ms, now_ms)
-    connection.answer(id, node.revision, redacted(node, connection.caller, op, result))
+    if (requester := authorize(node, connection.caller, op)) is not None:
+        readable = redact(node, requester, op, result).events
+        result.events = [each for each in readable if monitor.is_readable(requester, each)]
+    connection.answer(id, node.revision, result)
 
 
 def _check_metrics(monitor: Monitor, op: ClusterMetrics) -> None:

@@ -94,7 +94,7 @@ def test_doctor_names_the_corrupt_member() -> None:
     (printed,) = [one for one in run_checks([seen], [], NOW) if one.check == "a alarm"]
     assert (printed.level, printed.found) == (
         "fail",
-        "CORRUPT: member c0ffee differs since entry 1234",
+        "CORRUPT: member c0ffee has differed since entry 1234",
     )
 
 
@@ -163,7 +163,7 @@ def test_times_are_parsed_from_durations_and_dates() -> None:
     """A duration means that long ago, a date means that time, and anything else is rejected."""
     assert moment_of("10m", NOW) == moment_of("-10m", NOW) == NOW - 600
     assert moment_of("2030-01-31T12:00:00+00:00", NOW) == 1_896_091_200
-    with pytest.raises(CommandError, match="neither a revision"):
+    with pytest.raises(CommandError, match="is not a revision, a duration"):
         moment_of("yesterday", NOW)
 
 

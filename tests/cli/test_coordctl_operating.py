@@ -122,7 +122,7 @@ def test_events_and_metrics_show_recent_history(ctl: Ctl) -> None:
     series."""
     with Client(f"http://{ctl.endpoint}") as client, client.services.register("gone", port=1):
         pass
-    while "of gone has left" not in (printed := ctl.ok("events")):
+    while "of service 'gone' deregistered" not in (printed := ctl.ok("events")):
         pass
     assert "this member has recorded events since " in printed
     assert {"events", "since_ms"} <= json.loads(ctl.ok("events", "-w", "json")).keys()

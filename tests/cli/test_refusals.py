@@ -15,7 +15,14 @@ from tests.support.ctl import Ctl
 pytestmark = pytest.mark.process
 
 ADMIN = ("--user", "admin:secret")
-OUTAGE = ("unhealthy", "nobody leads", "unreachable", "start a member", "does not answer")
+OUTAGE = (
+    "unhealthy",
+    "nobody leads",
+    "unreachable",
+    "start a member",
+    "does not answer",
+    "no leader",
+)
 
 
 @pytest.fixture(scope="module")

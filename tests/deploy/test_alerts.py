@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 import yaml
 
+from coordinator.api.monitoring import thresholds
+from coordinator.domains.services.findings import STARTING_MS
 from tests.deploy import alert_drills
 from tests.deploy.programs import program
 
@@ -57,7 +59,7 @@ HEALTHY = {
     series("process_open_fds"): "10x30",
     series("process_max_fds"): "100x30",
     series("coordinator_over_share_total", what="streams"): "3x30",
-    series("coordinator_services_unserved"): "0x30",
+    series("coordinator_services_unavailable"): "0x30",
     series("coordinator_waiter_oldest_seconds", domain="locks"): "20x30",
     series("coordinator_waiter_oldest_seconds", domain="elections"): "0+60x30",
     series("coordinator_subscription_lag_seconds"): "2x30",
@@ -100,7 +102,7 @@ DRILLS: dict[str, dict[str, str]] = {
     "CoordinatorClientsRefused": {
         series("coordinator_over_share_total", what="streams"): "0+60x30"
     },
-    "CoordinatorServiceUnserved": {series("coordinator_services_unserved"): "1x30"},
+    "CoordinatorServiceUnserved": {series("coordinator_services_unavailable"): "1x30"},
     "CoordinatorLongWait": {series("coordinator_waiter_oldest_seconds", domain="locks"): "0+60x30"},
     "CoordinatorSubscriberBehind": {series("coordinator_subscription_lag_seconds"): "0+60x30"},
     "CoordinatorConsumersBehind": {series("coordinator_consumer_oldest_seconds"): "0+60x30"},
@@ -163,6 +165,23 @@ def test_each_alert_fires_in_its_drill_alone(
         [promtool, "test", "rules", path], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_alerts_and_findings_have_the_same_thresholds(rules: dict[str, Any]) -> None:
+    """When one of these alerts fires, a finding names the object."""
+    recent = f"[{thresholds.RECENT_MS // 60_000}m])) > 0"
+    endings = {
+        "CoordinatorNamespaceNearQuota": f"> {thresholds.QUOTA_SHARE}",
+        "CoordinatorConsumersBehind": f"> {thresholds.BACKLOG_AGE_MS // 1000}",
+        "CoordinatorDeadLetters": recent,
+        "CoordinatorRunsFail": recent,
+        "CoordinatorServiceUnserved": "(coordinator_services_unavailable) > 0",
+    }
+    for alert, ending in endings.items():
+        assert rules[alert]["expr"].endswith(ending), alert
+    assert rules["CoordinatorQuotaNearlyUsed"]["expr"].startswith(f"{thresholds.QUOTA_SHARE} <")
+    minutes = int(rules["CoordinatorServiceUnserved"]["for"].removesuffix("m"))
+    assert minutes * 60_000 > STARTING_MS
 
 
 def test_each_alert_has_a_drill_in_a_cluster(rules: dict[str, Any]) -> None:

@@ -69,13 +69,13 @@ class ClientAccounts:
             self._flooding[client] = since_ms, intervals + 1
             if intervals + 1 >= FLOOD_INTERVALS:
                 client_name = name(client)
-                share = f"{requests / total:.0%} of all"
                 yield ClusterFinding(
                     "client_flood",
                     WARNING,
-                    f"{client_name} floods this member with {rate:,.0f} requests a second, {share}",
-                    "Look for a loop without a pause in that program, and stop it: others wait "
-                    "for it.",
+                    f"{client_name} is flooding this member with {rate:,.0f} requests per second, "
+                    f"{requests / total:.0%} of all requests",
+                    "This slows down other clients. Check that program for a loop that retries or "
+                    "polls without a delay.",
                     since_ms,
                     member,
                     name=client,

@@ -1,7 +1,7 @@
 """A bounded log of the events of the last hour.
 
-Repetitions are merged into one event with a count, so that a flapping service does not displace
-other events.
+Repetitions are merged into one event with a count, so that a flapping instance does not displace
+other events. For the same reason, only some instances of a large service get events of their own.
 """
 
 from __future__ import annotations
@@ -17,7 +17,10 @@ EVENTS_MAX: Final = 1000
 KEPT_MS: Final = 3_600_000
 MERGE_MS: Final = 300_000
 """Repetitions within this time of the first occurrence are merged."""
-TEXT_MAX: Final = 400
+TEXT_MAX: Final = 1000
+SUBJECTS_MAX: Final = 10
+"""Most subjects of one object that have their own events of a kind at the same time."""
+OTHERS: Final = "*"
 
 _Key = tuple[str, str, str, str]
 
@@ -27,7 +30,8 @@ class EventLog:
 
     def __init__(self) -> None:
         self._events: dict[int, ClusterEvent] = {}
-        self._latest: dict[_Key, int] = {}
+        self._latest: dict[_Key, dict[str, int]] = {}
+        """The ids of the events into which repetitions are merged, by subject."""
         self._last_id = 0
 
     def note(
@@ -49,25 +53,33 @@ class EventLog:
             revision: At which revision, if it has one.
         """
         key = happening.kind, domain, namespace, happening.name
+        latest = self._latest[key] = {
+            subject: id
+            for subject, id in self._latest.get(key, {}).items()
+            if time_ms - self._events[id].first_ms < MERGE_MS
+        }
+        subject, what = happening.subject, happening.what
+        if subject not in latest and len(latest) >= SUBJECTS_MAX and happening.of_others:
+            subject, what = OTHERS, happening.of_others
         count, first_ms = 1, time_ms
-        earlier = self._events.get(self._latest.get(key, 0))
-        if earlier is not None and time_ms - earlier.first_ms < MERGE_MS:
+        if (earlier := self._events.get(latest.get(subject, 0))) is not None:
             count, first_ms = earlier.count + 1, earlier.first_ms
             del self._events[earlier.id]
         self._last_id = id = self._last_id + 1
-        self._latest[key] = id
+        latest[subject] = id
         self._events[id] = ClusterEvent(
             id=id,
             time_ms=time_ms,
             kind=happening.kind,
             level=happening.level,
-            what=happening.what[:TEXT_MAX],
+            what=what[:TEXT_MAX],
             count=count,
             first_ms=first_ms,
             revision=revision,
             domain=domain,
             namespace=namespace,
             name=happening.name,
+            subject=subject,
         )
         self._trim(time_ms)
 
@@ -88,5 +100,8 @@ class EventLog:
                 return
             del self._events[oldest.id]
             key = oldest.kind, oldest.domain, oldest.namespace, oldest.name
-            if self._latest.get(key) == oldest.id:
-                del self._latest[key]
+            latest = self._latest.get(key, {})
+            if latest.get(oldest.subject) == oldest.id:
+                del latest[oldest.subject]
+                if not latest:
+                    del self._latest[key]

@@ -56,11 +56,13 @@ class FailureFindings:
 
     def _finding(self, failure: ContainedFailure) -> ClusterFinding:
         subject, member = failure.subject, self._node.name
-        advice = f"The log of {member} has the details."
+        advice = f"The log of member {member!r} has the details."
         if subject.domain:
             advice = f"Other objects are not affected. Correct or delete this one. {advice}"
         else:
-            advice = f"The member keeps serving. {advice} Please report this as a bug."
+            advice = (
+                f"The member continues to serve requests. {advice} Please report this as a bug."
+            )
         return ClusterFinding(
             "task_failed",
             WARNING,

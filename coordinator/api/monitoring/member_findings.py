@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from coordinator.api.monitoring.domain_events import EventDescription
+from coordinator.api.monitoring.formatting import counted
 from coordinator.api.monitoring.space import describe_space
 from coordinator_sdk.protocol.monitoring import BAD, INFO, WARNING, ClusterFinding
 
@@ -38,15 +39,25 @@ class MemberFindings:
         info = self._node.machine.members.get(member)
         return info.name if info is not None and info.name else f"{member:016x}"
 
+    def _with_address(self, member: int) -> str:
+        info = self._node.machine.members.get(member)
+        address = f" ({info.peer_urls[0]})" if info is not None and info.peer_urls else ""
+        return f"{self.name(member)!r}{address}"
+
+    def _check_on(self, members: list[int]) -> str:
+        """Advise on unreachable members, of which it is unknown whether they are running."""
+        names = _listed([self._with_address(each) for each in sorted(members, key=self.name)])
+        subject = f"member {names} is" if len(members) == 1 else f"members {names} are"
+        own = self.name(self._node.member_id)
+        return f"Check whether {subject} stopped, paused, or cut off from member {own!r}."
+
     def tick(self) -> None:
         """Log an event if the leader has changed."""
         lead = self._node.cluster.leader
         if lead and lead != self._leader:
             name = self.name(lead)
-            verb = "leads" if self._node.cluster.engine == "raft" else "is on duty"
-            happening = EventDescription(
-                "leader", INFO, name, f"{name} {verb} since term {self._node.term}"
-            )
+            what = f"Member {name!r} became the leader in term {self._node.term}"
+            happening = EventDescription("leader", INFO, name, what)
             self._events.note(self._node.replica.wall_ms, happening)
             self._leader = lead
 
@@ -64,8 +75,9 @@ class MemberFindings:
                 yield ClusterFinding(
                     "corrupt",
                     BAD,
-                    f"{self.name(member)} has another state than the others",
-                    "It is rebuilt from the others by itself; if this stays, its log says why.",
+                    f"The state of member {self.name(member)!r} differs from that of the others",
+                    "The member is rebuilt from the others automatically. If this persists, check "
+                    "its log.",
                     member=member,
                 )
 
@@ -90,25 +102,25 @@ class MemberFindings:
             return ClusterFinding(
                 "no_leader",
                 BAD,
-                f"The system that keeps the log does not answer {name}. Writes are refused there",
-                f"See that it runs, and why {name} can't reach it; what {name} has is served.",
+                f"Member {name!r} cannot reach the database that stores the log. Writes and "
+                "default reads fail on that member",
+                "Check that the database is running and reachable from that member. Serializable "
+                "reads and local copies still work.",
                 since_ms,
                 node.member_id,
             )
         voters = node.machine.conf_state.voters
         reached = {*node.cluster.reachable_members(), node.member_id}
-        lost = sorted(self.name(voter) for voter in voters if voter not in reached)
-        reachable, own = len(voters) - len(lost), self.name(node.member_id)
+        lost = [voter for voter in voters if voter not in reached]
+        reachable = len(voters) - len(lost)
+        counts = f"{reachable} of {len(voters)} members {'is' if reachable == 1 else 'are'}"
         if 2 * reachable > len(voters):
-            problem = f"No leader, though {reachable} of {len(voters)} members are there"
-            advice = "They are electing one. If this stays, see their logs and the network."
+            problem = f"No leader, although {counts} reachable"
+            advice = "An election is in progress. If this persists, check the logs and the network."
         else:
-            answer = "answers" if reachable == 1 else "answer"
-            problem = f"No quorum: {reachable} of {len(voters)} members {answer}"
-            missing = len(voters) // 2 + 1 - reachable
-            names = _listed(lost, "or" if missing < len(lost) else "and")
-            advice = f"Start {names}, or see why {own} can't reach them."
-        return ClusterFinding("no_leader", BAD, f"{problem}. Writes are refused", advice, since_ms)
+            problem, advice = f"No quorum: {counts} reachable", self._check_on(lost)
+        found = f"{problem}. Writes and default reads fail"
+        return ClusterFinding("no_leader", BAD, found, advice, since_ms)
 
     def _lost(self, silent: dict[int, int], *, has_leader: bool) -> Iterator[ClusterFinding]:
         voters = self._node.machine.conf_state.voters
@@ -116,16 +128,15 @@ class MemberFindings:
         if self._node.cluster.engine != "raft":
             more = ""
         elif spare > 0:
-            more = f"; {spare} more may fail"
+            more = f". The cluster tolerates {counted(spare, 'more failure')}"
         else:
-            more = "; none more may fail without an outage"
+            more = ". One more failure causes an outage"
         for member, since_ms in silent.items():
-            name = self.name(member)
             yield ClusterFinding(
                 "member_lost",
                 WARNING,
-                f"{name} does not answer{more if has_leader else ''}",
-                f"Start {name}, or see why {self.name(self._node.member_id)} can't reach it.",
+                f"Member {self.name(member)!r} is not responding{more if has_leader else ''}",
+                self._check_on([member]),
                 since_ms,
                 member,
             )
@@ -136,29 +147,32 @@ class MemberFindings:
         no_space = partial(ClusterFinding, "no_space", BAD)
         if node.is_disk_full:
             yield no_space(
-                f"The disk of {name} is full. Writes are refused there",
-                f"Free space in {node.config.data_dir} or on its disk; {name} then goes on by "
-                "itself.",
+                f"The disk of member {name!r} is full. Writes are rejected on that member",
+                f"Free space on the disk that holds {node.config.data_dir}. The member then "
+                "resumes automatically.",
                 member=node.member_id,
             )
         if node.cluster.lacks_space:
             yield no_space(
-                "The system that keeps the log has no space left. Writes are refused",
-                "Free space there, or raise its quota; the cluster then goes on by itself.",
+                "The database that stores the log is out of space. Writes are rejected",
+                "Free space in that database, or raise its quota. Writes then resume "
+                "automatically.",
             )
         if node.machine.is_full:
             size = f"{node.machine.quota_bytes / (1 << 20):,.0f} MiB"
             yield no_space(
-                f"The quota of {size} is used up. Writes are refused",
-                f"Most space is taken by {describe_space(node.machine)}. Delete some of that, or "
-                "raise --quota-backend-bytes; writes then resume.",
+                f"The storage quota of {size} is used up. Writes are rejected",
+                f"Most space is taken by {describe_space(node.machine)}. Delete some of that data, "
+                "or raise --quota-backend-bytes. Writes then resume automatically.",
             )
         elif node.machine.refuses_growth:
+            command = "coordctl alarm disarm"
             yield no_space(
-                "Somebody has raised the alarm NOSPACE. Writes are refused",
-                "End it with `coordctl alarm disarm`.",
+                "The NOSPACE alarm was raised manually. Writes are rejected",
+                f"Clear the alarm: {command}",
+                command=command,
             )
 
 
-def _listed(names: list[str], last: str) -> str:
-    return f" {last} ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+def _listed(names: list[str]) -> str:
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))

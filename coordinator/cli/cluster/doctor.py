@@ -10,6 +10,7 @@ from dataclasses import astuple, dataclass, field
 from typing import TYPE_CHECKING
 
 from coordinator import __version__
+from coordinator.api.monitoring.thresholds import QUOTA_SHARE
 from coordinator.cli import output, tables
 from coordinator.cli.cluster import endpoint
 from coordinator.cli.cluster.monitoring import moment
@@ -37,15 +38,15 @@ COMMIT_SECONDS = 0.1
 SYNC_SECONDS = 0.064
 """Limit of the 99th percentile of fsync; a slower disk also makes elections likely."""
 FILES_SHARE = 0.8
-QUOTA_SHARE = 0.8
 EXPIRY_SECONDS = 30 * 86400.0
 LAG_ENTRIES = 1000
 BACKUPS_MISSED = 3
 """Backups are late after this many intervals without one."""
 _SYNC = "etcd_disk_wal_fsync_duration_seconds"
 QUORUM_LOST = (
-    "start members until a majority runs; meanwhile discovery and reads still work "
-    "(--consistency=s). If their disks are gone: serve --force-new-cluster on the best survivor"
+    "Restore a majority of the members. Until then, only serializable reads (--consistency=s) and "
+    "local copies work. If the members' data is lost, run `coordinator serve --force-new-cluster` "
+    "on the most up-to-date survivor."
 )
 TITLES = ("", "CHECK", "FOUND", "WHAT TO DO")
 
@@ -89,7 +90,7 @@ class SyncTime:
     def __str__(self) -> str:
         return (
             f"{self.count} syncs, {self.mean_seconds * 1000:.1f} ms on average, "
-            f"99 % within {self.slow_seconds * 1000:.0f} ms"
+            f"99% within {self.slow_seconds * 1000:.0f} ms"
         )
 
 
@@ -126,7 +127,7 @@ class MemberReport:
 
 def add(command_set: CommandSet) -> None:
     """Add the command."""
-    summary = "check every member, and say how to fix what is wrong"
+    summary = "check the cluster and its applications, and suggest fixes"
     command_set.command("doctor", doctor, "", summary, formats=tables.FORMATS)
 
 
@@ -137,7 +138,7 @@ async def doctor(context: Context) -> int:
         urls, members, advice = await _urls(context)
         reports = await asyncio.gather(*(ask_member(context, url) for url in urls))
     except REFUSALS as error:
-        remedy = hint(error) or "use a credential that has the permission cluster:read"
+        remedy = hint(error) or "Use a credential that has the cluster:read permission."
         findings = [Finding("fail", "access", f"nothing was checked: {message_of(error)}", remedy)]
     else:
         findings = [*advice, *run_checks(list(reports), members, time.time())]
@@ -157,15 +158,15 @@ async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Fin
     except REFUSALS:
         raise
     except CoordinatorError as error:
-        finding = Finding("fail", "members", str(error), "check --endpoints, or start a member")
+        finding = Finding("fail", "members", str(error), "Check --endpoints, or start a member.")
         return context.endpoints, [], [finding]
     urls = [member.client_urls[0] for member in members if member.client_urls]
     silent = [
         Finding(
             "fail",
             f"member {member.name or format(member.member, 'x')}",
-            "was added but has not started",
-            f"start it, or remove it: coordctl member remove {member.member:x}",
+            "The member was added but has not started",
+            f"Start the member, or remove it: coordctl member remove {member.member:x}",
         )
         for member in members
         if not member.is_started
@@ -241,18 +242,18 @@ def _found_by_members(reports: list[MemberReport]) -> Iterator[Finding]:
 def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
     name = report.url
     if report.status is None:
-        advice = "check that it is running and reachable from this machine; see its log"
+        advice = "Check whether the member is stopped, paused, or cut off from this machine."
         yield Finding("fail", f"{name} reachable", report.error, advice)
         return
     status = report.status
-    yield Finding("ok", f"{name} reachable", f"{status.name}, {status.role}")
+    yield Finding("ok", f"{name} reachable", f"member {status.name!r}, {status.role}")
     yield from _check_disk(report)
     for alarm in status.alarms:
         advice = (
-            "free the space that the check `no space` names; the alarm then clears itself"
+            "Follow the advice of the `no space` check. The alarm then clears automatically."
             if alarm == "NOSPACE"
-            else "it is rebuilt from the others automatically; if this persists, see its log and "
-            "docs/operating.md, Members that differ"
+            else "The member is rebuilt from the others automatically. If this persists, check "
+            "its log and see docs/operating.md."
         )
         diverged = [
             f"{alarm}: member {each.member:x} {_divergence(each)}" for each in report.corrupt
@@ -260,23 +261,26 @@ def _check_member(report: MemberReport, now: float) -> Iterator[Finding]:
         detail = "; ".join(diverged) if alarm == "CORRUPT" and diverged else alarm
         yield Finding("fail", f"{name} alarm", detail, advice)
     share = status.bytes_used / max(status.bytes_quota, 1)
-    space = f"{share:.0%} of the quota of {endpoint.size(status.bytes_quota)}"
-    advice = "compact, delete what `coordctl namespace ls` shows, or raise --quota-backend-bytes"
+    space = f"{share:.0%} of the {endpoint.size(status.bytes_quota)} storage quota is used"
+    advice = (
+        "Compact the history, delete data, or raise --quota-backend-bytes. Show the usage: "
+        "coordctl namespace ls"
+    )
     yield warn_if(share > QUOTA_SHARE, f"{name} space", space, advice)
     behind = status.index - status.applied_index
     if behind > LAG_ENTRIES:
-        advice = "it is busy or its disk is slow; check its load"
-        yield Finding("warn", f"{name} applied", f"{behind} entries behind its log", advice)
+        advice = "Check whether the member is overloaded or its disk is slow."
+        yield Finding("warn", f"{name} applied", f"{behind} entries are not applied yet", advice)
     yield from _check_process(report, now)
 
 
 def _divergence(alarm: Alarm) -> str:
-    return f"differs since entry {alarm.index}" if alarm.index else "differs from the others"
+    return f"has differed since entry {alarm.index}" if alarm.index else "differs from the others"
 
 
 def _check_disk(report: MemberReport) -> Iterator[Finding]:
     """Check how long the log takes to sync: on one member's disk, and at a majority."""
-    sync, faster = report.sync_time(), "put the data directory on a faster disk of its own"
+    sync, faster = report.sync_time(), "Move the data directory to a faster, dedicated disk."
     is_disk_slow = sync is not None and sync.slow_seconds > SYNC_SECONDS
     if sync is not None:
         yield warn_if(is_disk_slow, f"{report.url} disk", f"{sync}", faster)
@@ -284,12 +288,12 @@ def _check_disk(report: MemberReport) -> Iterator[Finding]:
         return
     advice = faster
     if sync is not None and not is_disk_slow:
-        advice = "its disk is fast: check the other members' disks, the network and the load"
-    until = "a majority had synced an entry"
+        advice = "This disk is fast. Check the other members' disks, the network, and the load."
+    where = "on a majority"
     if report.status is not None and _is_shared([report.status]):
         system = system_of(report.status.engine)
-        until, advice = f"{system} had stored an entry", f"check {system}, network and load"
-    took = f"{report.commit_seconds * 1000:.0f} ms until {until}"
+        where, advice = f"in {system}", f"Check {system}, the network, and the load."
+    took = f"{report.commit_seconds * 1000:.0f} ms to commit an entry {where}"
     yield warn_if(report.commit_seconds > COMMIT_SECONDS, f"{report.url} commit", took, advice)
 
 
@@ -297,7 +301,7 @@ def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
     files, max_files = report.metric("process_open_fds"), report.metric("process_max_fds")
     if files is not None and max_files:
         check, count = f"{report.url} open files", f"{files:.0f} of {max_files:.0f}"
-        advice = "raise the limit of open files (ulimit -n, LimitNOFILE)"
+        advice = "Raise the open file limit (ulimit -n, or LimitNOFILE in systemd)."
         yield warn_if(files > max_files * FILES_SHARE, check, count, advice)
     for name, labels, value in report.metrics:
         if name == "coordinator_tls_expiry_timestamp_seconds" and value:
@@ -307,18 +311,18 @@ def _check_process(report: MemberReport, now: float) -> Iterator[Finding]:
                 level,
                 f"{report.url} certificate {labels}",
                 f"expires in {output.span(left)}" if left > 0 else "has expired",
-                "" if level == "ok" else "replace it with a new one (coordctl certs)",
+                "" if level == "ok" else "Renew the certificate. See `coordctl certs --help`.",
             )
 
 
 def _check_versions(statuses: list[ClusterStatusResult]) -> Finding:
     versions = sorted({status.version for status in statuses})
     if len(versions) > 1:
-        difference = f"members have {', '.join(versions)}"
-        return Finding("warn", "versions", difference, "finish the upgrade, one member at a time")
+        difference = f"The members run different versions: {', '.join(versions)}"
+        return Finding("warn", "versions", difference, "Finish the upgrade, one member at a time.")
     if versions and versions[0] != __version__:
-        difference = f"members have {versions[0]}, coordctl {__version__}"
-        return Finding("warn", "versions", difference, "use the coordctl of the cluster's version")
+        difference = f"The members run {versions[0]}, but coordctl is {__version__}"
+        return Finding("warn", "versions", difference, "Use the same version of coordctl.")
     return Finding("ok", "versions", ", ".join(versions) or "unknown")
 
 
@@ -329,11 +333,14 @@ def _check_leader(statuses: list[ClusterStatusResult]) -> Finding:
             "ok", "leader", f"{leaders.pop():x}, term {max(status.term for status in statuses)}"
         )
     if not leaders - {0}:
-        advice = "start members until a majority runs; check that they reach each other's peer URLs"
-        return Finding("fail", "leader", "nobody leads", advice)
-    names = ", ".join(sorted(f"{leader:x}" if leader else "nobody" for leader in leaders))
+        advice = "Check that a majority of the members is running and can reach each other."
+        return Finding("fail", "leader", "The cluster has no leader", advice)
+    names = ", ".join(sorted(f"{leader:x}" if leader else "none" for leader in leaders))
     return Finding(
-        "warn", "leader", f"members disagree: {names}", "retry; normal just after an election"
+        "warn",
+        "leader",
+        f"The members report different leaders: {names}",
+        "This is normal just after an election. Run the check again.",
     )
 
 
@@ -344,23 +351,23 @@ def _is_shared(statuses: list[ClusterStatusResult]) -> bool:
 def _check_shared_log(statuses: list[ClusterStatusResult]) -> Finding:
     """Check whether all replicas read the log that another system keeps for them."""
     system = system_of(statuses[0].engine)
-    silent = [status.name for status in statuses if not status.leader]
+    silent = [repr(status.name) for status in statuses if not status.leader]
     if silent:
-        advice = f"check that {system} is running and reachable from these replicas; see their logs"
-        return Finding("fail", "log", f"{system} does not answer {', '.join(silent)}", advice)
+        advice = f"Check that {system} is running and reachable from these members."
+        return Finding("fail", "log", f"{system} is unreachable from {', '.join(silent)}", advice)
     slow = max(statuses, key=lambda status: status.behind)
-    facts = f"in {system}; replicas there: {len(statuses)}, at most {slow.behind} batches behind"
-    advice = f"{slow.name} is busy, or its connection to {system} is slow"
+    facts = f"stored in {system}; replicas: {len(statuses)}; largest lag: {slow.behind} batches"
+    advice = f"Check the load of member {slow.name!r} and its connection to {system}."
     return warn_if(slow.behind > LAG_ENTRIES, "log", facts, advice)
 
 
 def _check_clocks(reports: list[MemberReport]) -> Finding:
     clocks = [report.clock_seconds for report in reports if report.clock_seconds is not None]
     if not clocks:
-        return Finding("warn", "clocks", "no member reported its time", "")
+        return Finding("warn", "clocks", "No member reported its time", "")
     skew = max(*clocks, 0.0) - min(*clocks, 0.0)
-    difference = f"at most {skew:.3f} s apart, this machine included"
-    advice = "run a time service (chrony, ntpd) everywhere"
+    difference = f"at most {skew:.3f} s apart, including this machine"
+    advice = "Synchronize the clocks of all machines, for example with chrony or ntpd."
     return warn_if(skew > CLOCK_SECONDS, "clocks", difference, advice)
 
 
@@ -371,10 +378,12 @@ def _check_backups(statuses: list[ClusterStatusResult], now: float) -> Iterator[
     leader = next((status for status in statuses if status.member == status.leader), None)
     if leader is None:
         return
-    report, retry = leader.backup, "check that the folder is writable and has space"
+    report, retry = leader.backup, "Check that the backup folder is writable and has free space."
     if report is None:
-        advice = "start every member with the same --backup-dir: whoever leads makes the backups"
-        yield Finding("warn", "backups", f"the leader, {leader.name}, makes none", advice)
+        advice = "Start every member with the same --backup-dir. The leader makes the backups."
+        yield Finding(
+            "warn", "backups", f"The leader, {leader.name!r}, has no --backup-dir", advice
+        )
         return
     age = now - report.saved_ms / 1000
     newest = f"the newest is {output.span(max(age, 0.0))} old" if report.saved_ms else "none yet"
@@ -386,7 +395,7 @@ def _check_backups(statuses: list[ClusterStatusResult], now: float) -> Iterator[
     late = (
         age > BACKUPS_MISSED * report.interval_ms / 1000 and leader.uptime_ms > report.interval_ms
     )
-    yield warn_if(late, "backups", newest, f"see the log of the leader, {leader.name}")
+    yield warn_if(late, "backups", newest, f"Check the log of the leader, {leader.name!r}.")
 
 
 def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Finding:
@@ -394,16 +403,17 @@ def _check_quorum(reports: list[MemberReport], voters: list[MemberInfo]) -> Find
     lost = [member.name or f"{member.member:x}" for member in voters if member.member not in ids]
     reachable, count = len(voters) - len(lost), len(voters)
     can_fail = reachable - (count // 2 + 1)
-    summary = f"{reachable} of {count} voters are reachable"
+    summary = f"{reachable} of {count} voters {'is' if reachable == 1 else 'are'} reachable"
     if lost:
-        summary += f"; not reached: {', '.join(lost)}"
+        summary += f"; unreachable: {', '.join(map(repr, lost))}"
     if can_fail < 0:
         since = max(
             (report.leaderless.seconds for report in reports if report.leaderless), default=0.0
         )
         if since:
-            summary += f"; no writes possible for {output.span(since)}"
+            summary += f"; writes have been failing for {output.span(since)}"
         return Finding("fail", "majority", summary, QUORUM_LOST)
     if count > 1 and can_fail == 0:
-        return Finding("warn", "majority", f"{summary}; no more may fail", "start the others")
-    return Finding("ok", "majority", f"{summary}; {can_fail} may fail")
+        advice = "Restore the unreachable members." if lost else "Add a voter."
+        return Finding("warn", "majority", f"{summary}; one more failure causes an outage", advice)
+    return Finding("ok", "majority", f"{summary}; tolerated failures: {can_fail}")

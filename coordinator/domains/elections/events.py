@@ -20,12 +20,16 @@ def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> EventDesc
     if event.type == EventType.PUT:
         if event.kv.version != 1:
             return None
-        what = f"{who(decode_holder(event.kv.value))} leads {election}"
-        return EventDescription("leadership", INFO, election, what)
+        leader = who(decode_holder(event.kv.value))
+        what = f"{leader} became the leader of election {election!r}"
+        others = f"Other candidates became the leader of election {election!r}"
+        return EventDescription("leadership", INFO, election, what, leader, others)
     if operation != EXPIRY or event.prev_kv is None:
         return None
-    what = f"{who(decode_holder(event.prev_kv.value))} lost {election}: its session expired"
-    return EventDescription("leadership_lost", WARNING, election, what)
+    leader = who(decode_holder(event.prev_kv.value))
+    what = f"{leader} lost the leadership of election {election!r} because its session expired"
+    others = f"The sessions of other leaders of election {election!r} expired"
+    return EventDescription("leadership_lost", WARNING, election, what, leader, others)
 
 
 EVENTS = DomainEvents(

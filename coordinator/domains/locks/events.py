@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
+from coordinator.api.monitoring.domain_events import (
+    EXPIRY,
+    DomainEvents,
+    EventDescription,
+    resolved,
+)
 from coordinator.api.monitoring.formatting import who
 from coordinator.domains.locks.stuck import StuckLocks
 from coordinator.state.grants.grant_records import decode_holder
@@ -20,13 +25,17 @@ def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> EventDesc
     if event.type == EventType.PUT or event.prev_kv is None or not event.prev_kv.lease:
         return None
     lock, holder = str(name[0]), decode_holder(event.prev_kv.value)
+    others = f"Other holders lost lock {lock!r}"
     if operation == EXPIRY:
-        what = f"{who(holder)} lost lock {lock}: its session expired"
-    else:
-        what = f"Lock {lock} was taken from {who(holder)} by an operator"
-    return EventDescription("lock_lost", WARNING, lock, what)
+        what = f"{who(holder)} lost lock {lock!r} because its session expired"
+        return EventDescription("lock_lost", WARNING, lock, what, who(holder), others)
+    what = f"An operator released lock {lock!r}, which was held by {who(holder)}"
+    return EventDescription("lock_lost", WARNING, lock, what, f"{who(holder)}, by force", others)
 
 
 EVENTS = DomainEvents(
-    frozenset(("locks.force_release",)), {"holder": _describe}, lambda node: StuckLocks(node).find
+    frozenset(("locks.force_release",)),
+    {"holder": _describe},
+    lambda node: StuckLocks(node).find,
+    resolutions={"lock_stuck": resolved("lock {name} was held for {duration}")},
 )

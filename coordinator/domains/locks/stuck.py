@@ -6,11 +6,10 @@ The usual time is the median of the earlier holds that are still in the lock's h
 from __future__ import annotations
 
 from itertools import chain
-from shlex import quote
 from statistics import median
 from typing import TYPE_CHECKING, Final
 
-from coordinator.api.monitoring.formatting import span, who
+from coordinator.api.monitoring.formatting import coordctl, counted, in_namespace, span, who
 from coordinator.api.reading import NowView
 from coordinator.domains.locks.model import LOCKS
 from coordinator.state.grants.grant_records import decode_holder, decode_waiter
@@ -97,19 +96,20 @@ class StuckLocks:
         usual_ms = self._usual_ms(held[0])
         if held_ms < (STUCK_WITHOUT_HISTORY_MS if usual_ms is None else STUCK_FACTOR * usual_ms):
             return
-        usually = "" if usual_ms is None else f", usually {span(usual_ms)}"
-        count = view.count(*queue)
-        wait = "1 waiter" if count == 1 else f"{count} waiters"
+        usually = "" if usual_ms is None else f" (usually {span(usual_ms)})"
+        command = coordctl("lock release", namespace, name, flags=("--reason", "stuck"))
         self._stuck[queue[0]] = ClusterFinding(
             "lock_stuck",
             WARNING,
-            f"Lock {name} is stuck: {who(holder)} has held it for {span(held_ms)}{usually}; {wait}",
-            f"Check whether {who(holder)} is still working. If not, stop it or release the lock by "
-            f"force: coordctl lock release {quote(name)} --reason stuck",
+            f"Lock {name!r}{in_namespace(namespace)} is stuck: {who(holder)} has held it for "
+            f"{span(held_ms)}{usually} and is blocking {counted(view.count(*queue), 'waiter')}",
+            "Check whether the holder is still working. If it is not, stop it or release the lock "
+            f"by force: {command}",
             since_ms=holder.since_ms,
             domain=LOCKS.domain,
             namespace=namespace,
             name=name,
+            command=command,
         )
 
     def _usual_ms(self, held: KeyValue) -> int | None:

@@ -22,6 +22,7 @@ from coordinator.api.totals.grants import GrantTally
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import DOMAIN
 from coordinator.domains.schedules.due_runs import DueRuns
+from coordinator.domains.schedules.findings import EVENTS
 from coordinator.domains.schedules.timetable import timetable_of
 from coordinator.domains.schedules.totals import ScheduleTally
 from coordinator_sdk import errors
@@ -138,7 +139,9 @@ API = DomainApi(
                     "interval such as 30s or 1h30m.",
                     "overlap": "What to do if the previous run is still going: skip or wait.",
                     "late_ms": "A run that cannot begin within this time is missed.",
-                    "tries": "Most tries of a run; it is retried if its worker is lost or stops.",
+                    "tries": (
+                        "Maximum attempts per run; a run is retried if its worker is lost or stops."
+                    ),
                     "keep": "Number of past runs to keep.",
                 },
             ),
@@ -177,7 +180,9 @@ API = DomainApi(
             raises=(errors.NotFound, *ACQUIRE_ERRORS),
             descriptions={
                 "confirms": "Whether the worker confirms each start with `begin`.",
-                "offer_ms": "How long it needs to confirm; it gets from 500 ms to 30 s.",
+                "offer_ms": (
+                    "Time that the worker needs to confirm; limited to between 500 ms and 30 s."
+                ),
             },
         ),
         ScheduleBegin: replace(
@@ -209,4 +214,5 @@ API = DomainApi(
     duty=lambda node: DueRuns(node).tick,
     tallies=(partial(GrantTally, "schedules", has_queues=False), ScheduleTally),
     searchable_kinds=("schedule",),
+    events=EVENTS,
 )

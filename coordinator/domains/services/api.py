@@ -8,7 +8,7 @@ from collections.abc import Callable
 import msgspec
 
 from coordinator.api.changes import ChangeSource
-from coordinator.api.checks import NAMES, check_between
+from coordinator.api.checks import NAMES, check_between, check_name
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import (
@@ -24,7 +24,7 @@ from coordinator.api.reading import KeyRange
 from coordinator.api.registry import Change, ListQuery, Live, chosen_id
 from coordinator.api.route import Route, StreamPosition
 from coordinator.api.session_quota import admit_record
-from coordinator.domains.services import heartbeats, model, targets
+from coordinator.domains.services import heartbeats, history, model, targets
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.events import EVENTS
 from coordinator.domains.services.networks import is_ip, networks_of
@@ -44,9 +44,11 @@ from coordinator_sdk.protocol.services import (
     PROBES,
     STATUSES,
     WARNING,
+    DepartedServiceList,
     Probe,
     ServiceDeregister,
     ServiceDiscover,
+    ServiceHistory,
     ServiceList,
     ServiceRegister,
     ServiceSetStatus,
@@ -105,21 +107,25 @@ def _check_register(request: ServiceRegister) -> None:
 def _check_probe(request: ServiceRegister, probe: Probe) -> None:
     if not (is_ip(request.address) or re.fullmatch(r"[A-Za-z0-9_][\w.-]*", request.address, re.A)):
         raise invalid(
-            "address", f"{request.address!r} can't be probed: an IP address or the name of a host"
+            "address",
+            (f"{request.address!r} cannot be probed: expected an IP address or a host name"),
         )
     if not request.port:
         raise invalid("port", "required for an instance with a probe")
     check_choice("probe.kind", probe.kind, PROBES)
     pattern, rule = {
-        HTTP: (r"/[!-~]*", "a path that begins with /, without spaces, escaped as in a URL"),
-        GRPC: (r"[\w.]*", "the name of a gRPC service, or empty for the whole server"),
+        HTTP: (
+            r"/[!-~]*",
+            "must be a path that begins with /, without spaces, escaped as in a URL",
+        ),
+        GRPC: (r"[\w.]*", "must be the name of a gRPC service, or empty for the whole server"),
     }.get(probe.kind, ("", "must be empty for a tcp probe"))
     is_long = len(probe.target) > PROBE_TARGET_BYTES_MAX
     if is_long or not re.fullmatch(pattern, probe.target, re.A):
         rule = f"at most {PROBE_TARGET_BYTES_MAX} characters" if is_long else rule
         raise invalid("probe.target", rule)
     if probe.every_ms not in PROBE_EVERY_MS:
-        raise invalid("probe.every_ms", "from one second to a day")
+        raise invalid("probe.every_ms", "must be from 1 second to 1 day")
     check_between("probe.failures", probe.failures, 1, PROBE_FAILURES_MAX)
 
 
@@ -143,7 +149,7 @@ def _check_label(field: str, label: str, may_be_empty: bool = False) -> None:
         raise invalid(field, "must not be empty")
     check_bytes(field, label, LABEL_BYTES_MAX)
     if not label.isprintable():
-        raise invalid(field, "printable characters only")
+        raise invalid(field, "must contain only printable characters")
 
 
 def _check_address(address: str) -> None:
@@ -178,7 +184,7 @@ def _check_set_status(request: ServiceSetStatus) -> None:
     if request.report is not None and not request.session:
         raise invalid("report", "requires the session of the instance")
     if request.host_drain and request.session:
-        raise invalid("host_drain", "is for operators, and takes no session")
+        raise invalid("host_drain", "is for operators, and cannot be set with a session")
 
 
 def _check_discover(request: ServiceDiscover) -> None:
@@ -191,6 +197,12 @@ def _check_discover(request: ServiceDiscover) -> None:
         model.version_filter(request.version)
     except ValueError as error:
         raise invalid("version", str(error)) from None
+
+
+def _check_history(request: ServiceHistory) -> None:
+    check_count("instances", request.instances, history.INSTANCES_MAX)
+    for index, instance in enumerate(request.instances):
+        check_name(f"instances[{index}]", instance)
 
 
 def _name_instance(request: ServiceRegister, caller: Caller, id: int) -> None:
@@ -257,8 +269,10 @@ API = DomainApi(
                 raises=(errors.NotFound,),
                 example={"status": "maintenance", "reason": "kernel update"},
                 descriptions={
-                    "session": "A service that reports on itself must send its session. Without "
-                    "it the request is an operator's, and can end a maintenance.",
+                    "session": (
+                        "A service that reports its own status must send its session. Without a "
+                        "session, the request counts as an operator's and can end maintenance."
+                    ),
                 },
             ),
         ),
@@ -285,6 +299,24 @@ API = DomainApi(
             is_cached=True,
             route=Route("GET /services", "List the services, with instance counts by status"),
             named_by="service",
+        ),
+        ServiceHistory: Live(
+            history.serve_history,
+            _check_history,
+            fresh=True,
+            route=Route(
+                "GET /services/{service:path}/history",
+                "Read the status history of a service's instances",
+                descriptions={"instances": "Instance ids; by default, those that changed last."},
+            ),
+        ),
+        DepartedServiceList: Live(
+            history.serve_departed,
+            fresh=True,
+            route=Route(
+                "GET /services/departed",
+                "List the services whose last instance left within the last hour",
+            ),
         ),
         ServiceWatch: Live(
             ChangeSource(

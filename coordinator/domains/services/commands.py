@@ -25,9 +25,11 @@ from coordinator_sdk.protocol.services import (
     CRITICAL,
     MAINTENANCE,
     PASSING,
+    DepartedServiceList,
     Instance,
     ServiceDeregister,
     ServiceDiscover,
+    ServiceHistory,
     ServiceList,
     ServiceRegister,
     ServiceRegisterResult,
@@ -362,23 +364,25 @@ DOMAIN = Domain(
     commands={
         ServiceRegister: DomainCommand(
             apply_register,
-            _or_operator(_REGISTERS, "; `service:operate` if permanent"),
+            _or_operator(_REGISTERS, "; `service:operate` for a permanent instance"),
             is_session_bound=True,
             is_batched=True,
         ),
         ServiceDeregister: DomainCommand(
-            apply_deregister, or_own(_or_operator(_MANAGES, ""), _owners, "own instance")
+            apply_deregister, or_own(_or_operator(_MANAGES, ""), _owners, "instance ownership")
         ),
         ServiceSetStatus: DomainCommand(
-            apply_set_status, _or_operator(_MANAGES, ", which alone ends maintenance")
+            apply_set_status, _or_operator(_MANAGES, ", which is required to end maintenance")
         ),
         ServiceProbed: DomainCommand(apply_probed, None, since=4),
     },
     queries={
         ServiceDiscover: allowed("service:read", on="service"),
         ServiceList: listing("service:read", "services", "service"),
+        ServiceHistory: allowed("service:read", on="service"),
+        DepartedServiceList: listing("service:read", "services", "service"),
         ServiceWatch: Rule(
-            f"{_READS.needs}; or `service:register` for an own instance", _may_watch
+            f"{_READS.needs}; or `service:register` for the caller's instance", _may_watch
         ),
     },
     on_timer=status.sweep_override,

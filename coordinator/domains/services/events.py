@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.api.monitoring.domain_events import EXPIRY, DomainEvents, EventDescription
-from coordinator.domains.services.model import instance_view
+from coordinator.api.monitoring.formatting import because
+from coordinator.domains.services import findings
+from coordinator.domains.services.model import DEFAULT_STATUSES, instance_view
 from coordinator_sdk.protocol.kv import EventType
 from coordinator_sdk.protocol.monitoring import INFO, WARNING
 from coordinator_sdk.protocol.services import CRITICAL
@@ -17,28 +19,30 @@ if TYPE_CHECKING:
 
 def _describe(operation: str, event: Event, name: tuple[Part, ...]) -> EventDescription | None:
     service, instance = str(name[0]), str(name[1])
+
+    def described(kind: str, level: str, what: str, reason: str = "") -> EventDescription:
+        own = f"Instance {instance!r} of service {service!r} {what}{because(reason)}"
+        others = f"Other instances of service {service!r} {what}"
+        return EventDescription(kind, level, service, own, instance, others)
+
     if event.type == EventType.DELETE:
         if operation == EXPIRY:
-            what = f"{service} lost instance {instance}: its session expired"
-            return EventDescription("instance_gone", WARNING, service, what)
-        return EventDescription(
-            "instance_left", INFO, service, f"Instance {instance} of {service} has left"
-        )
+            return described("instance_gone", WARNING, "expired")
+        return described("instance_left", INFO, "deregistered")
     after = instance_view(event.kv)
     before = None if event.prev_kv is None else instance_view(event.prev_kv).status
     if after.status == before:
         return None
     if after.status == CRITICAL:
-        reason = f": {after.status_reason}" if after.status_reason else ""
-        what = f"Instance {instance} of {service} is critical{reason}"
-        return EventDescription("instance_critical", WARNING, service, what)
-    if before == CRITICAL:
-        what = f"Instance {instance} of {service} is {after.status} again"
-        return EventDescription("instance_well", INFO, service, what)
+        return described("instance_critical", WARNING, "became critical", after.status_reason)
+    if before == CRITICAL and after.status in DEFAULT_STATUSES:
+        return described("instance_well", INFO, "became healthy")
     return None
 
 
 EVENTS = DomainEvents(
-    frozenset(("services.deregister", "services.probed", "services.set_status")),
+    findings.OPERATIONS,
     {"instance": _describe},
+    scan=findings.ServiceScan,
+    resolutions=findings.RESOLUTIONS,
 )

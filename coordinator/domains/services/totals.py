@@ -12,7 +12,7 @@ from coordinator.api.totals.grants import name_of
 from coordinator.api.totals.tally import Named, NamedTally
 from coordinator.domains.services.model import DEFAULT_STATUSES, DOMAIN
 from coordinator.metrics import by_label
-from coordinator_sdk.protocol.services import STATUSES, Instance
+from coordinator_sdk.protocol.services import CRITICAL, STATUSES, Instance
 
 if TYPE_CHECKING:
     from coordinator.metrics import Metrics
@@ -47,6 +47,8 @@ class ServiceTally(NamedTally):
     Attributes:
         statuses: How many instances have each status.
         unserved: How many services have instances of which none takes traffic.
+        unavailable: How many of those have a critical instance, and so were not taken out of
+            service on purpose.
     """
 
     domain = DOMAIN
@@ -59,17 +61,18 @@ class ServiceTally(NamedTally):
     def clear(self) -> None:
         """Reset the counts."""
         self.statuses: dict[str, int] = dict.fromkeys(STATUSES, 0)
-        self.unserved = 0
+        self.unserved = self.unavailable = 0
         self._instances: Counter[bytes] = Counter()
         """The number of instances of each service, by the prefix of their keys."""
         self._idle: Counter[bytes] = Counter()
         """The same for instances that take no traffic."""
+        self._critical: Counter[bytes] = Counter()
 
     def register(self, metrics: Metrics, node: Node) -> None:
         """Register the metrics of services."""
         metrics.gauge(
             "coordinator_instances",
-            "Instances of services, by status.",
+            "Service instances by status.",
             lambda: by_label("status", self.statuses),
             ("status",),
         )
@@ -78,8 +81,13 @@ class ServiceTally(NamedTally):
         )
         metrics.gauge(
             "coordinator_services_unserved",
-            "Services that have instances, none of which takes traffic.",
+            "Services whose instances are all unavailable.",
             lambda: self.unserved,
+        )
+        metrics.gauge(
+            "coordinator_services_unavailable",
+            "Services that have a critical instance, and none that takes traffic.",
+            lambda: self.unavailable,
         )
 
     def add(self, kind: str, record: KeyValue) -> None:
@@ -98,15 +106,19 @@ class ServiceTally(NamedTally):
         self.statuses[status] = self.statuses.get(status, 0) + number
         service = record.key[: record.key.rindex(b"\0", 0, -1) + 1]  # Without the instance id.
         was_unserved = self._is_unserved(service)
+        was_unavailable = was_unserved and service in self._critical
         for counts, counted in (
             (self._instances, True),
             (self._idle, status not in DEFAULT_STATUSES),
+            (self._critical, status == CRITICAL),
         ):
             if counted:
                 counts[service] += number
                 if not counts[service]:
                     del counts[service]
-        self.unserved += self._is_unserved(service) - was_unserved
+        is_unserved = self._is_unserved(service)
+        self.unserved += is_unserved - was_unserved
+        self.unavailable += (is_unserved and service in self._critical) - was_unavailable
 
     def _is_unserved(self, service: bytes) -> bool:
         idle = self._idle.get(service, 0)

@@ -1,4 +1,4 @@
-"""Finds subscribers that hang: messages wait for them, and they take none."""
+"""The findings of topics: subscribers that take no messages, and those of consumer groups."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
-from coordinator.api.monitoring.domain_events import DomainEvents
-from coordinator.api.monitoring.formatting import span
+from coordinator.api.monitoring.domain_events import DomainEvents, resolved
+from coordinator.api.monitoring.formatting import counted, in_namespace, span
 from coordinator.domains.topics import model
+from coordinator.domains.topics.consumers import findings as consumers
 from coordinator.domains.topics.outstanding import Outstanding
 from coordinator.domains.topics.subscriptions import feeds
 from coordinator_sdk.protocol.monitoring import WARNING, ClusterFinding
@@ -65,20 +66,19 @@ class HangingSubscribers:
         self, fanout: Fanout, subscription: LiveSubscription, since_ms: int, now_ms: int
     ) -> ClusterFinding:
         request = subscription.request
-        who = request.name or f"at {subscription.peer}"
+        who = repr(request.name) if request.name else f"at {subscription.peer}"
         waiting = ""
         if not model.is_wildcard(request.pattern):
             outstanding = Outstanding(fanout.namespace)
             for _ in outstanding.scan(fanout.records(), request.pattern):
                 pass
-            waiting = f"; {subscription.lag(outstanding):,} waiting"
+            waiting = f". Its backlog is {counted(subscription.lag(outstanding), 'message')}"
         return ClusterFinding(
             "subscriber_stuck",
             WARNING,
-            f"Subscriber {who} of {request.pattern} hangs: it has taken no message for "
-            f"{span(now_ms - since_ms)}{waiting}",
-            f"Look at the program at {subscription.peer}: it is stuck handling a message. "
-            "Restart it; it resumes where it stopped.",
+            f"Subscriber {who} of {request.pattern!r}{in_namespace(fanout.namespace)} is stuck: "
+            f"it has not read a message for {span(now_ms - since_ms)}{waiting}",
+            f"Find out what the program at {subscription.peer} is waiting for, or restart it.",
             since_ms=since_ms,
             member=self._node.member_id,
             domain=model.DOMAIN,
@@ -87,4 +87,12 @@ class HangingSubscribers:
         )
 
 
-EVENTS = DomainEvents(find=lambda node: HangingSubscribers(node).find)
+EVENTS = DomainEvents(
+    find=lambda node: HangingSubscribers(node).find,
+    scan=consumers.ConsumerScan,
+    resolutions={
+        "subscriber_stuck": resolved("a subscriber of {name} was stuck for {duration}"),
+        **consumers.RESOLUTIONS,
+    },
+    readers={consumers.DOMAIN: consumers.may_read},
+)

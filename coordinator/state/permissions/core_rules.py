@@ -363,7 +363,10 @@ _READ_ACTIONS = {
 }
 """The action that allows reading a domain's objects, if it is not ``<kind>:read``."""
 
-_READING = ("cluster:read", "service:read", "lock:read", "election:read", "topic:subscribe")
+_READING = (
+    *("cluster:read", "service:read", "lock:read", "election:read", "topic:subscribe"),
+    *("schedule:read", "quota:read"),
+)
 """The actions that allow reading something that findings and events can be about."""
 
 
@@ -374,6 +377,11 @@ def _may_see_item(
     rights, domain = requester.rights, item.domain
     if not domain:
         return rights.may("cluster:read")
+    if domain == "consumers":  # The domain narrows this down by the topics of the group.
+        return rights.may_some("topic:subscribe", item.namespace)
+    if domain == "quotas":
+        is_own = bool(item.namespace) and rights.may("quota:read", item.namespace)
+        return is_own or rights.may("cluster:read")
     action = _READ_ACTIONS.get(domain, f"{domain.removesuffix('s')}:read")
     return rights.may(action, item.namespace, item.name)
 
@@ -392,16 +400,17 @@ def _hide_events(requester: Requester, op: Any, result: monitoring.ClusterEvents
 
 
 _ABOUT_READABLE = (
-    "`cluster:read`, or to read services, locks, elections or topics; shows only those"
+    "`cluster:read`, or to read services, locks, elections, topics, schedules or quotas; "
+    "shows only those"
 )
-_SYSTEM = "; system keys: `cluster:admin`"
-_LEASE_USE = "`lease:use`, or to write any key"
-_SHARED = "own lease, a right to one of its keys, or to attach its first"
+_SYSTEM = "; `cluster:admin` for system keys"
+_LEASE_USE = "`lease:use` or write access to any key"
+_SHARED = "lease ownership or lease access"
 _ADMIN = allowed("auth:admin", on="")
-_ADMIN_OR_ROOT = "`auth:admin`; the role `root` if it concerns `root` or `backup:save`"
+_ADMIN_OR_ROOT = "`auth:admin` (the `root` role for changes involving `root` or `backup:save`)"
 _ABOUT_USER = Rule(_ADMIN_OR_ROOT, _may_change_user)
 _ABOUT_ROLE = Rule(_ADMIN_OR_ROOT, _may_change_role)
-_ROOT_ONLY = Rule("the role `root`", _is_root)
+_ROOT_ONLY = Rule("the `root` role", _is_root)
 _CLUSTER_READ = allowed("cluster:read", on="")
 _CLUSTER_ADMIN = allowed("cluster:admin", on="")
 BACKUP = allowed("backup:save", on="")
@@ -411,41 +420,41 @@ MEMBERS_ONLY = Rule("to be a member, or `cluster:admin`", _CLUSTER_ADMIN.allows)
 
 CORE_RULES: dict[type[Any], Rule] = {
     kv.Put: Rule(
-        "to write the key; with `prev_kv` to read it; with a lease to write all its keys and not "
-        "to lock its owner out, or to own the session",
+        "write access to the key; read access for `prev_kv`; permission to attach the key to its "
+        "lease, or session ownership",
         _may_put,
     ),
-    kv.Range: Rule("to read the range" + _SYSTEM, _may_read),
-    kv.Delete: Rule("to write the range; with `prev_kv` to read it", _may_delete),
+    kv.Range: Rule("read access to the range" + _SYSTEM, _may_read),
+    kv.Delete: Rule("write access to the range; read access for `prev_kv`", _may_delete),
     kv.Txn: Rule(
-        "to read what is compared, and what each operation of both branches needs", may_run
+        "read access to compared keys, and permission for every operation in both branches", may_run
     ),
     kv.Compact: _CLUSTER_ADMIN,
-    kv.Watch: Rule("to read the range" + _SYSTEM, _may_read),
+    kv.Watch: Rule("read access to the range" + _SYSTEM, _may_read),
     kv.Credit: OPEN,
     kv.Cancel: OPEN,
     kv.Progress: OPEN,
     kv.LeaseGrant: Rule(_LEASE_USE, _may_use_leases),
     kv.LeaseRevoke: Rule(
-        f"{_LEASE_USE}; {_SHARED}; and to write all its keys; for a session, to own it", _may_revoke
+        f"{_LEASE_USE}; {_SHARED}; write access to its keys, or session ownership", _may_revoke
     ),
     kv.LeaseKeepAlive: Rule(
-        f"{_LEASE_USE}; {_SHARED}; for own sessions `session:open` is enough, others are refused",
+        f"{_LEASE_USE}; {_SHARED}; for a session, `session:open` and session ownership suffice",
         _may_keep_alive,
     ),
     kv.LeaseTimeToLive: Rule(
-        f"{_LEASE_USE}; {_SHARED}; with `keys` to read all its keys", _may_see_lease
+        f"{_LEASE_USE}; {_SHARED}; read access to its keys for `keys`", _may_see_lease
     ),
     kv.LeaseList: Rule(
-        _LEASE_USE + "; shows own leases, and others with keys that may all be read",
+        _LEASE_USE + " (lists the caller's leases and those whose keys it can read)",
         _may_use_leases,
         _hide_leases,
     ),
     sessions.SessionOpen: allowed("session:open", on="application"),
-    sessions.SessionClose: Rule("own session; or `session:operate`", _may_close_session),
-    sessions.SessionGet: Rule("own session; or `session:read`", _may_get_session, _hide_keys),
+    sessions.SessionClose: Rule("session ownership; or `session:operate`", _may_close_session),
+    sessions.SessionGet: Rule("session ownership; or `session:read`", _may_get_session, _hide_keys),
     sessions.SessionList: Rule(
-        "`session:read` or `session:open`; shows own sessions and those that may be read",
+        "`session:read` (filtered); or `session:open` for the caller's sessions",
         _may_list_sessions,
         _hide_sessions,
     ),
@@ -471,13 +480,15 @@ CORE_RULES: dict[type[Any], Rule] = {
     monitoring.ClusterEvents: Rule(_ABOUT_READABLE, _may_see_some, _hide_events),
     monitoring.ClusterMetrics: _CLUSTER_READ,
     audit.Blame: Rule(
-        "to read the key; for an object, to read it or `cluster:read`; for users and roles, "
-        "`auth:admin`",
+        "read access to the key or object; `cluster:read` for any object; `auth:admin` for users "
+        "and roles",
         _may_blame,
     ),
-    audit.GrantHistory: Rule("to read the object, or `cluster:read`", may_read_whole_history),
+    audit.GrantHistory: Rule(
+        "read access to the object, or `cluster:read`", may_read_whole_history
+    ),
     tickets.WaitList: listing("lock:read", "awaited"),
-    search.NameSearch: Rule("any right; finds what may be listed or read", _may_do_anything),
+    search.NameSearch: Rule("any permission (filtered)", _may_do_anything),
     auth.AuthEnable: _ROOT_ONLY,
     auth.AuthDisable: _ROOT_ONLY,
     auth.AuthStatus: KNOWN,
@@ -488,34 +499,32 @@ CORE_RULES: dict[type[Any], Rule] = {
     auth.UserAdd: _ABOUT_USER,
     auth.UserDelete: _ABOUT_USER,
     auth.UserChangePassword: Rule(
-        "to be the user, with `current_password`, not limited to a role or API key; or "
-        + _ADMIN_OR_ROOT,
+        "an unrestricted login as the user, with `current_password`; or " + _ADMIN_OR_ROOT,
         _may_change_password,
     ),
     auth.UserSetCertificates: _ABOUT_USER,
     auth.UserGrantRole: _ABOUT_USER,
     auth.UserRevokeRole: _ABOUT_USER,
-    auth.UserGet: Rule("to be the user; or `auth:admin`", _may_see_user),
+    auth.UserGet: Rule("a login as the user; or `auth:admin`", _may_see_user),
     auth.UserList: _ADMIN,
     auth.RoleAdd: _ABOUT_ROLE,
     auth.RoleDelete: _ABOUT_ROLE,
     auth.RoleGrant: _ABOUT_ROLE,
     auth.RoleRevoke: _ABOUT_ROLE,
-    auth.RoleGet: Rule("to have the role; or `auth:admin`", _may_see_role),
+    auth.RoleGet: Rule("the role itself; or `auth:admin`", _may_see_role),
     auth.RoleList: _ADMIN,
     auth.RoleRuleAdd: _ABOUT_ROLE,
     auth.RoleRuleDelete: _ABOUT_ROLE,
     auth.RoleRuleList: _ADMIN,
     auth.ApiKeyCreate: Rule(
-        "to be the user, not limited to a role or API key; or " + _ADMIN_OR_ROOT,
+        "an unrestricted login as the user; or " + _ADMIN_OR_ROOT,
         _may_create_key,
     ),
     auth.ApiKeyRevoke: Rule(
-        "to be its user, and either to use this key or not to be limited to a role or API key; or "
-        + _ADMIN_OR_ROOT,
+        "the key itself; or an unrestricted login as its user; or " + _ADMIN_OR_ROOT,
         _may_revoke_key,
     ),
-    auth.ApiKeyList: Rule("to be the user; or `auth:admin`", _may_see_user),
+    auth.ApiKeyList: Rule("a login as the user; or `auth:admin`", _may_see_user),
     internal.LeaseExpire: MEMBERS_ONLY,
     internal.LeaseContinue: MEMBERS_ONLY,
     internal.TimerFire: MEMBERS_ONLY,

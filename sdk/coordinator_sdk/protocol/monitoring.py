@@ -17,8 +17,12 @@ class ClusterFinding(Struct, array_like=True):
     """A current problem.
 
     Attributes:
-        kind: ``no_leader``, ``member_lost``, ``no_space``, ``corrupt``, ``lock_stuck``,
-            ``subscriber_stuck``, ``client_flood`` or ``task_failed``.
+        kind: For the cluster: ``no_leader``, ``member_lost``, ``no_space``, ``corrupt``,
+            ``client_flood`` or ``task_failed``. For applications: ``service_unavailable``,
+            ``service_vanished``, ``instance_flapping``, ``lock_stuck``, ``subscriber_stuck``,
+            ``consumer_stalled``, ``backlog_growing``, ``dead_letters``, ``schedule_failing``,
+            ``schedule_missed``, ``schedule_skipped``, ``namespace_near_quota`` or
+            ``prefix_near_quota``.
         level: ``bad`` or ``warning``.
         found: What is wrong, in a sentence.
         advice: What to do about it.
@@ -26,7 +30,8 @@ class ClusterFinding(Struct, array_like=True):
         member: The affected member; 0 for the whole cluster.
         domain: The domain of the affected object, such as ``locks``; empty for the cluster itself.
         namespace: The namespace of that object.
-        name: Its name.
+        name: Its name; empty in a finding that counts those of its kind that are not listed.
+        command: The next step as a shell command, with which ``advice`` ends; may be empty.
     """
 
     kind: str
@@ -38,6 +43,7 @@ class ClusterFinding(Struct, array_like=True):
     domain: str = ""
     namespace: str = ""
     name: str = ""
+    command: str = ""
 
 
 class ClusterFindings(RepeatableRequest["ClusterFindingsResult"], tag="cluster.findings"):
@@ -66,6 +72,7 @@ class ClusterEvent(Struct, array_like=True):
         domain: The domain of the affected object, such as ``locks``; empty for the cluster itself.
         namespace: The namespace of that object.
         name: Its name.
+        subject: The instance, holder or member that the event is about, if any; ``*`` for several.
     """
 
     id: int
@@ -79,13 +86,14 @@ class ClusterEvent(Struct, array_like=True):
     domain: str = ""
     namespace: str = ""
     name: str = ""
+    subject: str = ""
 
 
 class ClusterEvents(RepeatableRequest["ClusterEventsResult"], tag="cluster.events"):
     """Ask for the events of the last hour, as this member saw them; needs no leader.
 
     ``after`` selects events with a higher id. An event that recurs gets a new id, and keeps its
-    ``kind``, ``namespace``, ``name`` and ``first_ms``.
+    ``kind``, ``namespace``, ``name``, ``subject`` and ``first_ms``.
     """
 
     after: int = 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
@@ -68,11 +69,14 @@ async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinat
             found = await finding(client, "lock_stuck", server)
             assert (found.namespace, found.domain, found.name) == ("default", "locks", "nightly")
             assert "worker-7" in found.found
-            assert "usually 4 s; 1 waiter" in found.found
+            assert "(usually 4 s) and is blocking 1 waiter" in found.found
             assert "coordctl lock release nightly --reason" in found.advice
             await holder.release()
         server.clock.advance(10)
-        assert (await event(client, "lock_stuck_over", "nightly")).level == "info"
+        over = await event(client, "lock_stuck_over", "nightly")
+        held = re.fullmatch(r"Resolved: lock 'nightly' was held for (\d+) s", over.what)
+        assert held is not None
+        assert (over.level, int(held[1])) == ("info", (over.time_ms - found.since_ms) // 1000)
         assert all(each.kind != "lock_stuck" for each in await client.cluster.findings())
 
 
@@ -87,8 +91,8 @@ async def test_a_subscriber_that_never_reads_is_reported(server: EmbeddedCoordin
                 await anext(reading)
             await anext(hanging)
             found = await finding(client, "subscriber_stuck", server)
-            assert "Subscriber invoicer of orders hangs" in found.found
-            assert "wait" in found.found
+            assert "Subscriber 'invoicer' of 'orders' is stuck" in found.found
+            assert "Its backlog is" in found.found
             names = [one.found for one in await client.cluster.findings()]
             assert not any("reader" in name for name in names)
 
@@ -110,7 +114,7 @@ async def test_a_manually_raised_alarm_is_reported(server: EmbeddedCoordinator) 
         alarm = {"action": "ACTIVATE", "alarm": "NOSPACE"}
         assert (await etcd.post("/v3/maintenance/alarm", json=alarm)).is_success
         found = await finding(client, "no_space")
-        assert "raised the alarm NOSPACE" in found.found
+        assert "The NOSPACE alarm was raised manually" in found.found
         assert "coordctl alarm disarm" in found.advice
         await client.cluster.disarm()
         while any(each.kind == "no_space" for each in await client.cluster.findings()):
@@ -127,7 +131,7 @@ async def test_losses_with_a_session_are_reported_as_events(server: EmbeddedCoor
         await client.kv.put("plain", "1")
         server.session(session.id).expire()
         told = await event(client, "lock_lost", "lost")
-        assert told.what.endswith("lost lock lost: its session expired")
+        assert told.what.endswith("lost lock 'lost' because its session expired")
         assert "worker-1" in told.what
         assert told.revision
         later = await client.cluster.events(after=after)

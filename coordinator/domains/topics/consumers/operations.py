@@ -8,11 +8,13 @@ from msgspec.structs import astuple, replace
 
 from coordinator.api.checks import check_between
 from coordinator.api.field_rules import check_bytes, check_count, check_session, invalid
+from coordinator.api.reading import NowView
 from coordinator.api.registry import Change, ListQuery, Live, Operation, Query
 from coordinator.api.route import Route
 from coordinator.api.session_quota import admit_record
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import progress, records, rules, visible_totals
+from coordinator.domains.topics.consumers.acknowledgements import acknowledgements_of
 from coordinator.domains.topics.consumers.commands import LETTERS_MAX
 from coordinator.domains.topics.consumers.feed import serve_follow
 from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE
@@ -24,6 +26,8 @@ from coordinator_sdk.errors import InvalidRequest, NotFound
 from coordinator_sdk.protocol.consumers import (
     EFFECTS_MAX,
     TAKE_MAX,
+    ConsumerActivity,
+    ConsumerActivityGet,
     ConsumerGroupFollow,
     ConsumerGroupGet,
     ConsumerGroupInfo,
@@ -51,6 +55,7 @@ from coordinator_sdk.protocol.topics import EARLIEST, LATEST, TIME, TopicGap
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from coordinator.api.connection import Connection
     from coordinator.api.reading import KeyRange, View
     from coordinator.state.permissions.rules import Requester
     from coordinator_sdk.protocol.kv import Delete, Put
@@ -237,6 +242,14 @@ def _oldest(
     return progress.oldest_waiting(view, namespace, name, _find(view, namespace, name), may_read)
 
 
+def _serve_activity(connection: Connection, id: int, request: ConsumerActivityGet) -> None:
+    node, place = connection.node, (request.namespace, request.name)
+    group, known = _find(NowView(node.keyspace), *place), acknowledgements_of(node)
+    last_ms = known.last_ms(*place, group.created_revision)
+    since_ms = max(known.since_ms, group.created_ms)
+    connection.answer(id, node.revision, ConsumerActivity(last_ms, since_ms))
+
+
 OPERATIONS: dict[type[Any], Operation] = {
     ConsumerGroupSet: Change(
         _check_set,
@@ -251,9 +264,13 @@ OPERATIONS: dict[type[Any], Operation] = {
                 "since_ms": _SINCE,
                 "headers": "Only messages with all of these headers.",
                 "hold": "Protect messages from retention until the group has handled them.",
-                "ack_within_ms": "Redeliver a batch if its member reports nothing for this long.",
+                "ack_within_ms": (
+                    "Redeliver a batch if its consumer reports nothing for this long."
+                ),
                 "tries": "Number of tries before a message becomes a dead letter.",
-                "ordered_by": "Header name; messages with equal values come one at a time.",
+                "ordered_by": (
+                    "Header name; messages with equal values are delivered one at a time."
+                ),
                 "backoff_ms": "Delay before the first retry of a failed message; 0 for none.",
                 "backoff_max_ms": "Longest delay between tries.",
                 "joins": "Add the pattern to the group's patterns instead of replacing them.",
@@ -293,13 +310,13 @@ OPERATIONS: dict[type[Any], Operation] = {
         _check_settle,
         route=Route(
             "POST /consumers/{name:path}/settle",
-            "Report messages of a batch as begun, done or given back",
+            "Report messages in a batch as started, acknowledged or returned",
             raises=(NotFound, errors.NotHeld),
             example=_BATCH | {"done": [0, 1]},
             descriptions={
                 "begun": "Messages that are being handled now, by their numbers in the batch.",
                 "done": "Messages to acknowledge.",
-                "back": "Messages to give back, for redelivery or as dead letters.",
+                "back": "Messages to return, for redelivery or as dead letters.",
                 "extend": "Messages whose timeouts restart; the whole batch if omitted.",
                 "at_once": "Messages in `back` to redeliver without the group's backoff.",
             },
@@ -349,6 +366,15 @@ OPERATIONS: dict[type[Any], Operation] = {
         route=Route(
             "GET /consumers/{name:path}/oldest",
             "Read the oldest message that waits for a consumer",
+            raises=(NotFound,),
+        ),
+    ),
+    ConsumerActivityGet: Live(
+        _serve_activity,
+        fresh=True,
+        route=Route(
+            "GET /consumers/{name:path}/activity",
+            "Read when a consumer group last acknowledged a message",
             raises=(NotFound,),
         ),
     ),

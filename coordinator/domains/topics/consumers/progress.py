@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model as topics
@@ -85,26 +86,41 @@ def oldest_waiting(
     return OldestWaiting(topic, sequence, published_ms)
 
 
-def _unread(
-    view: Records, namespace: str, name: str, group: ConsumerGroupRecord
-) -> Iterator[tuple[str, int, KeyValue]]:
-    limit = EXAMINED_MAX // max(1, len(group.patterns))
-    names = [
-        topic
-        for pattern in group.patterns
-        for topic in queued_topics(view, namespace, name, group, pattern, limit)
-    ]
+def unread_topics(
+    view: Records,
+    namespace: str,
+    name: str,
+    group: ConsumerGroupRecord,
+    patterns: list[GroupPattern],
+) -> list[str]:
+    """Return the first topics of some of a group's patterns that may have unread messages."""
     if not group.patterns:
         page = view.scan(*topics.topics(namespace, group.pattern), limit=EXAMINED_MAX)
         names = [topics.topic_of(stored.key) for stored in page]
-        names = [topic for topic in names if topics.matches(group.pattern, topic)]
-    for topic in names:
-        if (record := topics.read_topic(view, namespace, topic)) is None:
-            continue
-        first, left = records.position(view, namespace, name, group, topic, record)
-        first = max(first, record.first_sequence)
-        if left and (message := topics.first_message(view, namespace, topic, first)) is not None:
-            yield topic, topics.sequence_of(message.key), message
+        return [topic for topic in names if topics.matches(group.pattern, topic)]
+    limit = EXAMINED_MAX // len(patterns)
+    queued = (queued_topics(view, namespace, name, group, each, limit) for each in patterns)
+    return list(dict.fromkeys(chain.from_iterable(queued)))
+
+
+def first_unread(
+    view: Records, namespace: str, name: str, group: ConsumerGroupRecord, topic: str
+) -> tuple[KeyValue, int] | None:
+    """Return a group's first unread message of a topic, and the number of unread messages."""
+    if (record := topics.read_topic(view, namespace, topic)) is None:
+        return None
+    first, left = records.position(view, namespace, name, group, topic, record)
+    first = max(first, record.first_sequence)
+    message = topics.first_message(view, namespace, topic, first) if left else None
+    return None if message is None else (message, left)
+
+
+def _unread(
+    view: Records, namespace: str, name: str, group: ConsumerGroupRecord
+) -> Iterator[tuple[str, int, KeyValue]]:
+    for topic in unread_topics(view, namespace, name, group, group.patterns):
+        if (unread := first_unread(view, namespace, name, group, topic)) is not None:
+            yield topic, topics.sequence_of(unread[0].key), unread[0]
 
 
 def _returned(

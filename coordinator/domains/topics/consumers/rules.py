@@ -17,6 +17,7 @@ from coordinator.state.permissions.rules import ISOLATION_FORMAT, Requester, Rul
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 from coordinator_sdk.protocol.consumers import (
+    ConsumerActivityGet,
     ConsumerGroupFollow,
     ConsumerGroupGet,
     ConsumerGroupList,
@@ -302,31 +303,32 @@ def _message_list(field: str) -> Rule:
 
 
 _ALL_TOPICS: Final = "`topic:subscribe` on all topics of the group"
-_OWN_TOPICS: Final = "`topic:subscribe` on the consumer's pattern, own session"
-_BY_TOPIC: Final = f"{_ALL_TOPICS}; shows messages whose topics may be read"
+_OWN_TOPICS: Final = "`topic:subscribe` on the consumer's pattern, and session ownership"
+_BY_TOPIC: Final = f"{_ALL_TOPICS} (filtered by topic)"
 READ: Final = Rule(_ALL_TOPICS, _of_group(_may_read))
 TAKE: Final = Rule(_OWN_TOPICS, _of_group(_may_take))
 CONSUME: Final = Rule(_OWN_TOPICS, _of_group(_may_consume))
 OPERATE: Final = Rule("`topic:operate` on all topics of the group", _of_group(_may_operate))
 REMOVE: Final = Rule(
-    f"{OPERATE.needs}; or `topic:subscribe` for its creator, unless another user has made it hold",
+    f"{OPERATE.needs}; or `topic:subscribe` for its creator, unless another user enabled `hold`",
     _of_group(_may_remove),
 )
 SET: Final = Rule(
-    f"{_ALL_TOPICS}; `topic:operate`, too, to hold retention; `topic:publish` alone to make the "
-    "group named after a topic hold it",
+    f"{_ALL_TOPICS}; also `topic:operate` to enable `hold`; only `topic:publish` to enable "
+    "`hold` for the group named after a topic",
     _of_group(_may_set),
 )
-COMPLETE: Final = Rule(f"{_OWN_TOPICS}; and what each write needs", _of_group(_may_complete))
+COMPLETE: Final = Rule(f"{_OWN_TOPICS}; permission for each write", _of_group(_may_complete))
 
 QUERIES: Final[dict[type[Any], Rule]] = {
     ConsumerGroupGet: Rule(_ALL_TOPICS, _of_group(_may_get)),
     ConsumerGroupList: Rule(
-        "`topic:subscribe`; shows what it is allowed on",
+        "`topic:subscribe` (filtered)",
         lambda requester, request: requester.rights.may_some("topic:subscribe", request.namespace),
         _hide,
     ),
     ConsumerPositionList: READ,
+    ConsumerActivityGet: READ,
     ConsumerGroupFollow: TAKE,
     DeadLetterList: _message_list("letters"),
     InFlightList: _message_list("messages"),

@@ -1,0 +1,14 @@
+"""The thresholds that findings share with ``coordctl doctor`` and the Prometheus alert rules."""
+
+from __future__ import annotations
+
+from typing import Final
+
+QUOTA_SHARE: Final = 0.8
+"""A quota is nearly used up above this share."""
+RECENT_MS: Final = 900_000
+"""How long something that happened once, such as a dead letter, is reported."""
+BACKLOG_AGE_MS: Final = 600_000
+"""A backlog whose oldest message has waited longer is reported even while it shrinks."""
+STALLED_MS: Final = 30_000
+"""How long work may wait without any progress."""

@@ -1,0 +1,276 @@
+"""Find services without a healthy instance, and instances that are flapping."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from coordinator.api.monitoring.domain_events import CHANGES_MAX, EXPIRY, resolved
+from coordinator.api.monitoring.formatting import because, coordctl, counted, in_namespace, span
+from coordinator.api.monitoring.object_scan import Name, ObjectScan
+from coordinator.api.monitoring.thresholds import RECENT_MS
+from coordinator.domains.services import history, model
+from coordinator.domains.services.model import DEFAULT_STATUSES
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.wire import systemkey
+from coordinator_sdk.protocol.services import CRITICAL, DRAINING, MAINTENANCE, STATUSES
+
+if TYPE_CHECKING:
+    from coordinator.node.node import Node
+    from coordinator.state.keyspace.ranges import Steps
+    from coordinator.state.keyspace.records import Events
+    from coordinator_sdk.protocol.monitoring import ClusterFinding
+    from coordinator_sdk.protocol.services import Instance
+
+UNAVAILABLE: Final = "service_unavailable"
+VANISHED: Final = "service_vanished"
+FLAPPING: Final = "instance_flapping"
+UNAVAILABLE_MS: Final = 20_000
+"""How long a service may be without a healthy instance, as during a restart."""
+STARTING_MS: Final = 40_000
+"""The same while all its critical instances are younger than this, and may still be starting."""
+STABLE_MS: Final = 90_000
+"""An instance that has not failed for this long is stable."""
+INSTANCES_PER_UNIT: Final = 8
+VANISHED_MAX: Final = 1000
+"""Most vanished services of a namespace that are recovered from the history."""
+OPERATIONS: Final = frozenset(("services.deregister", "services.probed", "services.set_status"))
+
+_INSTANCE_KIND: Final = systemkey.kind_of(model.instance_key("", "", ""))
+_EXPIRED: Final = "its session expired"
+_ON_PURPOSE: Final = (DRAINING, MAINTENANCE)
+
+
+@dataclass(slots=True)
+class _Failures:
+    """A series of failures of one instance, each within `STABLE_MS` of the one before."""
+
+    first_ms: int
+    last_ms: int = 0
+    count: int = 0
+    reason: str = ""
+
+
+class ServiceScan(ObjectScan):
+    """Checks the instances of each service, and follows their changes of status."""
+
+    domain = model.DOMAIN
+    records = model.DOMAIN, "instance"
+    noun = "service"
+    operations = OPERATIONS | {EXPIRY}
+
+    def __init__(self, node: Node) -> None:
+        self._failures: dict[Name, dict[str, _Failures]] = {}
+        self._served_until_ms: dict[Name, int] = {}
+        """When an instance of a service last stopped taking traffic."""
+        self._expired: dict[Name, tuple[str, int]] = {}
+        """The instance that last left a service, and when, if its session expired."""
+        self._recovery: asyncio.Task[None] | None = None
+        self._has_missed_changes = True
+        super().__init__(node)
+        node.on_machine.append(self._note_missed_changes)
+
+    # ------------------------------------------------------------- changes
+
+    def observe(self, operation: str, events: Events) -> None:
+        """Note the instances that have failed or left."""
+        now_ms = self.node.machine.clock_ms
+        self._has_missed_changes |= len(events) > CHANGES_MAX
+        for space, event in events[:CHANGES_MAX]:
+            if space != SYSTEM or systemkey.kind_of(event.kv.key) != _INSTANCE_KIND:
+                continue
+            if event.prev_kv is None:
+                continue
+            before = model.instance_view(event.prev_kv)
+            after = model.instance_view(event.kv) if event.kv.version else None
+            service = before.namespace, before.service
+            has_expired = after is None and operation == EXPIRY
+            self.watch(*service)
+            if has_expired and before.status not in _ON_PURPOSE:
+                self._expired[service] = before.instance, now_ms
+            elif after is None:
+                self._expired.pop(service, None)
+            if before.status not in DEFAULT_STATUSES:
+                continue
+            if after is None or after.status not in DEFAULT_STATUSES:
+                self._served_until_ms[service] = now_ms
+            if has_expired:
+                self._note_failure(before, now_ms, _EXPIRED)
+            elif after is not None and after.status == CRITICAL:
+                self._note_failure(before, now_ms, after.status_reason)
+
+    def _note_failure(self, instance: Instance, now_ms: int, reason: str) -> None:
+        of_service = self._failures.setdefault((instance.namespace, instance.service), {})
+        failures = of_service.get(instance.instance)
+        if failures is None or now_ms - failures.last_ms >= STABLE_MS:
+            failures = of_service[instance.instance] = _Failures(now_ms)
+        failures.last_ms, failures.reason = now_ms, reason
+        failures.count += 1
+
+    def _note_missed_changes(self) -> None:
+        self._has_missed_changes = True
+
+    def step(self) -> None:
+        """Do a slice of the work; after a restart, also look for services that have vanished."""
+        if self._has_missed_changes and (self._recovery is None or self._recovery.done()):
+            self._has_missed_changes = False
+            if self.node.keyspace.stores[SYSTEM].deleted_keys:
+                self._recovery = asyncio.create_task(self._recover_expired())
+        super().step()
+
+    async def _recover_expired(self) -> None:
+        """Read from the history which services lost their last instance to an expiry."""
+        node, cursor = self.node, b""
+        try:
+            while first := node.keyspace.stores[SYSTEM].deleted_keys.first(cursor, None, 1):
+                namespace = str(systemkey.unpack(first[0][: first[0].index(0) + 1])[0])
+                cursor = systemkey.children(namespace)[1]
+                keys = model.instances(namespace)
+                for each in await history.departed(node, keys, RECENT_MS, VANISHED_MAX):
+                    if each.is_expired and each.status not in _ON_PURPOSE:
+                        service = namespace, each.service
+                        self._expired.setdefault(service, (each.instance, each.left_ms))
+                        self.watch(*service)
+                await node.turns.next()
+        except Exception as error:
+            if not node.is_stopping:
+                node.containment.report("Looking for services that have vanished", error)
+
+    # ------------------------------------------------------------- checks
+
+    def examine(self, namespace: str, name: str) -> Steps[list[ClusterFinding]]:
+        """Return the problems of a service."""
+        service = namespace, name
+        findings = [(yield from self._check_health(service))]
+        if service in self._failures:
+            findings.append((yield from self._check_stability(service)))
+        return [finding for finding in findings if finding is not None]
+
+    def _check_health(self, service: Name) -> Steps[ClusterFinding | None]:
+        statuses = Counter[str]()
+        newest: Instance | None = None
+        registered_ms = self.now_ms
+        (start, end), limit = model.instances(*service), 1
+        while chunk := self.view.scan(start, end, limit):
+            self._expired.pop(service, None)
+            for instance in map(model.instance_view, chunk):
+                if instance.status in DEFAULT_STATUSES:
+                    self._served_until_ms.pop(service, None)
+                    return None
+                statuses[instance.status] += 1
+                if instance.status == CRITICAL:
+                    registered_ms = min(registered_ms, instance.registered_ms)
+                    if newest is None or instance.revision > newest.revision:
+                        newest = instance
+            start, limit = chunk[-1].key + b"\0", INSTANCES_PER_UNIT
+            yield
+        if newest is None:
+            self._served_until_ms.pop(service, None)
+            return None if statuses else self._vanished(service)
+        changed_ms = self.node.keyspace.times.clock_of(newest.revision) or self.now_ms
+        since_ms = self._served_until_ms.setdefault(service, changed_ms)
+        self.watch(*service)
+        is_starting = self.now_ms - registered_ms < STARTING_MS
+        if self.now_ms - since_ms < (STARTING_MS if is_starting else UNAVAILABLE_MS):
+            return None
+        return self._unavailable(service, since_ms, statuses, newest)
+
+    def _unavailable(
+        self, service: Name, since_ms: int, statuses: Counter[str], newest: Instance
+    ) -> ClusterFinding:
+        counts = ", ".join(
+            f"{statuses[status]:,} {'in maintenance' if status == MAINTENANCE else status}"
+            for status in STATUSES
+            if status in statuses
+        )
+        return self.finding(
+            UNAVAILABLE,
+            service,
+            since_ms,
+            f"Service {_named(service)} has no healthy instances ({counts}). "
+            f"Instance {newest.instance!r} is critical{because(newest.status_reason)}",
+            "Fix what makes the instances critical, or start new ones. List them with their "
+            "reasons",
+            coordctl("service show", *service),
+        )
+
+    def _vanished(self, service: Name) -> ClusterFinding | None:
+        instance, since_ms = self._expired.get(service, ("", 0))
+        if self.now_ms - since_ms >= RECENT_MS:
+            self._expired.pop(service, None)
+            return None
+        self.watch(*service)
+        if self.now_ms - since_ms < UNAVAILABLE_MS:
+            return None
+        return self.finding(
+            VANISHED,
+            service,
+            since_ms,
+            f"Service {_named(service)} has no instances left. The session of its last instance, "
+            f"{instance!r}, expired",
+            "The process has crashed, is hung, or cannot reach the cluster. Restart it, and check "
+            "that it registers",
+            coordctl("service show", *service),
+        )
+
+    def _check_stability(self, service: Name) -> Steps[ClusterFinding | None]:
+        of_service = self._failures.get(service, {})
+        flapping: list[tuple[int, str, _Failures]] = []
+        for number, instance in enumerate(list(of_service), 1):
+            failures = of_service.get(instance)
+            if failures is None or self.now_ms - failures.last_ms >= STABLE_MS:
+                of_service.pop(instance, None)
+            elif failures.count > 1 and self._is_flapping(service, instance, failures):
+                flapping.append((-failures.count, instance, failures))
+            if number % INSTANCES_PER_UNIT == 0:
+                yield
+        if of_service:
+            self.watch(*service)
+        elif self._failures.get(service) is of_service:
+            del self._failures[service]
+        if not flapping:
+            return None
+        _, instance, failures = min(flapping)
+        others = len(flapping) - 1
+        also = f", like {counted(others, 'other instance')}" if others else ""
+        return self.finding(
+            FLAPPING,
+            service,
+            min(each.first_ms for _, _, each in flapping),
+            f"Instance {instance!r} of service {_named(service)} is flapping{also}. It has failed "
+            f"{failures.count:,} times in {span(self.now_ms - failures.first_ms)}"
+            f"{because(failures.reason)}",
+            "Check the instance's log and what its health check depends on. To take it out of "
+            "service meanwhile, run",
+            coordctl("service maintenance", *service, instance),
+        )
+
+    def _is_flapping(self, service: Name, instance: str, failures: _Failures) -> bool:
+        """Return whether an instance has recovered twice, and no operator has dealt with it."""
+        record = self.view.get(model.instance_key(*service, instance))
+        status = None if record is None else model.instance_view(record).status
+        if status is None:  # Only one that expired is expected to return.
+            return failures.count > 2 and failures.reason == _EXPIRED
+        if status in _ON_PURPOSE:
+            return False
+        return failures.count > 2 or status in DEFAULT_STATUSES
+
+
+def _named(service: Name) -> str:
+    return f"{service[1]!r}{in_namespace(service[0])}"
+
+
+def _vanished_resolution(finding: ClusterFinding, lasted_ms: int) -> str:
+    name, duration = _named((finding.namespace, finding.name)), span(lasted_ms)
+    if lasted_ms >= RECENT_MS:
+        return f"Service {name} has had no instances for {duration}, and is no longer reported"
+    return f"Resolved: service {name} had no instances for {duration}"
+
+
+RESOLUTIONS: Final = {
+    UNAVAILABLE: resolved("service {name} had no healthy instances for {duration}"),
+    VANISHED: _vanished_resolution,
+    FLAPPING: resolved("instances of service {name} were unstable for {duration}"),
+}
