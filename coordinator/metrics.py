@@ -173,10 +173,12 @@ def register_process(metrics: Metrics) -> None:
     """Register the standard process metrics of Prometheus clients."""
     metrics.section = "Process"
     metrics.gauge("process_resident_memory_bytes", "Resident memory.", resident_bytes)
-    metrics.gauge("process_start_time_seconds", "Unix time of the start.", lambda: _STARTED)
+    metrics.gauge(
+        "process_start_time_seconds", "Process start time, in Unix seconds.", lambda: _STARTED
+    )
     metrics.counter("process_cpu_seconds_total", "CPU time used.", time.process_time)
     metrics.gauge("process_open_fds", "Open file descriptors.", open_files)
-    metrics.gauge("process_max_fds", "How many file descriptors may be open.", open_files_max)
+    metrics.gauge("process_max_fds", "File descriptor limit.", open_files_max)
     metrics.counter(
         "python_gc_collections_total",
         "Garbage collections.",

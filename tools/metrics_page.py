@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from coordinator.metrics import Metric
 
 PAGE = Path(__file__).resolve().parent.parent / "docs" / "reference" / "metrics.md"
-FIRST_SECTIONS = ("What is stored", "Clients", "Clients of etcd", "This member", "Other members")
+FIRST_SECTIONS = ("Stored objects", "Clients", "etcd clients", "This member", "Other members")
 """The sections that people look up most."""
 BEGIN, END = "<!-- tables: begin -->", "<!-- tables: end -->"
 
@@ -32,10 +32,10 @@ def tables(metrics: Sequence[Metric]) -> str:
     lines = [BEGIN]
     for section in dict.fromkeys((*FIRST_SECTIONS, *(metric.section for metric in metrics))):
         lines += ["", f"### {section}", ""]
-        lines += ["| metric | type | labels | |", "| --- | --- | --- | --- |"]
+        lines += ["| Metric | Type | Description |", "| --- | --- | --- |"]
         for metric in (metric for metric in metrics if metric.section == section):
-            labels = ", ".join(f"`{label}`" for label in metric.labels)
-            lines.append(f"| `{metric.name}` | {metric.kind} | {labels} | {metric.help} |")
+            labels = f"{{{','.join(metric.labels)}}}" if metric.labels else ""
+            lines.append(f"| `{metric.name}{labels}` | {metric.kind} | {metric.help} |")
     return "\n".join([*lines, "", END])
 
 

@@ -55,10 +55,10 @@ GLOSSARY = """\
 COMMANDS = """\
 ## Widgets
 
-| command | |
+| Command | Description |
 | --- | --- |
-| `widget ls [prefix]`, `widget show <name>` | list the [widgets](widgets.md), show one |
-| `widget put <name> <text>`, `widget rm <name>` | store one, remove it |
+| `widget ls`, `widget show NAME` | List [widgets](widgets.md), or show one |
+| `widget put NAME TEXT`, `widget rm NAME` | Store or remove a widget |
 
 """
 

@@ -5,6 +5,7 @@ Run as ``python -m tools.permission_table``; a test fails when the page is out o
 
 from __future__ import annotations
 
+from collections import defaultdict
 from pathlib import Path
 
 from coordinator.domains import DOMAINS
@@ -17,17 +18,21 @@ BEGIN, END = "<!-- table: begin -->", "<!-- table: end -->"
 
 
 def table() -> str:
-    """Return the table, generated from the rules that the server enforces."""
+    """Return the table of the rules that the server enforces, one row per distinct requirement."""
     rules = {
         kind: rule for kind, rule in Machine(()).rules.items() if kind not in INTERNAL_COMMANDS
     }
     for domain in DOMAINS:
         rules |= domain.rules
-    rows = sorted((str(kind.__struct_config__.tag), rule.needs) for kind, rule in rules.items())
-    lines = ["| operation | needs |", "| --- | --- |"]
-    lines += [f"| `{tag}` | {needs} |" for tag, needs in rows]
+    operations: dict[str, list[str]] = defaultdict(list)
+    for tag, needs in sorted(
+        (str(kind.__struct_config__.tag), rule.needs) for kind, rule in rules.items()
+    ):
+        operations[needs].append(f"`{tag}`")
+    lines = ["| Operations | Requirement |", "| --- | --- |"]
+    lines += [f"| {', '.join(tags)} | {needs} |" for needs, tags in operations.items()]
     actions = ", ".join(f"`{action}`" for action in auth.ACTIONS)
-    return "\n".join([BEGIN, "", *lines, "", f"All actions: {actions}.", "", END])
+    return "\n".join([BEGIN, "", *lines, "", f"The available actions are {actions}.", "", END])
 
 
 def with_table(page: str) -> str:

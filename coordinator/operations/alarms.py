@@ -37,7 +37,7 @@ def operations() -> dict[type[Any], Operation]:
         AlarmList: Live(
             _list,
             about_member=True,
-            route=Route("GET /maintenance/alarms", "List the raised alarms"),
+            route=Route("GET /maintenance/alarms", "List the active alarms"),
         ),
         AlarmDisarm: Live(
             _disarm,

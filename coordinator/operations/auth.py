@@ -84,7 +84,7 @@ def _auth_operations(authenticator: Authenticator) -> dict[type[Any], Operation]
         ),
         auth.AuthDisable: Change(route=Route("POST /auth/disable", "Disable authentication")),
         auth.AuthStatus: _read_operation(
-            _status, Route("GET /auth/status", "Authentication status")
+            _status, Route("GET /auth/status", "Read the authentication status")
         ),
         auth.AuthInit: Change(
             _check_secret,
@@ -232,7 +232,7 @@ def _admit_enable(connection: Connection, id: int, op: auth.AuthEnable) -> None:
     )
     if not can_log_in:
         raise Conflict(
-            "authentication can't be turned on while nobody could log in as root: give root a "
+            "authentication cannot be enabled while root has no way to log in: give root a "
             "password, a certificate name or an API key"
         )
 
@@ -248,7 +248,7 @@ def _check_secret(op: Any) -> None:
             raise invalid(field, "is set by the server")
     if type(op) is auth.ApiKeyCreate:
         if op.secret and not SECRET.fullmatch(op.secret):
-            raise invalid("secret", "43 to 128 letters, digits, dashes and underscores")
+            raise invalid("secret", "must be 43 to 128 letters, digits, dashes and underscores")
     elif not getattr(op, "no_password", False):
         check_password(op.password)
     if type(op) is auth.UserAdd:
@@ -283,12 +283,14 @@ async def _prepare_password_change(
     # The retry of a decided change gets the stored outcome; its password is no longer the current.
     if current and node.machine.auth.enabled and not was_decided(connection, id):
         if op.user != caller.actor:
-            raise invalid("current_password", "only for a change of the caller's own password")
+            raise invalid("current_password", "applies only when callers change their own password")
         try:
             revision = await authenticator.verify_password(op.user, current, caller.origin)
         except Unauthenticated:
             # The caller's credential is still valid, so it must not be asked to log in again.
-            raise PermissionDenied("current_password: is wrong", field="current_password") from None
+            raise PermissionDenied(
+                "current_password: is incorrect", field="current_password"
+            ) from None
         try:
             authorize(node, caller, op)
         except PermissionDenied:
@@ -334,7 +336,7 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
     if (op.key is None) == (op.domain is None):
         raise InvalidRequest(auth.PERMISSION_NOT_GIVEN, field="key")
     if op.key is not None and op.key.access not in (0, 1, 2):
-        raise invalid("key.access", "0 reads, 1 writes, 2 does both")
+        raise invalid("key.access", "must be 0 (read), 1 (write) or 2 (read and write)")
     if op.key is not None and type(op) is auth.RoleGrant:
         for field in ("key", "range_end"):
             if len(getattr(op.key, field)) > TEXT_BYTES_MAX:

@@ -51,7 +51,7 @@ def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Ope
             partial(_status, status),
             at_once=True,
             about_member=True,
-            route=Route("GET /cluster/status", "Status of this member"),
+            route=Route("GET /cluster/status", "Read this member's status"),
         ),
         ClusterMembers: Live(
             _members,
@@ -68,7 +68,7 @@ def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Ope
                 status=201,
                 raises=(AlreadyExists, Conflict),
                 example={"peer_urls": ["http://10.0.0.4:2380"], "promote_when_ready": True},
-                descriptions={"member": "Its id; by default the server chooses one."},
+                descriptions={"member": "The member's ID; generated if omitted."},
             ),
         ),
         MemberRemove: Change(
@@ -108,7 +108,7 @@ def operations(status: Callable[[], ClusterStatusResult]) -> dict[type[Any], Ope
 
 
 def _late_hello(connection: Connection, id: int, hello: Hello) -> None:
-    raise InvalidRequest("a connection is greeted once, by its first request", field="operation")
+    raise InvalidRequest("hello must be sent only once, as the first request", field="operation")
 
 
 # ---------------------------------------------------------------- the cluster

@@ -70,7 +70,7 @@ def _corruption(node: Node) -> str:
     return "CORRUPT alarm" if (node.member_id, "CORRUPT") in node.machine.alarms else "ok"
 
 
-@router.get("/health", summary="Health, in etcd's format", operation_id="health")
+@router.get("/health", summary="Check health, in etcd's format", operation_id="health")
 async def health(
     request: Request, exclude: Excluded = (), serializable: Serializable = ""
 ) -> Response:
@@ -90,16 +90,16 @@ async def health(
     return _json({"health": "true"})
 
 
-@router.get("/livez", summary="Liveness of the process", operation_id="livez")
+@router.get("/livez", summary="Check liveness", operation_id="livez")
 async def livez(request: Request) -> Response:
-    """Answer 200 unless the member has failed for good: then a restart helps."""
+    """Answer 200 unless the member has failed permanently and needs a restart."""
     node: Node = request.app.state.node
     if node.failure is not None:
         return _text("failed\n", 503)
     return _text("ok\n")
 
 
-@router.get("/readyz", summary="Readiness for reads and writes", operation_id="readyz")
+@router.get("/readyz", summary="Check readiness for reads and writes", operation_id="readyz")
 async def readyz(
     request: Request, verbose: str | None = None, exclude: ExcludedChecks = ()
 ) -> Response:
@@ -117,18 +117,18 @@ async def readyz(
     return _text(lines, 200 if is_ready else 503)
 
 
-@router.get("/livez/{check}", summary="One check of liveness", operation_id="livez_check")
+@router.get("/livez/{check}", summary="Run one liveness check", operation_id="livez_check")
 async def livez_check(request: Request, check: str) -> Response:
     """Answer 200 or 503 with the result of one check: ``running``, or etcd's name for it."""
     results = checks(request.app.state.node)
     return _one_check({"running": results["running"]}, check)
 
 
-@router.get("/readyz/{check}", summary="One check of readiness", operation_id="readyz_check")
+@router.get("/readyz/{check}", summary="Run one readiness check", operation_id="readyz_check")
 async def readyz_check(request: Request, check: str) -> Response:
     """Answer 200 or 503 with the result of one check: one of ``?verbose``, or etcd's name for it.
 
-    ``non_learner`` fails for a learner, which is ready all the same: it serves every call.
+    ``non_learner`` fails for a learner, which is still ready because it serves every call.
     """
     node: Node = request.app.state.node
     is_learner = node.member_id in node.machine.conf_state.learners
@@ -155,7 +155,7 @@ async def version(request: Request) -> Response:
     return answer
 
 
-@router.get("/metrics", summary="Metrics for Prometheus", operation_id="metrics")
+@router.get("/metrics", summary="Read Prometheus metrics", operation_id="metrics")
 async def metrics(request: Request) -> Response:
     """Render all metrics in the text format; the first request counts the stored records."""
     registry: Metrics = request.app.state.metrics

@@ -129,7 +129,7 @@ def operations(limits: Limits) -> dict[type[Any], Operation]:
             read=_read_txn,
             route=Route(
                 "POST /kv/txn",
-                "Compare, then write or read, atomically",
+                "Run a transaction",
                 raises=(*_GUARDED, *HISTORY_ERRORS),
                 example=_TXN_EXAMPLE,
             ),
@@ -158,7 +158,7 @@ def lease_operations() -> dict[type[Any], Operation]:
                 status=201,
                 raises=(errors.AlreadyExists,),
                 example={"ttl_ms": 10_000},
-                descriptions={"lease": "Its id; by default the server chooses one."},
+                descriptions={"lease": "The member's ID; generated if omitted."},
             ),
         ),
         LeaseList: ListQuery(
@@ -298,7 +298,7 @@ def _check_keep_alive(op: LeaseKeepAlive) -> None:
         raise invalid("leases", f"at most {LEASES_PER_RENEWAL} at once")
     for index, lease in enumerate(op.leases):
         if lease <= 0:
-            raise invalid(f"leases[{index}]", "ids are positive")
+            raise invalid(f"leases[{index}]", "ids must be positive")
 
 
 def _keep_alive(connection: Connection, id: int, op: LeaseKeepAlive) -> None:

@@ -43,7 +43,9 @@ from coordinator_sdk.protocol.requests import items_of
 
 router = new_router("Keys")
 _BYTES = {"*/*": {"schema": {"type": "string", "format": "binary"}}}
-Revision = Annotated[int, Query(ge=0, le=models.INT64_MAX, description="0 means now.")]
+Revision = Annotated[
+    int, Query(ge=0, le=models.INT64_MAX, description="0 means the current revision.")
+]
 Limit = Annotated[
     int, Query(ge=0, le=models.INT64_MAX, description=f"0 means the maximum, {JSON_KEYS_MAX}.")
 ]
@@ -78,7 +80,7 @@ def _key_range(request: Request) -> tuple[bytes, bytes]:
     start, end = query_bytes(request, "start"), query_bytes(request, "end")
     if prefix is not None:
         if start is not None or end is not None:
-            raise invalid("prefix", "not together with start or end")
+            raise invalid("prefix", "cannot be combined with start or end")
         return (prefix, prefix_end(prefix)) if prefix else (b"\0", FROM_KEY)
     return start or b"\0", end or FROM_KEY
 
@@ -88,7 +90,7 @@ def _key_range(request: Request) -> tuple[bytes, bytes]:
 
 @router.put(
     "/kv/{key:path}",
-    summary="Write a key; the body is the value",
+    summary="Write a key from the request body",
     operation_id="kv_put_raw",
     responses=documented(PutResult, 200, (*ALWAYS, *CHANGES, errors.LeaseNotFound)),
     openapi_extra={"requestBody": {"content": _BYTES, "required": False}},
@@ -104,7 +106,7 @@ async def _put(
 
 @router.get(
     "/kv/{key:path}",
-    summary="Read a key; with raw=true only its value, as bytes",
+    summary="Read a key or its raw value",
     operation_id="kv_get",
     responses=documented(KeyValue, 200, (*ALWAYS, NotFound, *HISTORY_ERRORS)),
 )
@@ -182,7 +184,7 @@ async def _list(
 
 @router.get(
     "/watch",
-    summary="Stream the changes of a key, a prefix or a range",
+    summary="Stream changes to a key, prefix or range",
     description=(
         "Server-sent events, or with `Accept: application/x-ndjson` one object per line. "
         "A browser that reconnects resumes after its `Last-Event-ID`."

@@ -28,7 +28,7 @@ router = new_router("Cluster")
 
 @router.get(
     "/cluster/largest",
-    summary="Largest objects of each domain, for Prometheus",
+    summary="Report the largest objects as Prometheus metrics",
     operation_id="cluster_largest",
     responses=documented({"text/plain": {"schema": {"type": "string"}}}, 200, ALWAYS),
 )

@@ -100,7 +100,7 @@ LOGIN_ROUTE = Route(
     responses=documented(LoginResult, 200, (Conflict, Unauthenticated, PermissionDenied)),
 )
 async def _renew(request: Request) -> Response:
-    """Replace the dashboard's cookie by one that expires later.
+    """Replace the dashboard's cookie with one that expires later.
 
     An open page calls this before the cookie expires. Twelve hours after the login, the password is
     required again.

@@ -44,7 +44,7 @@ _FILE: dict[str, Any] = {
 
 @router.get(
     "/snapshot",
-    summary="Back up everything as one file",
+    summary="Download a backup",
     operation_id="maintenance_snapshot",
     responses=documented(_FILE, 200, (*ALWAYS, errors.NoSpace)),
 )
@@ -91,7 +91,9 @@ class Backups:
         """
         authorize_backup(self._node, caller)
         if self._lock.locked():
-            raise errors.Exhausted("another backup is being made; try again later", limit="backups")
+            raise errors.Exhausted(
+                "another backup is in progress; try again later", limit="backups"
+            )
         async with self._lock:
             await fresh_within_timeout(self._node)
             authorize_backup(self._node, caller)  # It may just have learned of a revocation.
@@ -117,7 +119,7 @@ async def fresh_within_timeout(node: Node) -> None:
         confirmed.cancel()
     raise errors.Unavailable(
         f"this member did not catch up within {FRESH_SECONDS:g} s, so a backup could lack "
-        "acknowledged changes: ask another member"
+        "acknowledged changes: use another member"
     )
 
 

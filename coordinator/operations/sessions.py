@@ -52,7 +52,7 @@ def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
                 status=201,
                 raises=(AlreadyExists,),
                 example={"ttl_ms": 10_000, "application": "orders", "host": "web-1", "pid": 4711},
-                descriptions={"session": "Its id; by default the server chooses one."},
+                descriptions={"session": "The member's ID; generated if omitted."},
             ),
         ),
         SessionList: ListQuery(

@@ -23,7 +23,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     metrics.section = "This member"
     metrics.histogram(
         "etcd_disk_wal_fsync_duration_seconds",
-        "Time to write and sync a batch of the log; the 99th percentile should be below 64 ms.",
+        "Log write and sync latency; the 99th percentile should be below 64 ms.",
         node.cluster.sync_times,
     )
     gauge, counter = metrics.gauge, metrics.counter
@@ -34,7 +34,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     gauge(
         "etcd_server_is_leader",
-        "Whether this member leads.",
+        "Whether this member is the leader.",
         lambda: float(node.status().leader == node.member_id),
     )
     counter(
@@ -49,10 +49,10 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     _register_log(metrics, node)
     gauge("etcd_debugging_mvcc_keys_total", "Live keys.", lambda: node.status().live_keys)
-    gauge("etcd_debugging_mvcc_current_revision", "Published revision.", lambda: node.revision)
+    gauge("etcd_debugging_mvcc_current_revision", "Current revision.", lambda: node.revision)
     gauge(
         "etcd_debugging_mvcc_compact_revision",
-        "Compact revision.",
+        "Revision of the last compaction.",
         lambda: node.status().compact_revision,
     )
     gauge(
@@ -64,7 +64,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     gauge("etcd_debugging_mvcc_watcher_total", "Open watches.", lambda: node.status().watches)
     _register_states(metrics, node)
     gauge("coordinator_leases", "Leases and sessions.", lambda: node.status().leases)
-    gauge("coordinator_raft_term", "Current term; every election raises it.", lambda: node.term)
+    gauge("coordinator_raft_term", "Current Raft term.", lambda: node.term)
     gauge(
         "coordinator_alarms",
         "Whether an alarm is raised: NOSPACE, or CORRUPT if the members' states differ.",
@@ -77,18 +77,18 @@ def register(metrics: Metrics, serving: Serving) -> None:
 def _register_log(metrics: Metrics, node: Node) -> None:
     metrics.gauge(
         "coordinator_log_behind",
-        "Committed entries that are not applied yet; with a shared log, batches.",
+        "Committed entries (or shared log batches) not yet applied.",
         lambda: node.cluster.behind,
     )
     metrics.gauge(
         "coordinator_engine",
-        "Engine that stores the log: Raft among the members, or a system that they share.",
+        "Engine that stores the log.",
         lambda: by_label("engine", {node.cluster.engine: 1}),
         ("engine",),
     )
     metrics.gauge(
         "coordinator_members_reached",
-        "Members that this one can reach, itself included.",
+        "Reachable members, including this one.",
         lambda: 1 + len(node.cluster.reachable_members()),
     )
 
@@ -106,7 +106,7 @@ def _register_states(metrics: Metrics, node: Node) -> None:
     )
     metrics.counter(
         "coordinator_states_rebuilt_total",
-        "Times this member left service to be rebuilt because its state had diverged.",
+        "Rebuilds of this member after its state diverged.",
         lambda: node.cluster.comparison.times_diverged,
     )
 
@@ -118,7 +118,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     gauge("coordinator_connections", "Open connections.", lambda: slots.connections)
     counter(
         "coordinator_connections_refused_total",
-        "Connections refused because of a connection limit.",
+        "Connections rejected by a connection limit.",
         lambda: slots.refused,
     )
     gauge(
@@ -128,7 +128,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     )
     counter(
         "coordinator_unfinished_requests_dropped_total",
-        "Connections ended because their unfinished requests took too much memory.",
+        "Connections closed because partly received requests used too much memory.",
         lambda: serving.partial_requests.dropped,
     )
     gauge("coordinator_streams", "Open streams, such as watches.", lambda: quotas.streams.total)
@@ -139,13 +139,13 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     )
     counter(
         "coordinator_over_share_total",
-        "Connections and streams refused because of a per-user or total limit.",
+        "Connections and streams rejected by a per-user or total limit.",
         lambda: by_label("what", quotas.refused()),
         ("what",),
     )
     gauge(
         "coordinator_limit",
-        "Configured limits of connections, streams and leases.",
+        "Configured connection, stream and lease limits.",
         lambda: by_label(
             "what",
             {
@@ -170,7 +170,7 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     )
     metrics.histograms(
         "coordinator_request_duration_seconds",
-        "Time to answer a request; of a batch of puts, only the first is timed.",
+        "Request latency; only the first put in a batch is timed.",
         serving.dispatcher.times.read,
         ("operation",),
     )

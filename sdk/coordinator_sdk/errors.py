@@ -13,7 +13,7 @@ The tree is ordered by the question a caller asks first: *did it happen?*
     │  ├─ PermissionDenied      403
     │  ├─ NotFound              404
     │  │  ├─ LeaseNotFound
-    │  │  ├─ NotServed               nobody serves the topic of a request
+    │  │  ├─ NotServed               no handler serves the request's topic
     │  │  └─ SessionNotFound
     │  ├─ Conflict              409
     │  │  ├─ AlreadyExists
@@ -22,7 +22,7 @@ The tree is ordered by the question a caller asks first: *did it happen?*
     │  │  ├─ NotHeld                 the caller does not hold it
     │  │  ├─ GuardFailed        412  the fencing token is stale
     │  │  ├─ SequenceDiffers    412  the topic's last sequence is not the expected one
-    │  │  ├─ GenerationChanged       the members of the group have changed
+    │  │  ├─ GenerationChanged       the group's participants have changed
     │  │  ├─ UpgradeNeeded           a member's release does not support this yet
     │  │  └─ RequestReused           request id seen before with another command
     │  ├─ Gone                  410
@@ -37,7 +37,7 @@ The tree is ordered by the question a caller asks first: *did it happen?*
     │     ├─ NoLeader
     │     └─ Stopping
     ├─ OutcomeUnknown           504  it may have happened
-    │  └─ AnswerTimeout              nobody answered the request in time
+    │  └─ AnswerTimeout              no reply arrived in time
     ├─ AnswerFailed             502  the handler of the request raised an error
     ├─ ClusterMismatch          421  the endpoint belongs to another cluster
     ├─ Internal                 500
@@ -123,7 +123,7 @@ _BY_CODE: dict[str, type[CoordinatorError]] = {}
 
 
 class CoordinatorError(Exception):
-    """Base class of all errors of the server and the client.
+    """Base class for all server and client errors.
 
     Attributes:
         message: One sentence that says what is wrong and, where possible, how to fix it.
@@ -159,11 +159,11 @@ class CoordinatorError(Exception):
 
 
 class NotApplied(CoordinatorError, code="not_applied"):
-    """The request certainly had no effect."""
+    """The request definitely had no effect."""
 
 
 class InvalidRequest(NotApplied, code="invalid_request", http=400):
-    """The request is invalid; ``details["field"]`` names the field at fault, if any."""
+    """The request is invalid; ``details["field"]`` names the invalid field, if any."""
 
 
 class RequestTooLarge(InvalidRequest, code="request_too_large", http=413):
@@ -175,11 +175,11 @@ class FutureRevision(InvalidRequest, code="future_revision", http=400):
 
 
 class Unauthenticated(NotApplied, code="unauthenticated", http=401):
-    """The caller's credential is missing, wrong or expired."""
+    """The caller's credential is missing, invalid or expired."""
 
 
 class PermissionDenied(NotApplied, code="permission_denied", http=403):
-    """The caller lacks a permission; the message and ``details["missing"]`` name it."""
+    """The caller lacks a permission; see ``details["missing"]``."""
 
 
 class NotFound(NotApplied, code="not_found", http=404):
@@ -187,15 +187,15 @@ class NotFound(NotApplied, code="not_found", http=404):
 
 
 class LeaseNotFound(NotFound, code="lease_not_found"):
-    """The lease does not exist, or has expired."""
+    """The lease does not exist or has expired."""
 
 
 class SessionNotFound(NotFound, code="session_not_found"):
-    """The session does not exist, or has expired."""
+    """The session does not exist or has expired."""
 
 
 class NotServed(NotFound, code="not_served"):
-    """Nobody serves the topic of the request at the moment."""
+    """No handler is serving the request's topic."""
 
 
 class Conflict(NotApplied, code="conflict", http=409):
@@ -203,15 +203,15 @@ class Conflict(NotApplied, code="conflict", http=409):
 
 
 class AlreadyExists(Conflict, code="already_exists"):
-    """The object exists already."""
+    """The object already exists."""
 
 
 class WouldDeadlock(Conflict, code="would_deadlock"):
-    """The owner already holds or awaits this grant, or waiting for it would never end."""
+    """The owner already holds or awaits this grant, or waiting would cause a deadlock."""
 
 
 class LimitDiffers(Conflict, code="limit_differs"):
-    """The semaphore, group or rate limit exists with a different size: ``details["limit"]``."""
+    """The semaphore, group or rate limit has a different size; see ``details["limit"]``."""
 
 
 class NotHeld(Conflict, code="not_held"):
@@ -227,19 +227,19 @@ class SequenceDiffers(Conflict, code="sequence_differs", http=412):
 
 
 class GenerationChanged(Conflict, code="generation_changed"):
-    """The members of the group have changed; call `GroupMember.regroup` to continue."""
+    """The group's participants have changed; call `GroupMember.regroup` to continue."""
 
 
 class UpgradeNeeded(Conflict, code="upgrade_needed"):
-    """The members in ``details["members"]`` run a release that does not support this yet."""
+    """The members in ``details["members"]`` must be upgraded to support the request."""
 
 
 class RequestReused(Conflict, code="request_reused"):
-    """A request id was used for two different commands, or is below the client's floor."""
+    """A request ID was reused for a different command, or is below the client's floor."""
 
 
 class Gone(NotApplied, code="gone", http=410):
-    """The requested data existed, but has been removed."""
+    """The requested data has been removed."""
 
 
 class Compacted(Gone, code="compacted"):
@@ -247,7 +247,7 @@ class Compacted(Gone, code="compacted"):
 
 
 class TopicTruncated(Gone, code="topic_truncated"):
-    """Retention has removed the messages that the subscription would have received next."""
+    """Retention removed messages before the subscription received them."""
 
 
 class Exhausted(NotApplied, code="exhausted", http=429):
@@ -255,7 +255,7 @@ class Exhausted(NotApplied, code="exhausted", http=429):
 
 
 class NoSpace(Exhausted, code="no_space", http=507):
-    """A quota is used up: the cluster's, a namespace's or a key prefix's; see ``details``."""
+    """A cluster, namespace or key prefix quota is full; see ``details``."""
 
 
 class TopicFull(Exhausted, code="topic_full", http=507):
@@ -263,7 +263,7 @@ class TopicFull(Exhausted, code="topic_full", http=507):
 
 
 class AcquireTimeout(NotApplied, code="acquire_timeout", http=408):
-    """The wait for a grant timed out; the ticket has left the queue."""
+    """The wait timed out, and the ticket has left the queue."""
 
     @property
     def retry_after(self) -> Any:
@@ -272,15 +272,15 @@ class AcquireTimeout(NotApplied, code="acquire_timeout", http=408):
 
 
 class UnknownOperation(NotApplied, code="unknown_operation", http=501):
-    """This member does not know the operation."""
+    """This member does not support the operation."""
 
 
 class Unavailable(NotApplied, code="unavailable", http=503, retryable=True):
-    """The member cannot serve the request now; retry later, or on another member."""
+    """The member cannot serve the request now; retry later or on another member."""
 
 
 class NoLeader(Unavailable, code="no_leader"):
-    """The cluster has no leader at the moment."""
+    """The cluster currently has no leader."""
 
 
 class Stopping(Unavailable, code="stopping"):
@@ -288,59 +288,59 @@ class Stopping(Unavailable, code="stopping"):
 
 
 class OutcomeUnknown(CoordinatorError, code="outcome_unknown", http=504):
-    """The request may have been applied; only a retry with the same request id can tell."""
+    """The request may have been applied; only a retry with the same request ID is safe."""
 
 
 class AnswerTimeout(OutcomeUnknown, code="answer_timeout"):
-    """Nobody answered the request in time; a handler may still be working on it."""
+    """No reply arrived in time; a handler may still be processing the request."""
 
 
 class AnswerFailed(CoordinatorError, code="answer_failed", http=502):
-    """The handler of the request raised an error, described in ``details["error"]``."""
+    """The request handler raised an error; see ``details["error"]``."""
 
 
 class ClusterMismatch(CoordinatorError, code="cluster_mismatch", http=421):
-    """The endpoint belongs to a different cluster than the one the client used before."""
+    """The endpoint belongs to a different cluster than the client's previous connection."""
 
 
 class Internal(CoordinatorError, code="internal", http=500):
-    """The server hit an unexpected error."""
+    """The server encountered an unexpected error."""
 
 
 class ClientError(CoordinatorError, code="client_error"):
-    """Base class of the errors that the client raises itself."""
+    """Base class for errors raised by the client itself."""
 
 
 class ConnectFailed(ClientError, code="connect_failed", retryable=True):
-    """No endpoint answered."""
+    """No endpoint was reachable."""
 
 
 class ConnectionLost(ClientError, code="connection_lost", retryable=True):
-    """The connection broke before the answer arrived."""
+    """The connection broke before the response arrived."""
 
 
 class SessionLost(ClientError, code="session_lost"):
-    """The session ended while it was in use."""
+    """The session expired or was closed while in use."""
 
 
 class LockLost(SessionLost, code="lock_lost"):
-    """The lock was lost while its body ran."""
+    """The lock was lost while the protected code was running."""
 
 
 class LeadershipLost(SessionLost, code="leadership_lost"):
-    """The leadership was lost while its body ran."""
+    """Leadership was lost while the leader's code was running."""
 
 
 class JobLost(SessionLost, code="job_lost"):
-    """The run of a job was lost while it was working; another process may run the job now."""
+    """The job's grant was lost during the run; another process may now run the job."""
 
 
 class MessageLost(SessionLost, code="message_lost"):
-    """The message went back to its group while its body ran; another worker may handle it now."""
+    """The message returned to its group during handling; another consumer may receive it."""
 
 
 class MembershipLost(SessionLost, code="membership_lost"):
-    """The member was removed from its group while its body ran."""
+    """The participant was removed from its group while its code was running."""
 
 
 class JobFailed(ClientError, code="job_failed"):
@@ -352,11 +352,11 @@ class Stale(ClientError, code="stale"):
 
 
 class UnreadableConfig(ClientError, code="unreadable_config"):
-    """A configuration document does not match the type that the program reads it as."""
+    """A configuration document does not match the expected type."""
 
 
 class NoInstance(ClientError, code="no_instance"):
-    """No instance of the service can take calls; the message lists each with its reason."""
+    """No instance of the service is available; the message gives the reason for each."""
 
 
 class ClientClosed(ClientError, code="client_closed"):

@@ -27,7 +27,7 @@ def test_an_application_that_was_not_run_keeps_its_row(tmp_path: Path) -> None:
         "before",
         BEGIN,
         "",
-        "| program | release | what it does | passed on etcd | passed here |",
+        "| Program | Version | Scenario | Passed on etcd | Passed on Coordinator |",
         "| --- | --- | --- | --- | --- |",
         "| One | 1.2 | works | 3 of 3, 1 skipped (3.4.23) | 2 of 3 |",
         "| Two | 1.2 | works | 2 of 2, 1 skipped (3.4.23) | 2 of 2 |",

@@ -14,8 +14,8 @@ from coordinator_sdk.testing import embedded
 
 FOLDER: Final = Path("docs/reference/operations")
 INTRODUCTION: Final = """\
-Made of `/openapi.json`. The page `/docs` of a member tries these operations out, and
-[HTTP](../http.md) tells what they have in common.
+This page is generated from `/openapi.json`. You can try the operations on any member's `/docs`
+page. [HTTP API](../http.md) describes the conventions that they share.
 """
 
 Schema = Mapping[str, Any]
@@ -66,7 +66,7 @@ def _operation(place: str, operation: Schema, document: Schema, types: dict[str,
         examples = body.get("examples", ())[:1]
         lines += [f"```json\n{json.dumps(example, indent=2)}\n```\n" for example in examples]
     if rows:
-        lines += ["| field | in | type | |", "|---|---|---|---|", *rows, ""]
+        lines += ["| Field | Location | Type | Description |", "|---|---|---|---|", *rows, ""]
     lines += _answers(operation["responses"], types)
     return "\n".join(lines)
 
@@ -81,7 +81,7 @@ def _answers(responses: Schema, types: dict[str, None]) -> Iterator[str]:
                 kind: type_in_words(content.get("schema", {}), types) for kind, content in contents
             }
             answers = [f"{text} as `{kind}`" for kind, text in kinds.items() if text]
-            yield f"Answer {status}{': ' if answers else ''}{'; '.join(answers)}.\n"
+            yield f"Response {status}{': ' if answers else ''}{'; '.join(answers)}.\n"
         else:
             codes += re.findall(r"`([a-z_]+)`:", response.get("description", ""))
     if codes:
@@ -107,7 +107,7 @@ def _types(wanted: Mapping[str, None], document: Schema) -> Iterator[str]:
         if text := schema.get("description"):
             yield f"{prose(text)}\n"
         if rows:
-            yield "\n".join(("| field | type | |", "|---|---|---|", *rows, ""))
+            yield "\n".join(("| Field | Type | Description |", "|---|---|---|", *rows, ""))
 
 
 def _row(name: str, schema: Schema, place: str, text: str | None, types: dict[str, None]) -> str:
@@ -128,7 +128,7 @@ def type_in_words(schema: Schema, types: dict[str, None]) -> str:
         return " or ".join(f"`{value}`" for value in schema["enum"])
     if "const" in schema:
         return f"`{schema['const']}`"
-    return str(schema.get("type", "anything"))
+    return str(schema.get("type", "any"))
 
 
 def _resolved(schema: Schema, document: Schema) -> Schema:

@@ -19,8 +19,8 @@ SDK: Final = ROOT / "sdk"
 PACKAGE: Final = "coordinator_sdk"
 FOLDER: Final = Path("docs/reference/sdk")
 INTRODUCTIONS: Final = {
-    "": "Made of the docstrings of `coordinator_sdk`, the client for asyncio.",
-    "sync/": "Made of `coordinator_sdk.sync`, the client for ordinary threads.",
+    "": "This page documents the asyncio client, `coordinator_sdk`.",
+    "sync/": "This page documents the synchronous client, `coordinator_sdk.sync`.",
 }
 
 

@@ -10,11 +10,10 @@ from coordinator.config import setting_fields
 
 PAGE: Final = Path("docs/reference/every-setting.md")
 INTRODUCTION: Final = """\
-# Every setting
+# All settings
 
-Made of the declarations in the program, as `coordinator serve --help` shows them.
-[Settings and limits](settings.md) tells which source decides, how values are written, and what
-they mean together.
+This page lists every flag of `coordinator serve` with its environment variable.
+[Settings and limits](settings.md) explains precedence, value formats and limits.
 """
 
 
@@ -35,7 +34,13 @@ def write_settings(folder: Path) -> list[Path]:
     for group, rows in groups.items():
         parts.append(
             "\n".join(
-                (f"## {group}\n", "| flag, variable | default | |", "|---|---|---|", *rows, "")
+                (
+                    f"## {group}\n",
+                    "| Flag and variable | Default | Description |",
+                    "|---|---|---|",
+                    *rows,
+                    "",
+                )
             )
         )
     (folder / PAGE).write_text("\n".join(parts), encoding="utf-8")

@@ -15,8 +15,8 @@ PAGE: Final = FOLDER / "websocket.md"
 INTRODUCTION: Final = """\
 # WebSocket operations
 
-Generated from `/asyncapi.json`. [The WebSocket protocol](../../protocol.md) describes the messages
-that carry these parameters, results and stream items.
+This page is generated from `/asyncapi.json`. [WebSocket protocol](../../protocol.md) describes the
+messages that carry these parameters, results and stream items.
 """
 
 
@@ -45,7 +45,7 @@ def _operation(name: str, document: Schema, used: dict[str, None]) -> Iterator[s
     yield f"## `{name}`\n"
     yield f"{prose(operation['description'])}\n"
     yield _table(document["components"]["schemas"][params], used)
-    facts = ["A [change](../../protocol.md#safe-retries)."] if operation["x-change"] else []
+    facts = ["This is a [write](../../protocol.md#safe-retries)."] if operation["x-change"] else []
     for field, label in (("result", "Result"), ("item", "Stream items")):
         if message := messages.get(f"{name}.{field}"):
             schema = message["payload"]["properties"][field]
@@ -63,5 +63,5 @@ def _table(schema: Schema, used: dict[str, None]) -> str:
             default = f"`{json.dumps(field['default'])}`" if "default" in field else "required"
             cells += (default, cell(field.get("description")))
         rows.append(f"| {' | '.join(cells)} |\n")
-    head = ["field", "type", *(("default", "") if is_sent else ())]
+    head = ["Field", "Type", *(("Default", "Description") if is_sent else ())]
     return f"| {' | '.join(head)} |\n{'|---' * len(head)}|\n{''.join(rows)}" if rows else ""

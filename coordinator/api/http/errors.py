@@ -29,7 +29,7 @@ class ErrorFacts(BaseModel):
 
 
 class ErrorBody(BaseModel):
-    """Every error has this body; `code` is stable, `details.field` names a wrong field."""
+    """Every error has this body; `code` is stable, `details.field` names an invalid field."""
 
     error: ErrorFacts
 

@@ -16,7 +16,7 @@ router = new_router("Sessions")
 
 
 class Heartbeat(Struct):
-    """The session lives for ``ttl_ms`` from the arrival of the request."""
+    """The session is valid for ``ttl_ms`` from the arrival of the request."""
 
     ttl_ms: int
 

@@ -24,18 +24,18 @@ if TYPE_CHECKING:
 
 def register(metrics: Metrics, node: Node, tallies: Sequence[Tally]) -> None:
     """Register the metrics that the domains share, and each domain's own."""
-    metrics.section = "What is stored"
+    metrics.section = "Stored objects"
     for tally in tallies:
         tally.register(metrics, node)
     metrics.counter(
         "coordinator_leases_expired_total",
-        "Leases and sessions that ended because nobody renewed them.",
+        "Expired leases and sessions.",
         lambda: node.machine.leases_expired,
     )
     runs = [tally for tally in tallies if isinstance(tally, RunTally)]
     metrics.counter(
         "coordinator_runs_total",
-        "Finished runs of jobs and schedules, by outcome.",
+        "Completed job and schedule runs.",
         lambda: [
             ((("domain", tally.domain), ("outcome", outcome)), number)
             for tally in runs
@@ -64,7 +64,7 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
 
     metrics.gauge(
         "coordinator_holders",
-        "Holders of grants: locks, leaderships, permits, runs of jobs and places in groups.",
+        "Holders of locks, leaderships, permits, job runs and group places.",
         by_domain(grants, lambda tally: tally.count("holder")),
         ("domain",),
     )
@@ -76,13 +76,13 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
     )
     metrics.gauge(
         "coordinator_holder_newest_seconds",
-        "Age of the newest grant; small just after an election has changed its leader.",
+        "Age of the newest grant.",
         by_domain(grants, lambda tally: age(tally.last("holder"))),
         ("domain",),
     )
     metrics.gauge(
         "coordinator_waiters",
-        "Waiters for a grant, candidates of elections included.",
+        "Queued requests, including election candidates.",
         by_domain(queues, lambda tally: tally.count("waiter")),
         ("domain",),
     )
@@ -94,7 +94,7 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
     )
     metrics.histograms(
         "coordinator_wait_seconds",
-        "Time waited for a grant; 0 if it was granted at once.",
+        "Time spent waiting for a grant.",
         lambda: [(_domain(tally), tally.waits) for tally in queues],
         ("domain",),
     )

@@ -34,19 +34,19 @@ def register(metrics: Metrics, node: Node) -> None:
 
     metrics.gauge(
         "coordinator_usage_bytes",
-        "Bytes that count against quotas, summed over all namespaces.",
+        "Total bytes counted toward quotas.",
         lambda: by_kind("bytes"),
         ("kind",),
     )
     metrics.gauge(
         "coordinator_usage_objects",
-        "Objects that count against quotas, summed over all namespaces.",
+        "Total objects counted toward quotas.",
         lambda: by_kind("objects"),
         ("kind",),
     )
     metrics.gauge(
         "coordinator_quota_fullest_ratio",
-        "Used share of the fullest quota of a namespace or key prefix; at 1, writes are refused.",
+        "Highest namespace or key prefix quota usage; writes are rejected at 1.",
         fullest,
         ("scope",),
     )

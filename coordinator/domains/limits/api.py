@@ -34,7 +34,9 @@ ENDED_MAX = 100
 RATE_DESCRIPTIONS = {
     "rate": "Units refilled every per_ms; all callers must agree.",
     "per_ms": "Period of the rate, in milliseconds; at most a day.",
-    "burst": "Most units that accumulate while unused, and so the largest possible batch.",
+    "burst": (
+        "Maximum units that accumulate while unused, which is also the largest possible batch."
+    ),
 }
 RATE_EXAMPLE = {"rate": 90_000, "per_ms": 60_000, "burst": 90_000}
 
@@ -84,7 +86,7 @@ API = DomainApi(
             check=_check_settle,
             example={"used": 800},
         ),
-        LimitCancel: LIMITS.cancel("Withdraw a ticket, or return an unused batch"),
+        LimitCancel: LIMITS.cancel("Cancel a ticket or return an unused batch"),
         LimitCharge: Change(
             _check_charge,
             route=Route(

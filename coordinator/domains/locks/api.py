@@ -54,13 +54,13 @@ API = DomainApi(
     DOMAIN,
     {
         LockAcquire: LOCKS.acquire(
-            "Take a lock or join its queue",
+            "Acquire a lock or join its queue",
             example={"timeout_ms": 5000},
             descriptions={
-                "shared": "Take it in shared mode, together with other shared holders.",
-                "also": "Other locks to take with it, all or none; they are released together.",
+                "shared": "Acquire it in shared mode, together with other shared holders.",
+                "also": "Other locks to acquire atomically with it; they are released together.",
             },
-            waiting=waiting_for_grant("Wait for a lock, and take it", LockCancel),
+            waiting=waiting_for_grant("Wait for a lock and acquire it", LockCancel),
         ),
         LockRelease: LOCKS.release("Release a lock"),
         LockShare: LOCKS.change("share", "Downgrade an exclusive lock to a shared one"),
@@ -77,11 +77,11 @@ API = DomainApi(
                 },
             ),
         ),
-        LockCancel: LOCKS.cancel("Withdraw a ticket"),
+        LockCancel: LOCKS.cancel("Cancel a ticket"),
         LockForceRelease: Change(
             route=Route(
                 "POST /locks/{name:path}/force-release",
-                "Force the release of a lock by its holder, or by all shared holders",
+                "Revoke a lock from its holders",
                 raises=(NotFound, NotHeld),
                 example={"reason": "holder is stuck", "token": 42},
                 descriptions={

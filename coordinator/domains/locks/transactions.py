@@ -50,4 +50,4 @@ def _is_allowed(requester: Requester, request: Any) -> bool:
     return _ACQUIRE.allows(requester, request) and may_run(requester, request.txn)
 
 
-RULE = Rule(f"{_ACQUIRE.needs}; and what the transaction needs", _is_allowed)
+RULE = Rule(f"{_ACQUIRE.needs}, and permission for the transaction", _is_allowed)

@@ -156,7 +156,7 @@ API = DomainApi(
         SchedulePause: Change(
             route=Route(
                 "POST /schedules/{name:path}/pause",
-                "Pause a schedule: planned times pass without a run",
+                "Pause a schedule",
                 raises=(errors.NotFound,),
             )
         ),
@@ -175,7 +175,7 @@ API = DomainApi(
             )
         ),
         ScheduleJoin: WORKERS.acquire(
-            "Queue as a worker for a run",
+            "Join a schedule's worker queue",
             verb="join",
             raises=(errors.NotFound, *ACQUIRE_ERRORS),
             descriptions={
@@ -196,7 +196,7 @@ API = DomainApi(
             example={"state": "done"},
             descriptions={"state": "done, failed, or stopped to let another worker retry it."},
         ),
-        ScheduleCancel: WORKERS.cancel("Withdraw a worker"),
+        ScheduleCancel: WORKERS.cancel("Leave a schedule's worker queue"),
         ScheduleTicket: WORKERS.ticket(),
         ScheduleList: ListQuery(
             _list, ranges=_list_ranges, route=Route("GET /schedules", "List schedules")

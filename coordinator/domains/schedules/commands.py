@@ -617,7 +617,7 @@ DOMAIN = Domain(
         ScheduleJoin: DomainCommand(apply_join, _SERVE, since=2, is_session_bound=True),
         ScheduleBegin: DomainCommand(apply_begin, _SERVE, since=ACCOUNTING_FORMAT),
         ScheduleFinish: DomainCommand(
-            apply_finish, or_own(_SERVE, _running_sessions, "own run that has begun"), since=2
+            apply_finish, or_own(_SERVE, _running_sessions, "ownership of the started run"), since=2
         ),
         ScheduleCancel: DomainCommand(
             apply_cancel, or_own_ticket(_SERVE, WORKERS.sessions), since=2

@@ -40,16 +40,16 @@ API = DomainApi(
     DOMAIN,
     {
         SemaphoreAcquire: SEMAPHORES.acquire(
-            "Take permits or join the queue",
+            "Acquire permits or join the queue",
             check=_check_acquire,
             raises=(*ACQUIRE_ERRORS, LimitDiffers),
             example={"limit": 4, "permits": 2},
             descriptions={"limit": "Total permits of the semaphore; all callers must agree."},
-            waiting=waiting_for_grant("Wait for permits, and take them", SemaphoreCancel),
+            waiting=waiting_for_grant("Wait for permits and acquire them", SemaphoreCancel),
         ),
         SemaphoreRelease: SEMAPHORES.release("Release permits"),
         SemaphoreCancel: SEMAPHORES.cancel(
-            "Withdraw a ticket, or take permits from their holder", reason="holder is stuck"
+            "Cancel a ticket or revoke its permits", reason="holder is stuck"
         ),
         SemaphoreResize: Change(
             _check_resize,

@@ -23,7 +23,7 @@ router = new_router("Services")
 
 @router.post(
     "/services/{service:path}/instances/{instance}/keepalive",
-    summary="Renew the session of an instance",
+    summary="Renew an instance's session",
     operation_id="services_keepalive",
     responses=documented(Heartbeat, 200, (*ALWAYS, SessionNotFound, NotFound)),
 )

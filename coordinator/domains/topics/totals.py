@@ -45,18 +45,18 @@ class TopicTally(NamedTally):
         metrics.gauge("coordinator_topics", "Topics.", lambda: self.topics)
         metrics.counter(
             "coordinator_messages_published_total",
-            "Messages published in topics.",
+            "Messages published.",
             lambda: self.published,
         )
         metrics.gauge(
             "coordinator_subscriptions",
-            "Subscriptions of this member's clients, by state: live, or behind and catching up.",
+            "Subscriptions on this member, by state: live or behind.",
             lambda: _subscriptions(node),
             ("state",),
         )
         metrics.gauge(
             "coordinator_subscription_lag_seconds",
-            "Longest time for which a current subscription has been behind.",
+            "Longest current subscription lag.",
             lambda: _lag_seconds(node),
         )
         exchange_of(node).register(metrics)

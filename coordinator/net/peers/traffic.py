@@ -96,7 +96,7 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
     )
     metrics.gauge(
         "coordinator_peer_round_trip_seconds",
-        "Smoothed TCP round trip time to a member, as Linux measures it.",
+        "Smoothed TCP round-trip time to a member (Linux only).",
         lambda: [
             ((("To", f"{link.member:x}"),), link.round_trip_s)
             for link in links()
@@ -111,19 +111,19 @@ def register(metrics: Metrics, own: int, links: Callable[[], list[LinkState]]) -
 _COUNTERS: Final = (
     (
         "etcd_network_peer_sent_bytes_total",
-        "Bytes of frames sent to a member, not counting snapshots.",
+        "Bytes sent to a member, excluding snapshots.",
         "To",
         "bytes_sent",
     ),
     (
         "etcd_network_peer_received_bytes_total",
-        "Bytes of frames received from a member.",
+        "Bytes received from a member.",
         "From",
         "bytes_received",
     ),
     (
         "etcd_network_peer_sent_failures_total",
-        "Frames that were dropped: the link was down or its write buffer was full.",
+        "Frames dropped because the link was down or congested.",
         "To",
         "dropped",
     ),

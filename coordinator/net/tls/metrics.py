@@ -29,7 +29,7 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
     metrics.section = "Certificates"
     metrics.gauge(
         "coordinator_tls_expiry_timestamp_seconds",
-        "Unix time at which a certificate, the last authority or a list of revocations expires.",
+        "Expiry time of a certificate, the longest-lived CA or a revocation list.",
         expiries,
         ("port", "file"),
     )
@@ -41,7 +41,7 @@ def register(metrics: Metrics, ports: Callable[[], Sequence[TlsCredentials]]) ->
     )
     metrics.counter(
         "coordinator_tls_reload_failures_total",
-        "Failed reloads of certificate files; the old ones stayed in use.",
+        "Failed certificate reloads; the previous files remain in use.",
         lambda: [(_labels(port), port.failures) for port in ports()],
         ("port",),
     )

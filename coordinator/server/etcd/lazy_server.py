@@ -57,7 +57,7 @@ class LazyEtcdServer:
 
     def register(self, metrics: Metrics) -> None:
         """Register the metrics of calls; they have no samples before the first client."""
-        metrics.section = "Clients of etcd"
+        metrics.section = "etcd clients"
         metrics.counter(
             "grpc_server_started_total",
             "Calls started by etcd clients, over gRPC or the JSON gateway.",
@@ -66,13 +66,13 @@ class LazyEtcdServer:
         )
         metrics.counter(
             "grpc_server_handled_total",
-            "Calls that have ended, with any status.",
+            "Completed calls.",
             lambda: self._read(call_metrics.handled),
             (*_CALL_LABELS, "grpc_code"),
         )
         metrics.histograms(
             "grpc_server_handling_seconds",
-            "Duration of calls; a whole stream counts as one call.",
+            "Call duration; a stream counts as one call.",
             lambda: self._read(call_metrics.times),
             _CALL_LABELS,
         )

@@ -23,11 +23,11 @@ def register(metrics: Metrics, serving: Serving) -> None:
     """Register these metrics."""
     node = serving.node
     cluster, replica = node.cluster, node.replica
-    metrics.section = "For etcd's alerts and dashboards"
+    metrics.section = "etcd compatibility"
     gauge, counter = metrics.gauge, metrics.counter
     metrics.histogram(
         "etcd_disk_backend_commit_duration_seconds",
-        "Duration of commits to the state database; no client waits for them.",
+        "Duration of background commits to the state database.",
         cluster.commit_times,
     )
     gauge(
@@ -37,22 +37,22 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     counter(
         "etcd_server_leader_changes_seen_total",
-        "Changes of the leader that this member has seen.",
+        "Leader changes seen by this member.",
         lambda: cluster.leader_watch.leaders_seen,
     )
     gauge(
         "etcd_server_proposals_pending",
-        "Proposals of this member that wait for their entry in the log.",
+        "Proposals waiting to be committed.",
         lambda: replica.pending,
     )
     counter(
         "etcd_server_proposals_failed_total",
-        "Proposals that got no entry in the log, or whose outcome is unknown.",
+        "Proposals that failed or whose outcome is unknown.",
         lambda: replica.refused,
     )
     answers = serving.health_answers
-    counter("etcd_server_health_success", "Answers of `/health` with 200.", lambda: answers[True])
-    counter("etcd_server_health_failures", "Answers of `/health` with 503.", lambda: answers[False])
+    counter("etcd_server_health_success", "Successful `/health` checks.", lambda: answers[True])
+    counter("etcd_server_health_failures", "Failed `/health` checks.", lambda: answers[False])
     counter(
         "etcd_debugging_server_lease_expired_total",
         "The same as `coordinator_leases_expired_total`.",
@@ -72,7 +72,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
 def _register_constants(metrics: Metrics, member: str) -> None:
     """Register the constant metrics, which have the value 1 and their information in a label."""
     for name, help, label, value in (
-        ("etcd_server_id", "The id of this member.", "server_id", member),
+        ("etcd_server_id", "This member's ID.", "server_id", member),
         ("etcd_server_version", "The reported etcd version.", "server_version", ETCD_VERSION),
         (
             "etcd_cluster_version",

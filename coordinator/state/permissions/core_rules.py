@@ -399,10 +399,7 @@ def _hide_events(requester: Requester, op: Any, result: monitoring.ClusterEvents
     result.events = [each for each in result.events if _may_see_item(requester, each)]
 
 
-_ABOUT_READABLE = (
-    "`cluster:read`, or to read services, locks, elections, topics, schedules or quotas; "
-    "shows only those"
-)
+_ABOUT_READABLE = "`cluster:read`, or read access to the objects concerned (filtered)"
 _SYSTEM = "; `cluster:admin` for system keys"
 _LEASE_USE = "`lease:use` or write access to any key"
 _SHARED = "lease ownership or lease access"
@@ -436,14 +433,15 @@ CORE_RULES: dict[type[Any], Rule] = {
     kv.Progress: OPEN,
     kv.LeaseGrant: Rule(_LEASE_USE, _may_use_leases),
     kv.LeaseRevoke: Rule(
-        f"{_LEASE_USE}; {_SHARED}; write access to its keys, or session ownership", _may_revoke
+        f"{_LEASE_USE}, plus {_SHARED} and write access to its keys (or session ownership)",
+        _may_revoke,
     ),
     kv.LeaseKeepAlive: Rule(
-        f"{_LEASE_USE}; {_SHARED}; for a session, `session:open` and session ownership suffice",
+        f"{_LEASE_USE}, plus {_SHARED}; for a session, `session:open` and ownership suffice",
         _may_keep_alive,
     ),
     kv.LeaseTimeToLive: Rule(
-        f"{_LEASE_USE}; {_SHARED}; read access to its keys for `keys`", _may_see_lease
+        f"{_LEASE_USE}, plus {_SHARED}; `keys` requires read access to its keys", _may_see_lease
     ),
     kv.LeaseList: Rule(
         _LEASE_USE + " (lists the caller's leases and those whose keys it can read)",

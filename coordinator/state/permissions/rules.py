@@ -93,7 +93,7 @@ class Rule:
 
 OPEN = Rule("nothing", None)
 """Allows everybody, authenticated or not."""
-KNOWN = Rule("to be a user", lambda requester, request: True)
+KNOWN = Rule("authentication", lambda requester, request: True)
 """Allows every authenticated user."""
 
 
@@ -139,9 +139,9 @@ def allowed(
 
     needs = " or ".join(f"`{action}`" for action in actions)
     if also_on:
-        needs += f" on it and all in `{also_on}`"
+        needs += f" (for every name, including `{also_on}`)"
     if owners is not None:
-        needs += ", own session"
+        needs += " and session ownership"
     if otherwise:
         needs += f"; or `{otherwise}`"
     return Rule(needs, allows)
@@ -163,12 +163,12 @@ def or_own_grant(rule: Rule, domain: str) -> Rule:
         records = map(requester.get, keys)
         return [held.lease for held in records if held and held.lease == request.session]
 
-    return or_own(rule, sessions, "to hold it")
+    return or_own(rule, sessions, "ownership of the grant")
 
 
 def or_own_ticket(rule: Rule, sessions: Callable[[Requester, Any], list[int]]) -> Rule:
     """Like `or_own_grant`, for a cancellation; ``sessions`` returns those of its ticket."""
-    return or_own(rule, sessions, "own ticket")
+    return or_own(rule, sessions, "ticket ownership")
 
 
 def or_own(rule: Rule, sessions: Callable[[Requester, Any], list[int]], needs: str) -> Rule:
@@ -207,7 +207,7 @@ def listing(action: str, items: str, on: str = "name") -> Rule:
         listed = getattr(result, items)
         listed[:] = [item for item in listed if may(action, namespace, getattr(item, on))]
 
-    return Rule(f"`{action}`; shows what it is allowed on", allows, hide)
+    return Rule(f"`{action}` (filtered)", allows, hide)
 
 
 def may_use_guard(requester: Requester, guard: Guard | None) -> bool:

@@ -40,8 +40,8 @@ RULES: Final[dict[type[Any], Rule]] = {
     QuotaPut: _ADMIN,
     QuotaRemove: _ADMIN,
     UsageList: Rule(
-        "`quota:read` in the namespace, `cluster:read` or `cluster:admin`; without a namespace any "
-        "right, and it shows those, and the prefixes that may be read",
+        "`quota:read`, `cluster:read` or `cluster:admin`; without a namespace, any permission "
+        "(filtered)",
         _may_list,
     ),
 }

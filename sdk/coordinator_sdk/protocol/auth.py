@@ -137,7 +137,7 @@ class AuthEnable(ChangeRequest["AuthResult"], tag="auth.enable"):
 
 
 class AuthDisable(ChangeRequest["AuthResult"], tag="auth.disable"):
-    """Turn authentication off, so that everybody may do everything."""
+    """Disable authentication, so that every client has full access."""
 
 
 class AuthStatus(RepeatableRequest["AuthStatusResult"], tag="auth.status"):

@@ -119,7 +119,7 @@ class MemberAdd(ChangeRequest["MemberChangeResult"], tag="members.add"):
 
 
 class MemberRemove(ChangeRequest["MemberChangeResult"], tag="members.remove"):
-    """Remove a member for good: its id is never accepted again."""
+    """Remove a member permanently; its ID is never accepted again."""
 
     member: Id
 
@@ -158,7 +158,7 @@ class LeaderMoveResult(Struct, array_like=True):
 
 
 class BackupReport(Struct, array_like=True):
-    """What a member knows of the cluster's automatic backups.
+    """A member's view of the cluster's scheduled backups.
 
     The leader makes them, so its report is the authoritative one.
 

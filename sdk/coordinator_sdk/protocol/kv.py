@@ -307,7 +307,7 @@ class LeaseGrant(ChangeRequest["LeaseGrantResult"], tag="leases.grant"):
 
 
 class LeaseRevoke(ChangeRequest["LeaseRevokeResult"], tag="leases.revoke"):
-    """End a lease and delete its keys in one revision."""
+    """Revoke a lease and delete its keys in one revision."""
 
     lease: Id
 

@@ -47,7 +47,7 @@ class ClusterFinding(Struct, array_like=True):
 
 
 class ClusterFindings(RepeatableRequest["ClusterFindingsResult"], tag="cluster.findings"):
-    """Ask for the current problems that this member knows of; needs no leader."""
+    """List the problems that this member currently detects; needs no leader."""
 
 
 class ClusterFindingsResult(Struct, array_like=True):

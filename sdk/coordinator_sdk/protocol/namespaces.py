@@ -19,7 +19,7 @@ def folder_name(namespace: str) -> str:
 
 
 class NamespaceAdd(ChangeRequest["NamespaceAddResult"], tag="namespaces.add"):
-    """Set a namespace up for a team, in one step: its roles, key prefix and quota.
+    """Set up a team's namespace in one step: its roles, key prefix and quota.
 
     For a namespace that is set up already, it changes only what is given, and creates the roles
     that are missing.
@@ -47,7 +47,7 @@ class NamespaceAddResult(Struct, array_like=True):
 
 
 class NamespaceRemove(ChangeRequest["NamespaceRemoveResult"], tag="namespaces.remove"):
-    """Begin to remove a namespace with its records, keys, quota and roles.
+    """Start removing a namespace with its records, keys, quota and roles.
 
     The cluster completes the removal by itself; meanwhile it refuses changes in the namespace.
     """

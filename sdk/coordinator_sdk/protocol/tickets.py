@@ -182,7 +182,7 @@ class GrantWaiter(Struct, array_like=True):
 
 
 class WaitList(RepeatableRequest["WaitListResult"], tag="cluster.waits"):
-    """Ask who waits for whom on locks and semaphores, longest wait first.
+    """List the holders and waiters of locks and semaphores, longest wait first.
 
     Attributes:
         namespace: The namespace.

@@ -63,7 +63,7 @@ async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
 
 DYNAMO = Application(
     "NVIDIA Dynamo",
-    "discovery of workers, and the loss of one",
+    "Worker discovery and worker loss",
     "dynamo/bin/python",
     ("-m", "pip", "show", "ai-dynamo-runtime"),
     run,

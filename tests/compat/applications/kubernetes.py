@@ -184,8 +184,8 @@ async def _through_kills(http: httpx.AsyncClient, write: Any, members: StaticClu
 
 
 KUBERNETES = Application(
-    "Kubernetes' API server",
-    "objects, pages, conflicts, watches, kinds of one's own; all members killed in turn",
+    "Kubernetes API server",
+    "Objects, pagination, conflicts, watches, custom resources; members killed in turn",
     "kubernetes/bin/kube-apiserver",
     ("--version",),
     run,

@@ -69,7 +69,7 @@ async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
 
 MOONCAKE = Application(
     "Mooncake",
-    "election of a master",
+    "Master election",
     "mooncake/bin/python",
     ("-m", "pip", "show", "mooncake-transfer-engine-non-cuda"),
     run,

@@ -33,7 +33,7 @@ async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
 
 NODE = Application(
     "etcd3 (npm)",
-    "keys, transactions, watches, leases, locks, elections, users",
+    "Keys, transactions, watches, leases, locks, elections, users",
     PACKAGE,
     (),
     run,

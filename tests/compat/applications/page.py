@@ -40,7 +40,7 @@ def _share(checks: Checks) -> str:
     return f"{whole}, {len(checks.skipped)} skipped" if checks.skipped else whole
 
 
-HEAD = ("program", "release", "what it does", "passed on etcd", "passed here")
+HEAD = ("Program", "Version", "Scenario", "Passed on etcd", "Passed on Coordinator")
 
 
 def table(rows: Iterable[Row]) -> list[str]:

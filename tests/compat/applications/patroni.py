@@ -269,7 +269,7 @@ async def _through_kills(
 
 PATRONI = Application(
     "Patroni",
-    "PostgreSQL servers join, crash, change places and are rebuilt; etcd goes away",
+    "PostgreSQL failover, switchover and rebuild; an etcd outage",
     "patroni/bin/patroni",
     ("--version",),
     run,
@@ -277,7 +277,7 @@ PATRONI = Application(
 )
 PATRONI_THROUGH_KILLS = Application(
     "Patroni, members killed",
-    "the same while three members are killed and restarted in turn",
+    "PostgreSQL failover and switchover while three members are killed in turn",
     "patroni/bin/patroni",
     ("--version",),
     run_through_kills,

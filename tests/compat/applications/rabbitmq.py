@@ -106,4 +106,4 @@ def _home(folder: Path) -> dict[str, str]:
     return {"HOME": str(folder), "LANG": "C.UTF-8"}
 
 
-RABBITMQ = Application("RabbitMQ", "peer discovery", f"{PROGRAMS}/rabbitmqctl", ("version",), run)
+RABBITMQ = Application("RabbitMQ", "Peer discovery", f"{PROGRAMS}/rabbitmqctl", ("version",), run)

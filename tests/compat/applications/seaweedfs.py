@@ -86,4 +86,4 @@ async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     return checks
 
 
-SEAWEEDFS = Application("SeaweedFS", "a filer", "seaweedfs/bin/weed", ("version",), run)
+SEAWEEDFS = Application("SeaweedFS", "Filer metadata", "seaweedfs/bin/weed", ("version",), run)

@@ -42,7 +42,7 @@ async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
 
 TOOZ = Application(
     "tooz",
-    "its functional tests, with the driver etcd3gw",
+    "Upstream functional tests with the etcd3gw driver",
     "tooz/bin/python",
     ("-m", "pip", "show", "tooz"),
     run,

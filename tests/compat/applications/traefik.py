@@ -84,4 +84,4 @@ async def run(members: StaticCluster, installed: Path, folder: Path) -> Checks:
     return checks
 
 
-TRAEFIK = Application("Traefik", "its provider etcd", "traefik/bin/traefik", ("version",), run)
+TRAEFIK = Application("Traefik", "The etcd provider", "traefik/bin/traefik", ("version",), run)

@@ -255,7 +255,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         _check_set,
         route=Route(
             "PUT /consumers/{name:path}",
-            "Create a consumer group or change its settings; omitted ones stay unchanged",
+            "Create a consumer group or update some of its settings",
             raises=(NotFound,),
             example={"pattern": "orders.>", "ack_within_ms": 30_000, "tries": 5},
             descriptions={

@@ -98,15 +98,15 @@ class ConsumerTally(NamedTally):
         metrics.gauge("coordinator_consumer_groups", "Consumer groups.", lambda: len(self._groups))
         metrics.gauge(
             "coordinator_consumer_messages",
-            "Messages of consumer groups, by state: unread, under_way (taken by a consumer), "
-            "waiting (for redelivery, or for an earlier message) and dead.",
+            "Consumer group messages by state: unread, under_way (in flight), waiting (for "
+            "redelivery or an earlier message) or dead.",
             self.by_state,
             ("state",),
         )
         metrics.counter(
             "coordinator_consumer_messages_lost_total",
-            "Messages that consumer groups lost, by reason: missed (removed from the topic before "
-            "they were handled) and dropped (no room among the dead letters).",
+            "Messages lost by consumer groups: missed (removed before handling) or dropped (dead "
+            "letter limit reached).",
             lambda: [((("reason", reason),), count) for reason, count in self.lost.items()],
             ("reason",),
         )

@@ -46,7 +46,7 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         checks_fields=True,
         route=Route(
             "POST /messages",
-            "Publish several messages, all or none",
+            "Publish several messages atomically",
             raises=PUBLISH_ERRORS,
             status=201,
             example={
@@ -64,7 +64,7 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         named_by="place",
         route=Route(
             "GET /messages/planned",
-            "List the messages that are still to be published",
+            "List the messages that are scheduled for later publication",
             descriptions={"pattern": "`*` matches one token, a final `>` one or more."},
         ),
     ),
@@ -72,7 +72,7 @@ OPERATIONS: Final[dict[type[Any], Operation]] = {
         check_topic,
         route=Route(
             "DELETE /messages/planned/{topic}/{id:path}",
-            "Cancel a message that is still to be published",
+            "Cancel a message that is scheduled for later publication",
             raises=(errors.NotFound,),
         ),
     ),

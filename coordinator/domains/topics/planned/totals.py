@@ -31,7 +31,7 @@ class PlannedTally(Tally):
         """Register the metric."""
         metrics.gauge(
             "coordinator_messages_planned",
-            "Messages that are still to be published.",
+            "Delayed messages awaiting publication.",
             lambda: self.planned,
         )
 

@@ -258,13 +258,12 @@ class Exchange:
         """Register the metrics of signals and requests."""
         metrics.counter(
             "coordinator_signals_sent_total",
-            "Signals that clients of this member have sent.",
+            "Signals sent by this member's clients.",
             lambda: self.sent,
         )
         metrics.counter(
             "coordinator_signals_lost_total",
-            "Signals dropped because a listener at this member was too slow, or because they "
-            "could not be forwarded to another member.",
+            "Signals dropped because a listener was too slow or forwarding failed.",
             lambda: by_label(
                 "where",
                 {
@@ -282,17 +281,17 @@ class Exchange:
         )
         metrics.gauge(
             "coordinator_topic_requests_servers",
-            "Servers of topic requests connected to this member.",
+            "Topic request handlers connected to this member.",
             lambda: sum(len(each.members) for each in self._servers.values()),
         )
         metrics.gauge(
             "coordinator_topic_requests_open",
-            "Topic requests of this member's clients that wait for an answer.",
+            "Topic requests awaiting a reply on this member.",
             lambda: len(self.requests),
         )
         metrics.counter(
             "coordinator_topic_requests_total",
-            "Finished topic requests of this member's clients, by outcome.",
+            "Topic requests completed on this member.",
             lambda: by_label("outcome", self.requests.outcomes),
             ("outcome",),
         )

@@ -145,7 +145,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         at_once=True,
         route=Route(
             "POST /topics/{topic}/requests",
-            "Send a request to one server of a topic and wait for its answer",
+            "Send a request to a topic's handler and wait for the reply",
             raises=(NotServed, AnswerTimeout, OutcomeUnknown, AnswerFailed),
             example={"payload": "EUR/USD", "timeout_ms": 2000},
         ),
@@ -156,7 +156,7 @@ OPERATIONS: dict[type[Any], Operation] = {
         at_once=True,
         route=Route(
             "GET /topics/{pattern}/requests",
-            "Stream requests of every topic that matches a pattern, to answer them",
+            "Receive requests for the topics that match a pattern",
         ),
     ),
     TopicDrain: Live(_serve_drain, check_pattern, at_once=True),
@@ -170,7 +170,7 @@ OPERATIONS: dict[type[Any], Operation] = {
             status=202,
             example={"question": "0000000000000001-0000000000000a1b", "payload": "1.17"},
             descriptions={
-                "question": "The question id that came with the request.",
+                "question": "The `question` ID from the request.",
                 "error": "Error message, if the request failed.",
                 "is_unused": "Return the request unhandled, for another server to answer.",
             },

@@ -35,7 +35,7 @@ def _hide(requester: Requester, request: NamespaceList, result: NamespaceListRes
 
 _ADMINISTER: Final = Rule("`cluster:admin` and `auth:admin`", _may_administer)
 _LIST: Final = Rule(
-    "`cluster:read` or `cluster:admin`; or `quota:read`, which shows what it is allowed on",
+    "`cluster:read` or `cluster:admin`; or `quota:read` (filtered)",
     _may_list,
     _hide,
 )
