@@ -1,67 +1,74 @@
-<!-- An item's audit trail, newest first. -->
+<!-- An item's audit trail, newest first, with one row per revision. -->
 <script lang="ts">
-  import { count, moment } from "../lib/format";
+  import type { BlameLine } from "coordinator-sdk/protocol";
+
+  import { count } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
-  import Loaded from "./Loaded.svelte";
-  import Since from "./Since.svelte";
+  import List from "./List.svelte";
+  import type { Column } from "./table";
 
-  interface Props {
-    domain: string;
-    name: string;
-    /** The number of changes to show. */
-    limit?: number;
-  }
+  let { domain, name }: { domain: string; name: string } = $props();
 
-  let { domain, name, limit = 20 }: Props = $props();
-
+  /** The number of changed records to load; one revision may change several. */
+  const LIMIT = 50;
   const changes = read(
     "cluster.blame",
-    () => ({ domain, name, limit, namespace: domain === "auth" ? "" : place.namespace }),
+    () => ({ domain, name, limit: LIMIT, namespace: domain === "auth" ? "" : place.namespace }),
     { everyMs: 5_000 },
   );
+  const revisions = $derived.by(() => {
+    const merged = new Map<number, BlameLine>();
+    for (const line of changes.value?.lines ?? []) {
+      const what = [merged.get(line.revision)?.what, line.what].filter(Boolean).join(", ");
+      merged.set(line.revision, { ...line, what });
+    }
+    return [...merged.values()];
+  });
+
+  const COLUMNS: Column<BlameLine>[] = [
+    { title: "Operation", kind: "name", value: ({ operation, kind }) => operation || kind, cell: operation },
+    { title: "Changed by", kind: "name", value: ({ actor, cause, origin }) => actor || cause || origin },
+    { title: "Age", kind: "age", width: 110, value: ({ clock_ms }) => clock_ms },
+    { title: "Revision", kind: "number", width: 110, value: ({ revision }) => revision, cell: revision },
+  ];
 </script>
 
-<Loaded of={changes}>
-  {#snippet children({ lines })}
-    <ol reversed>
-      {#each lines as line, at (at)}
-        <li>
-          {#if domain === "auth"}
-            <span class="mono dim">{count(line.revision)}</span>
-          {:else}
-            <button
-              type="button"
-              class="quiet small mono"
-              title="View the dashboard at this revision"
-              onclick={() => place.travel(line.revision)}>{count(line.revision)}</button
-            >
-          {/if}
-          <span class="small dim" title={moment(line.clock_ms)}><Since ms={line.clock_ms} /> ago</span>
-          <span class="small">
-            {line.operation || line.kind}
-            {#if line.what}<span class="name">{line.what}</span>{/if}
-            <span class="dim">by {line.actor || line.cause || line.origin || "an unknown client"}</span>
-          </span>
-        </li>
-      {:else}
-        <li class="dim small">No changes are recorded.</li>
-      {/each}
-    </ol>
-  {/snippet}
-</Loaded>
+{#snippet operation(line: BlameLine)}
+  <span class="lines">
+    <span class="name">{line.operation || line.kind}</span>
+    {#if line.what}<span class="small dim">{line.what}</span>{/if}
+  </span>
+{/snippet}
+{#snippet revision(line: BlameLine)}
+  {#if domain === "auth"}
+    {count(line.revision)}
+  {:else}
+    <button
+      type="button"
+      class="quiet small"
+      title="View the dashboard at this revision"
+      onclick={() => place.travel(line.revision)}>{count(line.revision)}</button
+    >
+  {/if}
+{/snippet}
+
+<List
+  of={changes}
+  items={revisions}
+  columns={COLUMNS}
+  keyOf={({ revision }) => revision}
+  label="Change history"
+  noun="revision"
+  none="No changes are recorded."
+  isPartial={changes.value?.more ?? false}
+  step={5}
+/>
 
 <style>
-  li {
-    display: grid;
-    grid-template-columns: minmax(60px, auto) 90px minmax(0, 1fr);
-    gap: 10px;
-    align-items: baseline;
-    padding: 2px 0;
-  }
-
-  li button {
-    min-height: 22px;
+  button {
+    min-height: 24px;
+    padding: 0;
     color: var(--accent);
   }
 </style>

@@ -26,6 +26,19 @@
     return ending === "replaced" || ending === "closed" ? "warn" : "dim";
   }
 
+  function outcome({ until_ms, ending, by, reason, account }: PastGrant): string {
+    if (!until_ms) return "Still active";
+    const because = reason ? `: ${reason}` : "";
+    const outcomes: Record<string, string> = {
+      released: reason ? `Released on request${because}` : "Released",
+      forced: `Revoked${by ? ` by ${by}` : ""}${because}`,
+      replaced: `Revoked${because}`,
+      closed: `Session closed${by ? ` by ${by}` : ""}`,
+      expired: "Session expired",
+    };
+    return outcomes[ending] ?? account;
+  }
+
   function heldMs({ since_ms, until_ms }: PastGrant): number {
     return (until_ms || ticking.now) - since_ms;
   }
@@ -41,7 +54,7 @@
       text: (grant) => (heldMs(grant) < 1_000 ? "< 1 s" : span(heldMs(grant))),
     },
     { title: "Token", kind: "number", width: 110, value: ({ token }) => token },
-    { title: "Outcome", value: ({ until_ms, account }) => (until_ms ? account : "still active"), tone },
+    { title: "Outcome", value: outcome, tone },
   ];
 </script>
 

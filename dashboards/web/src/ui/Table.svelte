@@ -136,7 +136,7 @@
   {/if}
   {#if isPartial}
     <p class="footer small dim" data-fact="partial">
-      The list is longer. Sorting applies only to the {count(items.length)} loaded {items.length === 1 ? "row" : "rows"}.
+      This is only part of the list. Sorting applies only to the {count(items.length)} loaded {items.length === 1 ? "row" : "rows"}.
     </p>
   {/if}
 </div>
@@ -201,6 +201,10 @@
 
   .numeric button {
     flex-direction: row-reverse;
+  }
+
+  table:not(.stacked) .numeric + :not(.numeric) {
+    padding-left: 24px;
   }
 
   .first {

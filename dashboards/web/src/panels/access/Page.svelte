@@ -41,6 +41,6 @@
   <ApiKeys />
   <Card title="Audit trail">
     {#snippet aside()}Changes to users, roles and API keys have their own revision numbers.{/snippet}
-    <Changes domain="auth" name="" limit={50} />
+    <Changes domain="auth" name="" />
   </Card>
 {/if}

@@ -14,7 +14,7 @@
   import Detail from "../../ui/Detail.svelte";
   import { problemsOf } from "../../ui/problems";
   import Since from "../../ui/Since.svelte";
-  import { backlogOf, describeBacklog, POLL_MS, TOPICS_COUNTED, trendOf, type Sample } from "./backlog";
+  import { backlogOf, describeBacklog, POLL_MS, trendOf, type Sample } from "./backlog";
   import InFlight from "./InFlight.svelte";
   import Letters from "./Letters.svelte";
   import Positions from "./Positions.svelte";
@@ -23,13 +23,14 @@
   let { group }: { group: ConsumerGroupInfo } = $props();
 
   const SAMPLES_MAX = 600;
+  const TOPICS_COUNTED = 1_000;
   const name = $derived(group.name);
   let samples = $state.raw<Sample[]>([]);
   const positions = resource({
     ask: async () => {
       const request = { namespace: place.namespace, name, limit: TOPICS_COUNTED };
       const answer = await cluster.client.call("consumers.positions", request);
-      samples = [...samples.slice(1 - SAMPLES_MAX), { ms: Date.now(), backlog: backlogOf(answer) }];
+      samples = [...samples.slice(1 - SAMPLES_MAX), { ms: Date.now(), backlog: backlogOf(group, answer) }];
       return answer;
     },
     everyMs: POLL_MS,
@@ -64,7 +65,7 @@
       {#if !place.isPast}
         <div>
           <dt>Backlog</dt>
-          <dd class:warn={isBehind} data-fact="ahead">{positions.value ? describeBacklog(positions.value) : "–"}</dd>
+          <dd class:warn={isBehind} data-fact="ahead">{positions.value ? describeBacklog(group, positions.value) : "–"}</dd>
           <dd class="note" data-fact="trend">{trend?.text ?? "Measuring the trend…"}</dd>
         </div>
         <div>
@@ -94,6 +95,7 @@
       <div>
         <dt>Awaiting retry</dt>
         <dd data-fact="waiting">{count(group.waiting)}</dd>
+        {#if group.waiting && !place.isPast}<dd class="note">Part of the backlog</dd>{/if}
       </div>
       <div>
         <dt>Dead letters</dt>

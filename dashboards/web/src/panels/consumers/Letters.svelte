@@ -50,7 +50,7 @@
     { title: "Last error", value: ({ reason }) => reason, tone: () => "bad" },
     { title: "Attempts", kind: "number", width: 90, value: ({ tries }) => tries },
     { title: "Since failure", kind: "age", width: 115, value: ({ died_ms }) => died_ms },
-    { title: "Actions", width: 135, cell: actions, isTitleHidden: true },
+    { title: "Actions", width: 155, cell: actions, isTitleHidden: true },
   ];
 </script>
 

@@ -8,11 +8,12 @@
   import { read, resource } from "../../state/resource.svelte";
   import Listing from "../../ui/Listing.svelte";
   import type { Column } from "../../ui/table";
-  import { backlogOf, describeBacklog, TOPICS_COUNTED } from "./backlog";
+  import { backlogOf, describeBacklog } from "./backlog";
   import Group from "./Group.svelte";
 
   /** Each group's backlog costs a request, so only this many are loaded. */
   const GROUPS_COUNTED = 50;
+  const TOPICS_COUNTED = 50;
 
   // Consumer groups are stored in the topics domain.
   const answer = read("consumers.list", undefined, {
@@ -47,8 +48,8 @@
       title: "Backlog",
       kind: "number",
       width: 100,
-      value: ({ name }) => withBacklog(name, backlogOf),
-      text: ({ name }) => withBacklog(name, describeBacklog) ?? "–",
+      value: (group) => withBacklog(group, backlogOf),
+      text: (group) => withBacklog(group, describeBacklog) ?? "–",
     },
     { title: "In flight", kind: "number", width: 95, value: ({ under_way }) => under_way, isOptional: true },
     { title: "Awaiting retry", kind: "number", width: 125, value: ({ waiting }) => waiting, isOptional: true },
@@ -66,9 +67,9 @@
     return [name, pattern];
   }
 
-  function withBacklog<T>(name: string, use: (answer: Parameters<typeof backlogOf>[0]) => T): T | undefined {
-    const positions = backlogs.value?.get(name);
-    return positions && use(positions);
+  function withBacklog<T>(group: ConsumerGroupInfo, use: (...args: Parameters<typeof backlogOf>) => T): T | undefined {
+    const positions = backlogs.value?.get(group.name);
+    return positions && use(group, positions);
   }
 </script>
 

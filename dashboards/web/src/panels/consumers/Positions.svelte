@@ -1,4 +1,4 @@
-<!-- A group's backlog by topic. -->
+<!-- A group's unread messages by topic. -->
 <script lang="ts">
   import type { ConsumerPosition, ConsumerPositionListResult } from "coordinator-sdk/protocol";
 
@@ -11,7 +11,7 @@
 
   const COLUMNS: Column<ConsumerPosition>[] = [
     { title: "Topic", kind: "name", value: ({ topic }) => topic },
-    { title: "Backlog", kind: "number", width: 100, value: ({ behind }) => behind },
+    { title: "Unread", kind: "number", width: 100, value: ({ behind }) => behind },
     { title: "Next sequence", kind: "number", width: 130, value: ({ next_sequence }) => next_sequence, isOptional: true },
   ];
 </script>
@@ -25,5 +25,6 @@
   label="Progress by topic"
   noun="topic"
   none="No topics match this group's pattern yet."
+  isPartial={!!of.value?.next}
   step={10}
 />

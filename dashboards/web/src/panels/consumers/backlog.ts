@@ -1,12 +1,10 @@
 /** A consumer group's backlog, and how it changes. */
 
-import type { ConsumerPositionListResult } from "coordinator-sdk/protocol";
+import type { ConsumerGroupInfo, ConsumerPositionListResult } from "coordinator-sdk/protocol";
 
 import { count, span } from "../../lib/format";
 
 export const POLL_MS = 3_000;
-/** The backlog is counted in at most this many topics; with more topics it is a lower bound. */
-export const TOPICS_COUNTED = 50;
 const TREND_MS = 60_000;
 
 export interface Sample {
@@ -14,12 +12,14 @@ export interface Sample {
   backlog: number;
 }
 
-export function backlogOf({ positions }: ConsumerPositionListResult): number {
-  return positions.reduce((sum, { behind }) => sum + behind, 0);
+/** The unread messages plus those that await a retry, as findings count them. */
+export function backlogOf(group: ConsumerGroupInfo, { positions }: ConsumerPositionListResult): number {
+  return positions.reduce((sum, { behind }) => sum + behind, group.waiting);
 }
 
-export function describeBacklog(answer: ConsumerPositionListResult): string {
-  return `${count(backlogOf(answer))}${answer.next ? " or more" : ""}`;
+/** The backlog is a lower bound if the answer does not cover all topics. */
+export function describeBacklog(group: ConsumerGroupInfo, answer: ConsumerPositionListResult): string {
+  return `${count(backlogOf(group, answer))}${answer.next ? " or more" : ""}`;
 }
 
 /** The change over the last minute of samples; undefined until there are two. */

@@ -26,7 +26,7 @@
     ...usageColumns<NamespaceInfo>(),
     {
       title: "State",
-      width: 120,
+      width: 135,
       value: ({ is_removing }) => (is_removing ? "being deleted" : "active"),
       tone: ({ is_removing }) => (is_removing ? "warn" : "dim"),
       isOptional: true,

@@ -59,7 +59,7 @@
     { title: "Instance", kind: "name", value: ({ instance }) => instance, note: addressOf },
     { title: "Status", value: rank, cell: state },
     { title: "In status for", kind: "age", width: 115, value: (instance) => ageOf(instance)?.since_ms, cell: age, isOptional: true },
-    { title: "Zone", width: 90, value: ({ zone }) => zone, isOptional: true },
+    { title: "Zone", width: 110, value: ({ zone }) => zone, isOptional: true },
     { title: "Version", width: 90, value: ({ version }) => version, isOptional: true },
     { title: "Tags", cell: tags, isOptional: true },
   ];

@@ -123,6 +123,11 @@
   <Card title="Instances"><Instances service={name} of={instances} {operate} /></Card>
   {#if !place.isPast}
     <Card title={chosenId ? `Status history of ${chosenId}` : "Status history"}>
+      {#snippet aside()}
+        {#if chosenId}
+          <button type="button" class="small" onclick={() => place.filter("instance", "")}>Show all instances</button>
+        {/if}
+      {/snippet}
       <History of={history} />
     </Card>
   {/if}
