@@ -32,7 +32,7 @@ $(DEV_STAMP): requirements-dev.lock requirements.lock pyproject.toml sdk/pyproje
 	@sh tools/venv.sh dev
 
 .PHONY: help
-help: ## This list
+help: ## List the targets
 	@awk 'BEGIN {FS = ":[^#]*## "} /^[a-z-]+:[^#]*## / {printf "  make %-15s %s\n", $$1, $$2}' Makefile
 
 # ---------------------------------------------------------------- using it
@@ -55,7 +55,7 @@ manual-in-background: $(RUN_STAMP)
 		$(BIN)/python -m tools.manual.background >/dev/null 2>&1 </dev/null & }
 
 .PHONY: run
-run: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Serve on this machine: PORT=2379 DATA=.data ENGINE=postgres
+run: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Run a server on this machine: PORT=2379 DATA=.data ENGINE=postgres
 	@mkdir -p .data
 	@exec $(if $(filter postgres,$(ENGINE)),$(BIN)/python -m tools.postgres "$(DATA)/postgresql") \
 		$(BIN)/coordinator serve $(if $(ENGINE),--engine "$(ENGINE)") --data-dir "$(RUN_DATA)" \
@@ -63,20 +63,20 @@ run: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Serve 
 		--advertise-client-urls "http://127.0.0.1:$(PORT)"
 
 .PHONY: cluster
-cluster: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Three members on this machine, their logs in one view: PORT= DATA=
+cluster: preflight $(RUN_STAMP) dashboard-if-possible manual-in-background ## Run three members on this machine, with combined logs: PORT= DATA=
 	@exec $(BIN)/python -m examples.cluster --port "$(PORT)" --data-dir "$(DATA)"
 
 .PHONY: demo
-demo: $(RUN_STAMP) ## Run the order system of examples/ against a running coordinator: PORT=
+demo: $(RUN_STAMP) ## Run the example order system against a running coordinator: PORT=
 	@COORDINATOR_ENDPOINTS="$${COORDINATOR_ENDPOINTS:-http://127.0.0.1:$(PORT)}" \
 		exec $(BIN)/python -m examples.order_system
 
 .PHONY: dashboard
-dashboard: $(RUN_STAMP) ## Build the dashboard that the server shows at /
+dashboard: $(RUN_STAMP) ## Build the dashboard that the server serves at /
 	@sh tools/dashboard.sh build
 
 .PHONY: docs
-docs: $(DEV_STAMP) ## Build the manual that the server shows at /manual/; SERVE=1 also serves it
+docs: $(DEV_STAMP) ## Build the manual that the server serves at /manual/; SERVE=1 also serves it
 	@$(BIN)/python -m tools.manual $(if $(SERVE),serve)
 
 # ---------------------------------------------------------------- checking it
@@ -86,12 +86,12 @@ docs: $(DEV_STAMP) ## Build the manual that the server shows at /manual/; SERVE=
 # Tests of the pure packages do not need the dashboard, and do not wait for its build.
 PURE := tests/state% tests/raft% tests/replica% tests/wire%
 .PHONY: test
-test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(filter tests/%,$(ARGS))),dashboard-if-possible),dashboard-if-possible) ## Tests without the slow ones: ARGS="-k lease" JOBS=1
+test: $(DEV_STAMP) $(if $(filter tests/%,$(ARGS)),$(if $(filter-out $(PURE),$(filter tests/%,$(ARGS))),dashboard-if-possible),dashboard-if-possible) ## Run all tests except the slow ones: ARGS="-k lease" JOBS=1
 	@$(BIN)/python -m pytest -m "not slow" --ignore=tests/shape -n $(if $(JOBS),$(JOBS),$$(($$(getconf _NPROCESSORS_ONLN) + 1))) --maxprocesses=4 --dist loadfile --no-loadscope-reorder $(ARGS)
 
 # MARK=slow leaves out what `make test` has run already (.ci/run does both).
 .PHONY: test-full
-test-full: $(DEV_STAMP) dashboard-if-possible ## All tests, also repeated kills, chaos and large data: MARK= ARGS=
+test-full: $(DEV_STAMP) dashboard-if-possible ## Run all tests, including crash, chaos and large-data tests: MARK= ARGS=
 	@$(BIN)/python -m pytest -m "$(MARK)" $(ARGS)
 
 # Recorded outputs are replayed if CONFORMANCE_DIR points to them.
@@ -108,16 +108,16 @@ pythons: ## Install each supported Python version, for the slow tests and `make 
 	@sh tools/pythons.sh .data/pythons
 
 .PHONY: compat-applications
-compat-applications: ## Install programs made for etcd (1.9 GB) or Consul, for `make compat`: NAMES="node consul"
+compat-applications: ## Install applications that use etcd (1.9 GB) or Consul, for `make compat`: NAMES="node consul"
 	@sh tools/compat_applications.sh .data/compat-clients $(NAMES)
 
 .PHONY: compat-upstream
-compat-upstream: $(DEV_STAMP) ## Run a checked-out suite of aetcd or python-etcd3: DIR= ARGS=
+compat-upstream: $(DEV_STAMP) ## Run the test suite from a checkout of aetcd or python-etcd3: DIR= ARGS=
 	@$(BIN)/python -m tests.compat.upstream $(DIR) $(ARGS)
 
 # The dashboard and the TypeScript client are checked in parallel with Python, which takes longer.
 .PHONY: check
-check: $(DEV_STAMP) ## Lint, formatting, types, import rules, shape
+check: $(DEV_STAMP) ## Check lint, formatting, types, import rules and project structure
 	@$(MAKE) --no-print-directory -j2 check-dashboard check-python check-editors
 
 .PHONY: check-dashboard
@@ -158,17 +158,17 @@ new-domain: $(DEV_STAMP) ## Generate a working, tested domain: NAME=barriers ABO
 	@$(BIN)/python -m tools.new_domain "$(NAME)" "$(ABOUT)"
 
 .PHONY: ci
-ci: ## What the build server runs
+ci: ## Run the CI checks
 	@exec .ci/run
 
 .PHONY: test-nightly
-test-nightly: ## What takes too long for `make ci`: PARTS="simulator mutations fuzzing drills programs agent coverage"
+test-nightly: ## Run the tests that take too long for `make ci`: PARTS="simulator mutations fuzzing drills programs agent coverage"
 	@exec .ci/nightly $(PARTS)
 
 # ---------------------------------------------------------------- measuring and hunting
 
 .PHONY: bench
-bench: $(DEV_STAMP) ## Measure: NAME=toolbox ARGS= CHECK=1 (exit 1 below a floor)
+bench: $(DEV_STAMP) ## Run benchmarks: NAME=toolbox ARGS= CHECK=1 (exit 1 below a floor)
 	@$(BIN)/python -m tests.bench$(if $(NAME),.$(NAME)) $(if $(CHECK),--check) $(ARGS)
 
 .PHONY: bench-peers
@@ -177,11 +177,11 @@ bench-peers: $(DEV_STAMP) ## Compare with etcd, Consul, Redis and ZooKeeper: ARG
 	@$(BIN)/python -m tests.bench.peers $(if $(CHECK),--check) $(ARGS)
 
 .PHONY: drill
-drill: $(DEV_STAMP) ## One timed scenario: NAME=powercut CHECK=1 ARGS=
+drill: $(DEV_STAMP) ## Run one timed failure drill: NAME=powercut CHECK=1 ARGS=
 	@$(BIN)/python -m tests.drill $(NAME) $(if $(CHECK),--check) $(ARGS)
 
 .PHONY: pictures
-pictures: $(DEV_STAMP) dashboard-if-possible ## Take the pictures of the dashboard that the pages show, into docs/img
+pictures: $(DEV_STAMP) dashboard-if-possible ## Regenerate the dashboard screenshots in docs/img
 	@$(BIN)/python -m tests.dashboard.pictures $(ARGS)
 
 .PHONY: fuzz-api
@@ -190,7 +190,7 @@ fuzz-api: $(DEV_STAMP) ## Fuzz every route, and look for server errors: N=100 AR
 
 # make expands SECONDS itself, so the meaning that bash gives to that name does not matter.
 .PHONY: fuzz-requests
-fuzz-requests: $(DEV_STAMP) ## Send generated valid requests of every operation to a member: SECONDS=600 SEED=
+fuzz-requests: $(DEV_STAMP) ## Send a member generated valid requests for every operation: SECONDS=600 SEED=
 	@$(BIN)/python -m tests.property.requests --seconds $(if $(SECONDS),$(SECONDS),600) $(if $(SEED),--seed $(SEED))
 
 .PHONY: fuzz-parsers
@@ -202,7 +202,7 @@ sim: $(DEV_STAMP) ## Replay one seed in the simulator: SEED=1 ARGS=
 	@$(BIN)/python -m tests.simulation --seed $(if $(SEED),$(SEED),1) $(ARGS)
 
 .PHONY: soak
-soak: $(DEV_STAMP) ## Run many seeds and print what happened: SEEDS=100 FROM=1 JOBS=1 RESUME=file
+soak: $(DEV_STAMP) ## Run many simulator seeds and print a summary: SEEDS=100 FROM=1 JOBS=1 RESUME=file
 	@$(BIN)/python -m tests.simulation --seeds $(if $(SEEDS),$(SEEDS),100) --from $(if $(FROM),$(FROM),1) --jobs $(if $(JOBS),$(JOBS),1) $(if $(RESUME),--resume "$(RESUME)") $(ARGS)
 
 .PHONY: mutants
@@ -216,7 +216,7 @@ raft-referee: $(DEV_STAMP) ## Compare the Raft core with recorded transcripts: D
 # ---------------------------------------------------------------- maintaining it
 
 .PHONY: dist
-dist: $(DEV_STAMP) dashboard docs ## Both wheels and source archives, into dist/
+dist: $(DEV_STAMP) dashboard docs ## Build both wheels and source archives into dist/
 	@rm -rf dist
 	@$(BIN)/python -m build --no-isolation --outdir dist sdk
 	@$(BIN)/python -m build --no-isolation --outdir dist .
@@ -231,6 +231,6 @@ system-deps: ## Install the system packages that only a few tests need (Debian, 
 	@sh tools/system_deps.sh
 
 .PHONY: clean
-clean: ## Remove what building and testing left; keeps DATA
+clean: ## Remove build and test artifacts, but keep DATA
 	@rm -rf .venv dist build sdk/dist sdk/typescript/dist dashboards/manual dashboards/web/dist dashboards/web/node_modules .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache
 	@find . -name __pycache__ -type d -not -path './.git/*' -prune -exec rm -rf {} +

@@ -78,7 +78,7 @@ def test_an_invalid_config_file_is_rejected(tmp_path: Path) -> None:
     assert problems(config_file=str(file))[0].startswith(f"--config-file {file}: ")
     file.write_text("snapshot-cuont = 1\nname = {}\n")
     found = problems(config_file=str(file))
-    assert "snapshot-cuont is no setting; did you mean snapshot-count?" in found[0]
+    assert "snapshot-cuont is not a known setting; did you mean snapshot-count?" in found[0]
     assert "name: must be a string" in found[1]
 
 
@@ -174,12 +174,12 @@ WRONG = [
     ("name", "", "1 to 63"),
     ("name", "../x", "1 to 63"),
     ("listen-client-urls", "", "at least one"),
-    ("listen-client-urls", "127.0.0.1:2379", "written as"),
-    ("listen-client-urls", "http://127.0.0.1", "written as"),
-    ("listen-client-urls", "http://127.0.0.1:99999", "written as"),
+    ("listen-client-urls", "127.0.0.1:2379", "expected http"),
+    ("listen-client-urls", "http://127.0.0.1", "expected http"),
+    ("listen-client-urls", "http://127.0.0.1:99999", "expected http"),
     ("listen-client-urls", "http://u:p@127.0.0.1:1", "without path, user"),
     ("listen-client-urls", "http://127.0.0.1:1/x", "without path"),
-    ("listen-client-urls", "ftp://127.0.0.1:1", "written as"),
+    ("listen-client-urls", "ftp://127.0.0.1:1", "expected http"),
     ("listen-client-urls", "http://db.example:1", "IP address"),
     ("listen-client-urls", "https://127.0.0.1:1", "https needs --cert-file"),
     ("heartbeat-interval", "1", "from 10 ms"),
@@ -199,11 +199,11 @@ WRONG = [
     ("cert-file", "/nowhere.pem", "no such file"),
     ("client-cert-auth", "true", "needs --trusted-ca-file"),
     ("initial-cluster-state", "old", "one of new, existing"),
-    ("initial-advertise-peer-urls", "10.0.0.1:2380", "written as"),
+    ("initial-advertise-peer-urls", "10.0.0.1:2380", "expected http"),
     ("listen-peer-urls", "https://127.0.0.1:1", "https needs --peer-cert-file"),
     ("initial-advertise-peer-urls", "https://10.0.0.1:1", "https needs --peer-cert-file"),
     ("peer-cert-file", "/nowhere.pem", "no such file"),
-    ("peer-cert-file", "/nowhere.pem", "one needs the others"),
+    ("peer-cert-file", "/nowhere.pem", "must be set together"),
     ("max-learners", "0", "from 1 to 100"),
     ("probe-networks", "10.0.0.1/8", "a network such as 10.0.0.0/8"),
     ("strict-reconfig-check", "perhaps", "true or false"),
@@ -248,12 +248,12 @@ def test_insecure_settings_warn_at_every_start() -> None:
     far = {"listen-client-urls": "http://10.0.0.1:1"}
     assert auth_rules.warnings(resolve({}, {})) == []
     (said,) = auth_rules.warnings(resolve({**far, "insecure-open": "true"}, {}))
-    assert "may read and change everything" in said
+    assert "can read and change everything" in said
     (said,) = auth_rules.warnings(resolve({**far, "require-auth": "true"}, {}))
     assert "sent unencrypted" in said
     peers = {"listen-peer-urls": "http://10.0.0.1:1", "insecure-open": "true"}
     (said,) = auth_rules.warnings(resolve(peers, {}))
-    assert "pass for a member" in said
+    assert "impersonate a member" in said
 
 
 def test_a_wildcard_listener_warns_without_an_advertised_url() -> None:

@@ -20,10 +20,13 @@ def problems(flags: dict[str, str], environment: dict[str, str] | None = None) -
 @pytest.mark.parametrize(
     ("flags", "text"),
     [
-        ({"etcd-endpoints": "http://127.0.0.1:1"}, "is for --engine etcd, not raft"),
-        (POSTGRES | {"etcd-prefix": "shop/"}, "is for --engine etcd, not postgres"),
-        (POSTGRES | {"max-learners": "2"}, "is for --engine raft"),
-        (POSTGRES | {"initial-cluster": "default=http://127.0.0.1:2380"}, "is for --engine raft"),
+        ({"etcd-endpoints": "http://127.0.0.1:1"}, "applies only to --engine etcd, not raft"),
+        (POSTGRES | {"etcd-prefix": "shop/"}, "applies only to --engine etcd, not postgres"),
+        (POSTGRES | {"max-learners": "2"}, "applies only to --engine raft"),
+        (
+            POSTGRES | {"initial-cluster": "default=http://127.0.0.1:2380"},
+            "applies only to --engine raft",
+        ),
     ],
 )
 def test_flags_of_another_engine_are_refused_by_name(flags: dict[str, str], text: str) -> None:

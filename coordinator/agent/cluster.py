@@ -153,7 +153,7 @@ class Cluster:
         if problem is None:
             self.confirmed_at = time.time()
             if self._has_warned:
-                logger.info("the cluster answers again")
+                logger.info("the cluster is reachable again")
         elif not self._has_warned:
             logger.warning("the catalog is not being updated: %s", problem)
         self.problem, self._has_warned = problem, problem is not None

@@ -101,7 +101,7 @@ def parse_service(value: object) -> ServiceDefinition:
         checks=checks,
     )
     if service.address in ("0.0.0.0", "::", "[::]"):
-        raise Refusal("Address: callers can't reach a wildcard; omit it to use the advertised one")
+        raise Refusal("Address: callers cannot reach a wildcard; omit it to use the advertised one")
     if not service.weight:
         raise Refusal("Weights: Passing must be 1 or more")
     # Even an empty object in Connect, such as a sidecar with its defaults, asks for something.
@@ -124,7 +124,7 @@ def parse_added_check(value: object) -> tuple[str, CheckDefinition]:
     if not name:
         raise Refusal("Name: a check needs a name")
     if not service:
-        raise unsupported("checks of a node: pass a ServiceID")
+        raise unsupported("node-level checks: pass a ServiceID")
     return service, _parse_check(fields, name, name)
 
 
@@ -172,7 +172,7 @@ def _validate(check: CheckDefinition) -> None:
         raise Refusal("FailuresBeforeWarning: must not exceed FailuresBeforeCritical")
     if check.kind == TTL:
         if check.successes_before_passing > 1 or check.failures_before_critical > 1:
-            raise unsupported("thresholds of successes or failures for a TTL check")
+            raise unsupported("success or failure thresholds for a TTL check")
     else:
         try:
             split_target(check.kind, check.target)

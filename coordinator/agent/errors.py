@@ -42,7 +42,9 @@ def is_outage(error: CoordinatorError) -> bool:
 def refusal_of(error: CoordinatorError) -> Refusal:
     """Translate an error of the cluster; never into 404, which clients take for an empty answer."""
     if is_outage(error):
-        return Refusal(f"the cluster did not answer: {error}", 503)
+        return Refusal(f"the cluster did not respond: {error}", 503)
     if isinstance(error, Unauthenticated | PermissionDenied):
-        return Refusal(f"the cluster refuses the agent's credential: {error}", 403)
-    return Refusal(f"the cluster refuses: {error}", 429 if isinstance(error, Exhausted) else 400)
+        return Refusal(f"the cluster rejected the agent's credential: {error}", 403)
+    return Refusal(
+        f"the cluster rejected the request: {error}", 429 if isinstance(error, Exhausted) else 400
+    )

@@ -163,7 +163,9 @@ class Keys:
         one, prefix = (None, key) if is_prefix else (key, None)
         result = await client.kv.range(one, prefix=prefix, keys_only=keys_only, limit=KEYS_MAX)
         if result.more:
-            raise Refusal(f"an answer has at most {KEYS_MAX} keys: ask for a longer prefix", 413)
+            raise Refusal(
+                f"a response can contain at most {KEYS_MAX} keys: use a longer prefix", 413
+            )
         size = copy.size
         if copy.update(client, result.revision, result.kvs):
             self._bytes += copy.size - size

@@ -198,7 +198,7 @@ class Publisher:
                 return True
             if self._pending[id] == change:
                 if id not in self._refusals:
-                    logger.error("the cluster refuses the service %r: %s", id, error)
+                    logger.error("the cluster rejected the service %r: %s", id, error)
                 self._refusals[id] = error
         else:
             self._refusals.pop(id, None)

@@ -155,7 +155,7 @@ class Registry:
         except OSError as error:
             if id in self.services:
                 self._unsaved.add(id)
-            raise Refusal(f"the agent can't write to its data directory: {error}", 500) from None
+            raise Refusal(f"the agent cannot write to its data directory: {error}", 500) from None
 
     def _stop(self, checks: dict[str, Check]) -> None:
         for id, check in checks.items():

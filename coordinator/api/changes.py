@@ -83,7 +83,7 @@ class ChangeStream:
         view = NowView(connection.node.keyspace)
         if self._next_revision > view.revision + 1:
             raise FutureRevision(
-                f"start_revision: {self._next_revision - 1} is still to come",
+                f"start_revision: {self._next_revision - 1} is in the future",
                 field="start_revision",
             )
         connection.open_stream(self._id, self, self._request)
@@ -169,7 +169,8 @@ class ChangeStream:
         if not self._is_closed:
             self._is_closed = True
             error = Compacted(
-                f"the changes below revision {compact_revision} are gone: {self.source.verb} anew",
+                f"the changes before revision {compact_revision} have been compacted: "
+                f"{self.source.verb} again",
                 compact_revision=compact_revision,
             )
             self._connection.fail(self._id, error)

@@ -84,7 +84,7 @@ def refuse_controls(field: str, value: str, allowed: str = "") -> None:
     if not value.isprintable() and any(
         (ord(c) < 32 or 127 <= ord(c) < 160) and c not in allowed for c in value
     ):
-        raise invalid(field, "no control characters")
+        raise invalid(field, "must not contain control characters")
 
 
 def check_ttl(field: str, value: int) -> None:
@@ -132,7 +132,7 @@ def _check_text(field: str, value: str) -> None:
 
 def _check_list(check_item: _Rule | None, field: str, value: list[Any]) -> None:
     if len(value) > LIST_MAX:
-        raise invalid(field, f"at most {LIST_MAX} of them")
+        raise invalid(field, f"at most {LIST_MAX} items")
     if check_item is not None:
         for index, item in enumerate(value):
             check_item(f"{field}[{index}]", item)
@@ -141,7 +141,7 @@ def _check_list(check_item: _Rule | None, field: str, value: list[Any]) -> None:
 def _check_map(field: str, value: dict[str, Any]) -> None:
     limit = POSITIONS_MAX if field == "after" else MAP_MAX
     if len(value) > limit:
-        raise invalid(field, f"at most {limit} of them")
+        raise invalid(field, f"at most {limit} items")
     for key, item in value.items():
         check_name(field, key)
         if type(item) is str:

@@ -63,7 +63,7 @@ STALE_REQUESTS_MAX = 16
 def internal_error(error: Exception) -> Internal:
     """Log an unexpected exception, and return the error that the client gets in its place."""
     logger.error("a request failed unexpectedly: %r", error, exc_info=error)
-    return Internal("the member failed to serve the request; its log says more")
+    return Internal("the member failed to serve the request; see its log for details")
 
 
 class OpenStream(Protocol):
@@ -280,7 +280,7 @@ class Connection(Responder):
         request = self.requests.get(ids[0]) if ids else None
         subject = Subject.of_request(self.node.machine.domain_of.get(type(request), ""), request)
         self.node.containment.report("Serving a stream", error, subject)
-        failure = Internal("the member failed to continue this stream; its log says more")
+        failure = Internal("the member failed to continue this stream; see its log for details")
         broken = tuple(ids)
 
         def end() -> None:
@@ -394,10 +394,10 @@ class Connection(Responder):
             InvalidRequest: The id names an open stream already.
         """
         if id in self.streams:
-            raise invalid("id", f"{id} names an open stream already")
+            raise invalid("id", f"{id} is already the id of an open stream")
         if len(self.streams) >= self.limits.streams_per_connection:
             raise Exhausted(
-                f"a connection has at most {self.limits.streams_per_connection} streams",
+                f"a connection can have at most {self.limits.streams_per_connection} streams",
                 limit="streams_per_connection",
             )
         if self.quota_use is not None:

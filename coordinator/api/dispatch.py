@@ -269,7 +269,7 @@ class Dispatcher:
             caller = connection.caller
             client = caller.client
             if client and id <= 0:
-                raise invalid("id", "the ids of changes are positive")
+                raise invalid("id", "the id of a change must be positive")
             if prepare is not None:
                 prepare(body, caller, id)
             if add_secrets is not None:

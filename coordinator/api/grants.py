@@ -59,7 +59,9 @@ ACQUIRE_ERRORS = (errors.SessionNotFound, errors.WouldDeadlock, errors.AlreadyEx
 TICKET_DESCRIPTIONS = {
     "ticket": "Repeating a request with the same ticket returns its state. Default: a new one.",
     "timeout_ms": "How long the ticket may stay queued; 0 does not queue. Default: no limit.",
-    "holds": "Grants that the caller holds while it waits; a wait that would deadlock is refused.",
+    "holds": (
+        "Grants that the caller holds while it waits; a wait that would deadlock is rejected."
+    ),
 }
 
 

@@ -33,14 +33,14 @@ def admit_lease(connection: Connection, id: int, request: Any) -> None:
         if is_over:
             raise Exhausted(
                 f"leases: user {caller.actor!r} may have at most {limits.leases_per_user}, "
-                "sessions included; --max-leases-per-user changes that",
+                "sessions included; raise the limit with --max-leases-per-user",
                 limit="leases_per_user",
             )
     elif len(leases) < limits.leases + limits.leases_reserve:
         return
     raise Exhausted(
-        f"leases: there are too many, at most {limits.leases} of all clients, sessions included; "
-        "--max-leases changes that",
+        f"leases: the limit of {limits.leases} for all clients is reached, sessions included; "
+        "raise it with --max-leases",
         limit="leases",
     )
 
@@ -62,6 +62,6 @@ def admit_record(connection: Connection, id: int, request: Any) -> None:
     ):
         raise Exhausted(
             f"records: the sessions of user {caller.actor!r} may have at most {most} grants, "
-            "waiters and instances; --max-session-records-per-user changes that",
+            "waiters and instances; raise the limit with --max-session-records-per-user",
             limit="session_records_per_user",
         )

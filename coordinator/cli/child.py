@@ -26,7 +26,12 @@ NOT_EXECUTABLE = 126
 def loss_flags(parser: Parser) -> None:
     """Add the flags that choose how a command is stopped when its lock or leadership is lost."""
     add_flag = parser.add_argument
-    add_flag("--on-lost", choices=ON_LOST, default="term", help="how to stop the command on loss")
+    add_flag(
+        "--on-lost",
+        choices=ON_LOST,
+        default="term",
+        help="how to stop the command if the lock, leadership or registration is lost",
+    )
     add_flag("--kill-after", type=seconds, default=5.0, help="delay between SIGTERM and SIGKILL")
 
 

@@ -245,7 +245,7 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     def add(*names: str, **options: Any) -> None:
         flags.add_argument(*names, default=argparse.SUPPRESS, **options)
 
-    add("--endpoints", metavar="URL,...", help=f"members to talk to [{DEFAULT_ADDRESS}]")
+    add("--endpoints", metavar="URL,...", help=f"members to connect to [{DEFAULT_ADDRESS}]")
     add("--dial-timeout", type=seconds, help="timeout for connecting [2s]")
     add("--command-timeout", type=seconds, help="timeout for each call [5s]")
     add(
@@ -255,13 +255,25 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
         help=f"{', '.join(ALL_FORMATS)}; support varies by command [simple]",
     )
     add("--hex", action="store_true", help="print bytes as hexadecimal digits")
-    add("--namespace", metavar="NAME", help="namespace of services, locks, topics etc. [default]")
+    add(
+        "--namespace",
+        metavar="NAME",
+        help="namespace for services, locks, topics and other objects [default]",
+    )
     add("--debug", action="store_true", help="show a traceback with an error")
     add("--cacert", metavar="FILE", help="CA certificates to trust")
     add("--cert", metavar="FILE", help="client certificate")
     add("--key", metavar="FILE", help="private key of --cert")
-    add("--insecure-skip-tls-verify", action="store_true", help="trust every certificate")
-    add("--insecure-transport", action="store_true", help="=false: endpoints are https://")
+    add(
+        "--insecure-skip-tls-verify",
+        action="store_true",
+        help="skip verification of the server's certificate",
+    )
+    add(
+        "--insecure-transport",
+        action="store_true",
+        help="set to false to use https for all endpoints",
+    )
     add(
         "--no-insecure-transport",
         dest="insecure_transport",
@@ -270,8 +282,8 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     )
     add("--user", metavar="NAME[:PASSWORD]", help="user to log in as; prompts for the password")
     add("--password", metavar="TEXT", help="password of --user; visible in the process list")
-    add("--token", metavar="TOKEN", help="a bearer token in place of --user")
-    add("--api-key", metavar="KEY", help="an API key in place of --user")
+    add("--token", metavar="TOKEN", help="bearer token to use instead of --user")
+    add("--api-key", metavar="KEY", help="API key to use instead of --user")
     add("-d", "--discovery-srv", metavar="DOMAIN", help="domain whose SRV records list members")
     add("--discovery-srv-name", metavar="NAME", help="suffix of the SRV service name")
     add(
@@ -280,7 +292,11 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
         help="also use SRV records without TLS; the default",
     )
     for name in ("--keepalive-time", "--keepalive-timeout"):
-        add(name, type=seconds, help="accepted as in etcdctl; the server sets the interval")
+        add(
+            name,
+            type=seconds,
+            help="accepted for compatibility with etcdctl; the server sets the interval",
+        )
 
 
 # ---------------------------------------------------------------- running
@@ -344,7 +360,9 @@ def worker_flags(parser: Parser) -> None:
         help=f"how long a running command may take to finish after SIGTERM [{DEFAULT_GRACE:g}s]",
     )
     parser.add_argument(
-        "--time-limit", type=seconds, help="stop a command that runs longer; no limit by default"
+        "--time-limit",
+        type=seconds,
+        help="stop a command that runs longer than this; no limit by default",
     )
 
 
@@ -361,7 +379,7 @@ def reads(parser: Parser) -> None:
     parser.add_argument(
         "--consistency",
         default="l",
-        help="l (linearizable) or s (serializable: any member answers, even without a leader)",
+        help="l (linearizable) or s (serializable: any member responds, even without a leader)",
     )
 
 

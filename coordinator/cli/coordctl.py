@@ -51,8 +51,8 @@ if TYPE_CHECKING:
 PROGRAM = "coordctl"
 NOTICE_SECONDS = 2.0
 EPILOG = (
-    "Every global flag can come from the environment: COORDCTL_ENDPOINTS for --endpoints, and so "
-    "on; COORDINATOR_ENDPOINTS and etcdctl's own variables are read as well."
+    "Every global flag can also be set in the environment, for example COORDCTL_ENDPOINTS for "
+    "--endpoints. COORDINATOR_ENDPOINTS and etcdctl's environment variables are also read."
 )
 
 SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
@@ -60,7 +60,7 @@ SECTIONS: Final[Mapping[str, Sequence[ModuleType]]] = {
     "services, locks, topics and more": (
         *(run, *DOMAIN_COMMANDS.values(), consumer, config, session),
     ),
-    "the cluster": (
+    "cluster operations": (
         *(doctor, monitoring, top, endpoint, member, drain, snapshot, upgrade, maintenance),
         *(check, mirror),
     ),
@@ -84,7 +84,7 @@ def build_parser(words: Sequence[str] = ()) -> Parser:
     parser = Parser(
         prog=PROGRAM,
         usage=f"{PROGRAM} <command> [arguments] [flags]",
-        description="Drive a Coordinator cluster from the shell.",
+        description="Command-line client for a Coordinator cluster.",
         epilog=EPILOG,
     )
     parser.lacks_globals = True
@@ -93,7 +93,7 @@ def build_parser(words: Sequence[str] = ()) -> Parser:
         command_set.section(title)
         for module in modules:
             module.add(command_set)
-    command_set.section("coordctl itself, and the past")
+    command_set.section("other commands")
     past.add(command_set, build_parser)
     completion.add(command_set, build_parser)
     version = command_set.command("version", show_version, "", "print the version of coordctl")
@@ -141,8 +141,8 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _check_environment() -> None:
     if os.environ.get("ETCDCTL_API", "3") == "2":
         raise CommandError(
-            "ETCDCTL_API=2 asks for the keys of etcd v2, which Coordinator does not have; "
-            "unset it, or set ETCDCTL_API=3"
+            "ETCDCTL_API=2 selects the etcd v2 API, which Coordinator does not support; unset it, "
+            "or set ETCDCTL_API=3"
         )
 
 

@@ -199,7 +199,9 @@ def _checked(flags: dict[str, str], path: str) -> dict[str, str]:
     """Return the flags of a configuration file; raise `ConfigError` for unknown keys."""
     unknown = [flag for flag in flags if not is_known(flag) or flag == "config-file"]
     if unknown:
-        raise ConfigError([f"--config-file {path}: {flag} is no setting" for flag in unknown])
+        raise ConfigError(
+            [f"--config-file {path}: {flag} is not a known setting" for flag in unknown]
+        )
     return flags
 
 
@@ -276,9 +278,13 @@ def _version() -> str:
 
 def _usage() -> str:
     return (
-        f"Usage:\n  {PROGRAM} [flags]\n    Start a member of Coordinator with etcd's own flags.\n"
-        f"  {PROGRAM} --version\n  {PROGRAM} -h | --help\n\n"
-        f"Flags that mean the same: {', '.join(sorted(SAME))}.\n"
+        "Usage:\n"
+        f"  {PROGRAM} [flags]\n"
+        "    Start a Coordinator member with etcd's flags.\n"
+        f"  {PROGRAM} --version\n"
+        f"  {PROGRAM} -h | --help\n"
+        "\n"
+        f"Flags with the same meaning as in etcd: {', '.join(sorted(SAME))}.\n"
         "Other etcd flags are accepted with a warning. --config-file takes etcd's YAML file."
     )
 

@@ -153,7 +153,7 @@ def credential_of(settings: Settings) -> tuple[Credential | None, str]:
     kinds = ("api_key", "token", "user")
     kinds_in_use = [kind for kind in kinds if settings.flag(kind)]
     if len(kinds_in_use) > 1:
-        raise InvalidRequest("--user, --token and --api-key exclude each other", field="user")
+        raise InvalidRequest("--user, --token and --api-key are mutually exclusive", field="user")
     if kinds_in_use:
         return _credential(settings, kinds_in_use[0], settings.flag(kinds_in_use[0]))
     for prefix in PREFIXES:

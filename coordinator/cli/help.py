@@ -100,7 +100,9 @@ class HelpfulParser(argparse.ArgumentParser):
                 formatter.end_section()
         if not is_top_level and any(group.title == GLOBAL_FLAGS for group in self._action_groups):
             program = self.prog.partition(" ")[0]
-            formatter.add_text(f"More flags, such as --endpoints and --user: {program} --help")
+            formatter.add_text(
+                f"For global flags, such as --endpoints and --user, see {program} --help"
+            )
         formatter.add_text(self.epilog)
         return formatter.format_help()
 

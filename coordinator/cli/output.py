@@ -48,7 +48,7 @@ def notify(line: str) -> None:
 def read_input(what: str) -> bytes:
     """Read all of standard input; on a terminal, first say what is expected."""
     if sys.stdin.isatty():
-        notify(f"{what} is read from standard input; Ctrl-D ends it")
+        notify(f"reading {what} from standard input; press Ctrl-D to finish")
     return sys.stdin.buffer.read()
 
 

@@ -30,9 +30,9 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
     )
     parser.is_raw = True
     parser.epilog = (
-        "A bare number is a revision; a duration such as 10m means that long ago; a date with "
-        "time is local unless it names a zone. Works with get, and with the ls and show "
-        "commands of stored state, such as lock ls or service show."
+        "A plain number is a revision, and a duration such as 10m means that long ago. A date and "
+        "time is local unless it includes a time zone. This works with get, and with the ls and "
+        "show commands for stored state, such as lock ls or service show."
     )
 
 
@@ -44,7 +44,8 @@ async def at(context: Context, parser: Parser) -> int | None:
     parsed, _ = parser.parse_known_args(words[1:], _globals(context.flags))
     if not getattr(parsed, "reads_past", False):
         raise UsageError(
-            "at: only get, and ls and show, such as lock ls or service show, can look back"
+            "at: only get and the ls and show commands, such as lock ls or service show, can read "
+            "past state"
         )
     inner = context_of(parsed)
     inner.signals, inner.credential = context.signals, context.credential
@@ -65,7 +66,7 @@ def _globals(flags: argparse.Namespace) -> argparse.Namespace:
 async def _revision(context: Context, text: str) -> int:
     if text.isascii() and text.isdigit():
         if not 0 < int(text) < 1 << 63:
-            raise UsageError(f"at: {text} is not a revision; they start at 1")
+            raise UsageError(f"at: {text} is not a revision; revisions start at 1")
         return int(text)
     moment = moment_of(text, time.time())
     async with context.client() as client:
@@ -85,6 +86,6 @@ def moment_of(text: str, now: float, label: str = "at") -> float:
         return datetime.fromisoformat(text).timestamp()
     except ValueError:
         raise UsageError(
-            f"{label}: {text!r} is neither a revision, nor a duration such as 10m, nor a "
-            "date with time such as 2030-01-31T12:00"
+            f"{label}: {text!r} is not a revision, a duration such as 10m, or a date and time "
+            "such as 2030-01-31T12:00"
         ) from None

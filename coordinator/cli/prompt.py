@@ -64,7 +64,7 @@ def read_line() -> str:
     try:
         return text_of(line).rstrip("\r\n")
     except ValueError:
-        raise InvalidRequest("password: is not UTF-8", field="password") from None
+        raise InvalidRequest("password: not valid UTF-8", field="password") from None
 
 
 @contextlib.contextmanager

@@ -47,11 +47,12 @@ SERVE_EXAMPLES = (
     "coordinator serve --listen-client-urls http://0.0.0.0:2379 --require-auth",
     "coordinator serve --history-bytes 2GiB --auto-compaction-retention 24h",
 )
-SOURCES = """\
-Every flag can also be set by the environment (COORDINATOR_DATA_DIR for --data-dir) and in a
-TOML file named by --config-file; the command line wins, then the environment, then the file.
-`coordinator config show --origin` prints each effective value and where it came from.
-"""
+SOURCES = (
+    "Every flag can also be set in the environment (COORDINATOR_DATA_DIR for --data-dir) or in a\n"
+    "TOML file given with --config-file. Flags override the environment, which overrides the "
+    "file.\n"
+    "`coordinator config show --origin` prints each effective value and where it came from.\n"
+)
 
 
 def build_parser() -> HelpfulParser:
@@ -59,9 +60,10 @@ def build_parser() -> HelpfulParser:
     parser = HelpfulParser(
         prog=PROGRAM,
         usage=f"{PROGRAM} <command> [flags]",
-        description="Services, fair fenced locks, elections and topics on one replicated keyspace. "
-        "`coordinator serve` runs a member on http://127.0.0.1:2379, with its data in "
-        "./default.coordinator; coordctl is the client.",
+        description="Coordinator provides service discovery, locks, leader elections and "
+        "topics on a replicated key-value store. `coordinator serve` runs a "
+        "member on http://127.0.0.1:2379, with its data in ./default.coordinator. "
+        "The command-line client is coordctl.",
         epilog=SOURCES,
         examples=FIRST_STEPS,
     )
@@ -82,9 +84,9 @@ def build_parser() -> HelpfulParser:
         "agent",
         help="serve Consul's discovery API on this host",
         usage=f"{PROGRAM} agent [flags]",
-        description="Run a local agent, through which Consul's clients register and find services, "
-        "and read and write keys. Credentials and TLS files come from the SDK's environment "
-        "variables, such as COORDINATOR_API_KEY.",
+        description="Run a local agent, through which Consul clients register and find "
+        "services, and read and write keys. Credentials and TLS files come from "
+        "the SDK's environment variables, such as COORDINATOR_API_KEY.",
         examples=("coordinator agent --endpoints http://10.0.0.1:2379,http://10.0.0.2:2379",),
     )
     agent.add_arguments(local_agent)
@@ -98,7 +100,7 @@ def build_parser() -> HelpfulParser:
         description="Print the settings that would be in effect with these flags.",
         examples=examples,
     )
-    show.add_argument("--origin", action="store_true", help="also print the source of each")
+    show.add_argument("--origin", action="store_true", help="also print the source of each setting")
     add_settings(show)
     migrate = commands.add_parser(
         "migrate",
@@ -113,17 +115,18 @@ def build_parser() -> HelpfulParser:
     importer = commands.add_parser(
         "import-etcd",
         help="copy a live etcd into a backup",
-        description="Read the keys, leases, users and roles of a live etcd, and write a backup of "
-        "them for `coordctl snapshot restore`. The restored cluster starts above the "
-        "revision of etcd. Passwords are not copied.",
+        description="Read the keys, leases, users and roles of a live etcd, and write a "
+        "backup of them for `coordctl snapshot restore`. The restored cluster "
+        "starts at a higher revision than etcd. Passwords are not copied.",
         examples=("coordinator import-etcd --from http://10.0.0.9:2379 etcd.db",),
     )
     import_etcd.add_arguments(importer)
     reset = commands.add_parser(
         "reset-root-password",
-        help="replace a lost root password, through a member's data directory",
-        description="Ask the member that runs in a data directory to give root a new password on "
-        "all members. It needs no login, but write access to that directory.",
+        help="reset a lost root password through a member's data directory",
+        description="Set a new root password on all members, through the member that runs in "
+        "the given data directory. This requires write access to that directory, "
+        "but no login.",
         examples=("coordinator reset-root-password --data-dir /var/lib/coordinator",),
     )
     reset_root.add_arguments(reset)
@@ -214,7 +217,9 @@ def _migrate(data_dir: str) -> int:
     try:
         with contextlib.closing(DataDirectory.open(data_dir)) as directory:
             if directory.identity is None:
-                terminal.print_line(f"{data_dir} holds no member yet: there is nothing to migrate")
+                terminal.print_line(
+                    f"{data_dir} contains no member data: there is nothing to migrate"
+                )
                 return 0
             upgrade(directory.state_path)
     except StorageError as error:

@@ -90,7 +90,7 @@ _BOTH = "TLS for clients and members"
 _HISTORY, _LIMITS, _PROTECTION = "History and quota", "Limits", "Protection"
 _BACKUPS = "Backups"
 _AUTH = "Authentication"
-LOG_GROUP = "Log in another system"
+LOG_GROUP = "External log storage"
 Names = tuple[str, ...]
 
 
@@ -118,7 +118,7 @@ class Config:
     )
     heartbeat_interval: int = _flag(100, "Time between heartbeats.", _MEMBER, duration_ms)
     election_timeout: int = _flag(
-        1000, "Silence after which a leader is replaced.", _MEMBER, duration_ms
+        1000, "Time without heartbeats after which a new leader is elected.", _MEMBER, duration_ms
     )
     snapshot_count: int = _flag(10_000, "Entries kept in the log for slow members.", _MEMBER, count)
     log_level: str = _flag(
@@ -129,7 +129,10 @@ class Config:
     )
     log_format: str = _flag("text", "Format of log lines.", _MEMBER, choices=("text", "json"))
     quota_backend_bytes: int = _flag(
-        DEFAULT_QUOTA_BYTES, "Quota for all records; 0 for the default.", _HISTORY, size_bytes
+        DEFAULT_QUOTA_BYTES,
+        "Storage quota for all records; 0 for the default.",
+        _HISTORY,
+        size_bytes,
     )
     auto_compaction_mode: str = _flag(
         "periodic",
@@ -138,7 +141,9 @@ class Config:
         choices=("periodic", "revision"),
     )
     auto_compaction_retention: str = _flag(
-        "1h", "History kept: 5m, or a number of hours or revisions; 0 for all.", _HISTORY
+        "1h",
+        ("History to keep: a duration such as 5m, or a number of hours or revisions; 0 for all."),
+        _HISTORY,
     )
     history_bytes: int = _flag(
         512 << 20, "Compact when history reaches this size; 0 for no limit.", _HISTORY, size_bytes
@@ -147,7 +152,9 @@ class Config:
         "", "Folder for the leader's scheduled backups; empty for none.", _BACKUPS
     )
     backup_interval: int = _flag(HOUR_MS, "Time between backups.", _BACKUPS, duration_ms)
-    backup_retention: str = _flag("48", "Backups kept, by number or age: 48, 14d.", _BACKUPS)
+    backup_retention: str = _flag(
+        "48", "Backups to keep: a number such as 48, or an age such as 14d.", _BACKUPS
+    )
     max_txn_ops: int = _flag(128, "Maximum operations in a transaction.", _LIMITS, count)
     max_request_bytes: int = _flag(1_572_864, "Maximum size of a request.", _LIMITS, size_bytes)
     max_connections: int = _flag(10_000, "Maximum client connections.", _LIMITS, count)
@@ -157,11 +164,11 @@ class Config:
     max_connections_per_user: int = _flag(
         0, "Maximum connections per user; half of --max-connections if 0.", _LIMITS, count
     )
-    max_in_flight: int = _flag(1024, "Maximum unanswered requests per connection.", _LIMITS, count)
+    max_in_flight: int = _flag(1024, "Maximum requests in flight per connection.", _LIMITS, count)
     max_streams_per_connection: int = _flag(
         10_000, "Maximum streams, such as watches, per connection.", _LIMITS, count
     )
-    max_streams: int = _flag(200_000, "Maximum streams of all connections.", _LIMITS, count)
+    max_streams: int = _flag(200_000, "Maximum streams across all connections.", _LIMITS, count)
     max_streams_per_user: int = _flag(
         100_000, "Maximum streams per user or address.", _LIMITS, count
     )
@@ -172,30 +179,32 @@ class Config:
     max_session_records_per_user: int = _flag(
         1_000_000, "Maximum grants, waits and instances in one user's sessions.", _LIMITS, count
     )
-    max_unread_bytes: int = _flag(64 << 20, "Output buffered for one client.", _LIMITS, size_bytes)
-    max_unfinished_bytes: int = _flag(
-        12 << 20, "Memory for partly received requests.", _LIMITS, size_bytes
+    max_unread_bytes: int = _flag(
+        64 << 20, "Maximum output buffered for one client.", _LIMITS, size_bytes
     )
-    header_timeout: int = _flag(10_000, "Time to receive HTTP headers.", _LIMITS, duration_ms)
-    body_timeout: int = _flag(30_000, "Time to receive an HTTP body.", _LIMITS, duration_ms)
+    max_unfinished_bytes: int = _flag(
+        12 << 20, "Maximum memory for partially received requests.", _LIMITS, size_bytes
+    )
+    header_timeout: int = _flag(10_000, "Timeout for receiving HTTP headers.", _LIMITS, duration_ms)
+    body_timeout: int = _flag(30_000, "Timeout for receiving an HTTP body.", _LIMITS, duration_ms)
     keep_alive_timeout: int = _flag(
-        75_000, "Idle time between HTTP requests.", _LIMITS, duration_ms
+        75_000, "Maximum idle time between HTTP requests.", _LIMITS, duration_ms
     )
     ping_interval: int = _flag(10_000, "Time between WebSocket pings.", _LIMITS, duration_ms)
     silence_timeout: int = _flag(
-        30_000, "Silence after which a WebSocket is closed.", _LIMITS, duration_ms
+        30_000, "Time without traffic after which a WebSocket is closed.", _LIMITS, duration_ms
     )
     insecure_open: bool = _flag(
         False, "Serve anyone who can connect, without authentication.", _PROTECTION, switch
     )
     allowed_hosts: Names = _flag(
-        (), "More host names of this member: a.example,*.b.example.", _PROTECTION, names
+        (), "Additional host names of this member: a.example,*.b.example.", _PROTECTION, names
     )
     allowed_origins: Names = _flag(
         (), "Origins of web pages that may call this member.", _PROTECTION, names
     )
     require_auth: bool = _flag(
-        False, "Until authentication is on, serve only this machine.", _PROTECTION, switch
+        False, "Serve only local clients until authentication is enabled.", _PROTECTION, switch
     )
     probe_networks: Names = _flag(
         (), "Networks in which members may probe instances: 10.0.0.0/8,...", _PROTECTION, names
@@ -207,18 +216,20 @@ class Config:
         names,
     )
     auth_token: str = _flag(
-        "jwt", "How tokens are made: simple, or jwt,pub-key=,priv-key=,sign-method=,ttl=.", _AUTH
+        "jwt", "Token type: simple, or jwt,pub-key=,priv-key=,sign-method=,ttl=.", _AUTH
     )
-    jwt_issuer: str = _flag("coordinator", "Issuer of tokens.", _AUTH)
-    jwt_audience: str = _flag("", "Audience of tokens; the cluster's id if empty.", _AUTH)
-    password_cost: int = _flag(15, "Memory to hash a password, as log2 of KiB.", _AUTH, count)
+    jwt_issuer: str = _flag("coordinator", "Issuer claim in tokens.", _AUTH)
+    jwt_audience: str = _flag("", "Audience claim in tokens; the cluster id if empty.", _AUTH)
+    password_cost: int = _flag(15, "Memory used to hash a password, as log2 of KiB.", _AUTH, count)
     oidc_issuer: str = _flag("", "External issuer whose tokens are accepted.", _AUTH)
     oidc_audience: str = _flag("", "Audience required in OIDC tokens.", _AUTH)
     oidc_jwks_file: str = _flag("", "Keys of the OIDC issuer, a JSON Web Key Set.", _AUTH)
     oidc_jwks_url: str = _flag("", "URL of the OIDC issuer's keys.", _AUTH)
     oidc_user_claim: str = _flag("sub", "The claim that names the user.", _AUTH)
     oidc_user_prefix: str = _flag("", "Prefix added to OIDC user names.", _AUTH)
-    oidc_issuers_file: str = _flag("", "More OIDC issuers, such as Kubernetes; TOML.", _AUTH)
+    oidc_issuers_file: str = _flag(
+        "", "TOML file with additional OIDC issuers, such as Kubernetes.", _AUTH
+    )
     cert_file: str = _flag("", "Certificate for https, PEM.", _TLS)
     key_file: str = _flag("", "Private key of --cert-file, PEM.", _TLS)
     trusted_ca_file: str = _flag("", "CAs of client certificates, PEM.", _TLS)
@@ -227,7 +238,9 @@ class Config:
         "", "Host name required in client certificates.", _TLS
     )
     client_crl_file: str = _flag("", "Revoked client certificates: a CRL, PEM.", _TLS)
-    auto_tls: bool = _flag(False, "Self-sign if --cert-file is empty.", _TLS, switch)
+    auto_tls: bool = _flag(
+        False, "Use a self-signed certificate if --cert-file is empty.", _TLS, switch
+    )
     listen_peer_urls: Names = _flag(
         ("http://127.0.0.1:2380",), "URLs to listen on for peers.", _CLUSTER, names
     )
@@ -242,50 +255,64 @@ class Config:
     peer_cert_allowed_hostname: str = _flag("", "Host name required of peers.", _CLUSTER)
     peer_crl_file: str = _flag("", "Revoked peer certificates: a CRL, PEM.", _CLUSTER)
     peer_auto_tls: bool = _flag(
-        False, "Self-sign if --peer-cert-file is empty; proves no identity.", _CLUSTER, switch
+        False,
+        (
+            "Use a self-signed certificate if --peer-cert-file is empty; peers are not "
+            "authenticated."
+        ),
+        _CLUSTER,
+        switch,
     )
-    tls_min_version: str = _flag("TLS1.2", "Oldest TLS.", _BOTH, choices=("TLS1.2", "TLS1.3"))
+    tls_min_version: str = _flag(
+        "TLS1.2", "Minimum TLS version.", _BOTH, choices=("TLS1.2", "TLS1.3")
+    )
     tls_max_version: str = _flag(
-        "", "Newest TLS; any if empty.", _BOTH, choices=("", "TLS1.2", "TLS1.3")
+        "", "Maximum TLS version; no limit if empty.", _BOTH, choices=("", "TLS1.2", "TLS1.3")
     )
-    cipher_suites: Names = _flag((), "TLS 1.2 cipher suites, by Go's names.", _BOTH, names)
+    cipher_suites: Names = _flag((), "TLS 1.2 cipher suites, using Go's names.", _BOTH, names)
     self_signed_cert_validity: int = _flag(
         1, "Validity of --auto-tls certificates, in years.", _BOTH, count
     )
-    initial_cluster: str = _flag("", "The first members: name=url,...", _CLUSTER)
+    initial_cluster: str = _flag("", "Initial members: name=url,...", _CLUSTER)
     initial_cluster_state: str = _flag(
         "new",
-        "Whether to create or join a cluster; auto asks the first members.",
+        "Whether to create or join a cluster; auto asks the initial members.",
         _CLUSTER,
         choices=("new", "existing", "auto"),
     )
     initial_cluster_token: str = _flag(
-        "coordinator", "Distinguishes clusters.", _CLUSTER, is_secret=True
+        "coordinator",
+        "Token that distinguishes this cluster from others.",
+        _CLUSTER,
+        is_secret=True,
     )
     strict_reconfig_check: bool = _flag(
-        True, "Refuse membership changes that would cost the quorum.", _CLUSTER, switch
+        True, "Reject membership changes that would cause a loss of quorum.", _CLUSTER, switch
     )
     force_new_cluster: bool = _flag(
-        False, "Become the only member of a new cluster; the others are lost.", _CLUSTER, switch
+        False,
+        "Become the only member of a new cluster, after the other members are lost.",
+        _CLUSTER,
+        switch,
     )
     max_learners: int = _flag(1, "Maximum learners at a time.", _CLUSTER, count)
     discovery: str = _flag("", "URL of a discovery token.", _CLUSTER, is_secret=True)
-    discovery_token: str = _flag("", "A bare discovery token.", _CLUSTER, is_secret=True)
+    discovery_token: str = _flag("", "Discovery token, without a URL.", _CLUSTER, is_secret=True)
     discovery_endpoints: Names = _flag((), "URLs that serve --discovery-token.", _CLUSTER, names)
     discovery_srv: str = _flag("", "Domain whose SRV records name the members.", _CLUSTER)
     discovery_srv_name: str = _flag("", "Suffix of the SRV service name: -NAME.", _CLUSTER)
     engine: str = _flag(
         "raft",
-        "Where the log is kept: by the members, or in another system.",
+        "Where the log is stored: on the members, or in an external system.",
         LOG_GROUP,
         choices=ENGINES,
     )
-    etcd_endpoints: Names = _flag((), "Client URLs of the etcd with the log.", LOG_GROUP, names)
-    etcd_prefix: str = _flag(
-        "coordinator/", "Key prefix in that etcd; one for each cluster.", LOG_GROUP
+    etcd_endpoints: Names = _flag(
+        (), "Client URLs of the etcd cluster that stores the log.", LOG_GROUP, names
     )
-    etcd_cacert: str = _flag("", "CAs of that etcd, PEM.", LOG_GROUP)
-    etcd_cert: str = _flag("", "Client certificate for that etcd, PEM.", LOG_GROUP)
+    etcd_prefix: str = _flag("coordinator/", "Key prefix in etcd; use one per cluster.", LOG_GROUP)
+    etcd_cacert: str = _flag("", "CA certificates for etcd, PEM.", LOG_GROUP)
+    etcd_cert: str = _flag("", "Client certificate for etcd, PEM.", LOG_GROUP)
     etcd_key: str = _flag("", "Private key of --etcd-cert, PEM.", LOG_GROUP)
     etcd_user: str = _flag("", "etcd user; password in COORDINATOR_ETCD_PASSWORD.", LOG_GROUP)
     etcd_allow_faulty: bool = _flag(
@@ -296,7 +323,10 @@ class Config:
     )
     postgres_schema: str = _flag("coordinator", "PostgreSQL schema; one per cluster.", LOG_GROUP)
     postgres_password_file: str = _flag(
-        "", "File with the password; or COORDINATOR_POSTGRES_PASSWORD.", LOG_GROUP, is_secret=True
+        "",
+        "File containing the password; or set COORDINATOR_POSTGRES_PASSWORD.",
+        LOG_GROUP,
+        is_secret=True,
     )
     etcd_password: str = field(default="", repr=False)
     etcd_password_file: str = field(default="", repr=False)
@@ -453,7 +483,7 @@ def _read_value(setting: Any, text: str) -> Any:
     if choices := setting.metadata["choices"]:
         by_lowercase = {choice.lower(): choice for choice in choices}
         if text.lower() not in by_lowercase:
-            raise ValueError(f"one of {', '.join(filter(None, choices))}")
+            raise ValueError(f"must be one of {', '.join(filter(None, choices))}")
         return by_lowercase[text.lower()]
     return setting.metadata["read"](text)
 
@@ -472,7 +502,7 @@ def _read_file(path: Path, settings: Mapping[str, Any], problems: list[str]) -> 
         if flag not in settings:
             near = difflib.get_close_matches(flag, settings, 1)
             hint = f"; did you mean {near[0]}?" if near else ""
-            problems.append(f"--config-file {path}: {key} is no setting{hint}")
+            problems.append(f"--config-file {path}: {key} is not a known setting{hint}")
         elif (text := file_value_text(value)) is not None:
             texts[flag] = text
         else:

@@ -22,7 +22,7 @@ def problems(config: Config) -> Iterator[str]:
     yield from _token_problems(config)
     yield from _oidc_problems(config)
     if not COST_MIN <= config.password_cost <= COST_MAX:
-        yield f"--password-cost {config.password_cost}: from {COST_MIN} to {COST_MAX}"
+        yield f"--password-cost {config.password_cost}: must be from {COST_MIN} to {COST_MAX}"
 
 
 def _token_problems(config: Config) -> Iterator[str]:
@@ -45,11 +45,14 @@ def _oidc_problems(config: Config) -> Iterator[str]:
         if len(list(filter(None, sources))) != 1:
             yield f"--oidc-issuer {config.oidc_issuer}: needs --oidc-jwks-file or --oidc-jwks-url"
     elif any((*sources, config.oidc_audience)):
-        yield "--oidc-audience, --oidc-jwks-file, --oidc-jwks-url: need --oidc-issuer"
+        yield "--oidc-audience, --oidc-jwks-file and --oidc-jwks-url require --oidc-issuer"
     if config.oidc_jwks_file and not Path(config.oidc_jwks_file).is_file():
         yield f"--oidc-jwks-file {config.oidc_jwks_file}: no such file"
     if config.oidc_jwks_url and not is_safe_url(config.oidc_jwks_url):
-        yield f"--oidc-jwks-url {config.oidc_jwks_url}: https, or http on this machine"
+        yield (
+            f"--oidc-jwks-url {config.oidc_jwks_url}: must use https, unless the host is this "
+            "machine"
+        )
     if not config.oidc_user_claim:
         yield "--oidc-user-claim: must not be empty"
     try:
@@ -65,11 +68,13 @@ def warnings(config: Config) -> list[str]:
     texts = []
     if config.insecure_open and exposed:
         texts.append(
-            f"--insecure-open: whoever reaches {', '.join(exposed)} may read and change "
-            "everything, as long as authentication is off"
+            f"--insecure-open: anyone who can reach {', '.join(exposed)} can read and change "
+            "everything while authentication is disabled"
         )
     if config.insecure_open and [url for url in peers if url.startswith("http:")]:
-        texts.append(f"--insecure-open: whoever reaches {', '.join(peers)} can pass for a member")
+        texts.append(
+            f"--insecure-open: anyone who can reach {', '.join(peers)} can impersonate a member"
+        )
     unencrypted = [url for url in exposed if url.startswith("http:")]
     if unencrypted and not config.insecure_open:
         texts.append(

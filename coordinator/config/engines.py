@@ -47,14 +47,14 @@ def problems(config: Config) -> Iterator[str]:
         flag = name.replace("_", "-")
         system = next((each for each in SYSTEMS if flag.startswith(f"{each}-")), "")
         if system and system != config.engine:
-            yield f"--{flag} ({origin}): is for --engine {system}, not {config.engine}"
+            yield f"--{flag} ({origin}): applies only to --engine {system}, not {config.engine}"
         elif flag in RAFT_FLAGS and config.engine != RAFT:
             yield (
-                f"--{flag} ({origin}): is for --engine raft; on {system_of(config.engine)} "
-                "replicas find each other through the log"
+                f"--{flag} ({origin}): applies only to --engine raft; on "
+                f"{system_of(config.engine)} replicas find each other through the log"
             )
     if config.engine != RAFT and config.max_request_bytes > COMMAND_BYTES_MAX:
         yield (
-            f"--max-request-bytes {config.max_request_bytes}: at most {COMMAND_BYTES_MAX} with "
-            f"--engine {config.engine}"
+            f"--max-request-bytes {config.max_request_bytes}: must be at most {COMMAND_BYTES_MAX} "
+            f"with --engine {config.engine}"
         )

@@ -122,7 +122,7 @@ def _value_problems(issuer: IssuerSettings) -> Iterator[str]:
     if bool(issuer.jwks_file) == bool(issuer.jwks_url):
         yield "needs either jwks-file or jwks-url"
     if issuer.jwks_url and not is_safe_url(issuer.jwks_url):
-        yield "jwks-url: https, or http on this machine"
+        yield "jwks-url: must use https, unless the host is this machine"
     if (issuer.token_file or issuer.ca_file) and not issuer.jwks_url:
         yield "token-file and ca-file need jwks-url"
     for key in _FILES:
@@ -135,7 +135,7 @@ def _value_problems(issuer: IssuerSettings) -> Iterator[str]:
 def _conflicts(issuer: IssuerSettings, others: Sequence[IssuerSettings]) -> Iterator[str]:
     for other in others:
         if (other.issuer, other.audience) == (issuer.issuer, issuer.audience):
-            yield f"has the issuer and the audience of [{other.name}]: choose another audience"
+            yield f"has the same issuer and audience as [{other.name}]: choose another audience"
         if other.user_prefix.startswith(issuer.user_prefix):
             yield f"--oidc-user-prefix {other.user_prefix} would name this issuer's users"
 

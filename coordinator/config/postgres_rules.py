@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote, unquote, unquote_plus, urlencode, urlsplit
 
-RULE: Final = "written as postgresql://USER@HOST:PORT/DATABASE, with libpq's parameters"
+RULE: Final = "expected postgresql://USER@HOST:PORT/DATABASE, with optional libpq parameters"
 
 _PASSED_TO_DRIVER: Final = frozenset(
     (
@@ -188,14 +188,14 @@ def _hosts(hosts: str, ports: str) -> tuple[tuple[str, int | None], ...]:
     pairs: list[tuple[str, int | None]] = []
     names = hosts.split(",")
     if len(default_ports) not in (1, len(names)):
-        raise ValueError("port: one for all hosts, or one for each")
+        raise ValueError("port: specify one port for all hosts, or one for each host")
     for number, text in enumerate(names):
         match = re.fullmatch(r"(?:\[([^\[\]]+)\]|([^:\[\]]*))(?::([0-9]{0,5}))?", text)
         if match is None:
             raise ValueError(f"{RULE}; put an IPv6 address in brackets")
         port = match[3] or default_ports[number % len(default_ports)]
         if port and not (port.isdigit() and 0 < int(port) < 65_536):
-            raise ValueError("port: a number from 1 to 65535")
+            raise ValueError("port: must be a number from 1 to 65535")
         pairs.append((unquote(match[1] or match[2]), int(port) if port else None))
     return tuple(pairs)
 
@@ -205,7 +205,7 @@ def _check(name: str, value: str, source: str) -> None:
     advice = _ADVICE.get(name, "remove it")
     if name == "connect_timeout":
         if not re.fullmatch(r"\s*([+-]?[0-9]{1,9})?\s*", value) or value.isspace():
-            raise ValueError(f"{source}: a whole number of seconds")
+            raise ValueError(f"{source}: must be a whole number of seconds")
     elif name in _SUPPORTED_VALUES:
         if value and value.replace("_", "-") not in _SUPPORTED_VALUES[name]:
             supported = " or ".join(_SUPPORTED_VALUES[name])
@@ -218,7 +218,7 @@ def problems(url: str, schema: str, environment: Mapping[str, str] | None = None
     """Return the problems of ``--postgres-url`` and ``--postgres-schema``."""
     complaints = []
     if not url:
-        return [f"--postgres-url: is needed, {RULE}"]
+        return [f"--postgres-url: is required; {RULE}"]
     try:
         parse_postgres_url(url, environment)
     except ValueError as error:
@@ -226,7 +226,7 @@ def problems(url: str, schema: str, environment: Mapping[str, str] | None = None
         complaints.append(f"--postgres-url: {error}")
     if not re.fullmatch(r"(?!pg_)[A-Za-z_][A-Za-z0-9_-]{0,62}", schema):
         complaints.append(
-            f"--postgres-schema {schema}: 1 to 63 letters, digits, underscores and dashes; it "
-            "begins with neither a digit nor pg_"
+            f"--postgres-schema {schema}: must be 1 to 63 letters, digits, underscores or dashes, "
+            "and must not begin with a digit or pg_"
         )
     return complaints

@@ -42,11 +42,13 @@ def warnings(config: Config) -> list[str]:
     urls = [url for url in config.advertise_client_urls if parse_url(url).is_unspecified]
     if urls:
         texts.append(
-            f"clients on other machines can't use the advertised {', '.join(urls)}: set "
+            f"clients on other machines cannot use the advertised {', '.join(urls)}: set "
             "--advertise-client-urls to an address that they can reach"
         )
     texts += [
-        problem("allowed-hosts", host, "* must stand alone, or first as in *.db.example")
+        problem(
+            "allowed-hosts", host, "* must be the whole name or its first label, as in *.db.example"
+        )
         for host in config.allowed_hosts
         if "*" in host.removeprefix("*.") and host != "*"
     ]
@@ -74,24 +76,30 @@ def _url_problems(flag: str, urls: tuple[str, ...]) -> Iterator[str]:
             try:
                 ipaddress.ip_address(address.host)
             except ValueError:
-                yield problem(flag, url, "listening needs an IP address or localhost")
+                yield problem(flag, url, "a listen URL needs an IP address or localhost")
 
 
 def _member_problems(config: Config) -> Iterator[str]:
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}", config.name):
-        yield problem("name", config.name, "1 to 63 letters, digits, dots, dashes, underscores")
+        yield problem(
+            "name", config.name, "must be 1 to 63 letters, digits, dots, dashes or underscores"
+        )
     if not config.listen_client_urls:
         yield "--listen-client-urls: at least one URL is needed"
     beat, timeout = config.heartbeat_interval, config.election_timeout
     if not 10 <= beat <= 10_000:
-        yield problem("heartbeat-interval", beat, "from 10 ms to 10 s")
+        yield problem("heartbeat-interval", beat, "must be from 10 ms to 10 s")
     if not 5 * beat <= timeout <= 50_000:
-        yield problem("election-timeout", timeout, "at least 5 heartbeat intervals, at most 50 s")
+        yield problem(
+            "election-timeout", timeout, "must be at least 5 heartbeat intervals and at most 50 s"
+        )
     retention = config.auto_compaction_retention
     try:
         (count if config.auto_compaction_mode == "revision" else duration_ms)(retention)
     except ValueError as error:
-        rule = "a duration such as 90m, 12h, 7d, or a number of hours; 0 for all history"
+        rule = (
+            "expected a duration such as 90m, 12h or 7d, or a number of hours; 0 keeps all history"
+        )
         if config.auto_compaction_mode == "revision":
             rule = f"{error} (the revisions to keep)"
         yield problem("auto-compaction-retention", retention, rule)
@@ -100,13 +108,15 @@ def _member_problems(config: Config) -> Iterator[str]:
 def _backup_problems(config: Config) -> Iterator[str]:
     interval, retention = config.backup_interval, config.backup_retention
     if not 1000 <= interval <= 30 * 24 * HOUR_MS:
-        yield problem("backup-interval", interval, "from 1 s to 30 days")
+        yield problem("backup-interval", interval, "must be from 1 s to 30 days")
     try:
         keeps_any = duration_ms(retention) > 0
     except ValueError:
         keeps_any = False
     if not keeps_any:
-        rule = "a number of backups such as 48, or an age such as 14d; at least one is kept"
+        rule = (
+            "expected a number of backups such as 48, or an age such as 14d; at least one is kept"
+        )
         yield problem("backup-retention", retention, rule)
 
 
@@ -141,9 +151,11 @@ def _limit_problems(config: Config) -> Iterator[str]:
     for name, (low, high) in RANGES.items():
         value = getattr(config, name)
         if not low <= value <= high:
-            yield problem(name.replace("_", "-"), value, f"from {low} to {high}")
+            yield problem(name.replace("_", "-"), value, f"must be from {low} to {high}")
     if config.silence_timeout < 2 * config.ping_interval:
-        yield problem("silence-timeout", config.silence_timeout, "at least two ping intervals")
+        yield problem(
+            "silence-timeout", config.silence_timeout, "must be at least two ping intervals"
+        )
 
 
 def _network_problems(config: Config) -> Iterator[str]:
@@ -151,7 +163,7 @@ def _network_problems(config: Config) -> Iterator[str]:
         try:
             ipaddress.ip_network(network)
         except ValueError:
-            rule = "a network such as 10.0.0.0/8, without host bits"
+            rule = "expected a network such as 10.0.0.0/8, without host bits"
             yield problem("probe-networks", network, rule)
 
 
@@ -180,11 +192,11 @@ def _exposure_problems(config: Config) -> Iterator[str]:
             yield problem(
                 "listen-client-urls",
                 url,
-                "other machines could use it without proving who they are. Either listen on "
-                "127.0.0.1, or have everybody prove it: by users (--require-auth, then "
-                "`coordctl auth init` on this machine) or by client certificates (https URL, "
-                "--cert-file, --key-file, --trusted-ca-file, --client-cert-auth); or allow it "
-                "to everybody with --insecure-open",
+                "other machines could connect without authenticating. Listen on 127.0.0.1, "
+                "require user logins (--require-auth, then `coordctl auth init` on this machine), "
+                "or require client certificates (https URL, --cert-file, --key-file, "
+                "--trusted-ca-file, --client-cert-auth). To allow unauthenticated access, use "
+                "--insecure-open",
             )
     # A peer can read and write everything.
     for url, address in _exposed(config.listen_peer_urls):
@@ -192,9 +204,9 @@ def _exposure_problems(config: Config) -> Iterator[str]:
             yield problem(
                 "listen-peer-urls",
                 url,
-                "other machines could pass for members without proving who they are. Either "
-                "use https (--peer-cert-file, --peer-key-file, --peer-trusted-ca-file), or "
-                "allow it to everybody with --insecure-open",
+                "other machines could impersonate members. Use https (--peer-cert-file, "
+                "--peer-key-file, --peer-trusted-ca-file), or allow unauthenticated peers with "
+                "--insecure-open",
             )
 
 
@@ -219,14 +231,17 @@ def _discovery_problems(config: Config) -> Iterator[str]:
     }
     ways_in_use = [f"--{flag}" for flag, value in ways.items() if value]
     if len(ways_in_use) > 1:
-        yield f"{' and '.join(ways_in_use)}: use only one of them to name the first members"
+        yield f"{' and '.join(ways_in_use)}: use only one of them to specify the initial members"
     if bool(config.discovery_token) != bool(config.discovery_endpoints):
-        yield "--discovery-token and --discovery-endpoints: one needs the other"
+        yield "--discovery-token and --discovery-endpoints must be set together"
     if config.discovery_srv_name and not config.discovery_srv:
         yield problem("discovery-srv-name", config.discovery_srv_name, "needs --discovery-srv")
     uses_discovery = config.discovery or config.discovery_token or config.discovery_srv
     if uses_discovery and config.initial_cluster_state == "existing":
-        yield f"{ways_in_use[-1]}: is for a new cluster, not with --initial-cluster-state existing"
+        yield (
+            f"{ways_in_use[-1]}: applies only to a new cluster, and cannot be used with "
+            "--initial-cluster-state existing"
+        )
     initial_names = {entry.partition("=")[0].strip() for entry in config.initial_cluster.split(",")}
     if config.initial_cluster_state == "auto" and len(initial_names - {""}) < 2:
         # A sole first member has nobody to ask whether the cluster already exists.

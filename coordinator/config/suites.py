@@ -45,7 +45,8 @@ def problems(suites: tuple[str, ...]) -> list[str]:
             near = difflib.get_close_matches(suite, names, 1)
             hint = f"did you mean {near[0]}? " if near else ""
             complaints.append(
-                f"--cipher-suites {suite}: no such suite; {hint}Known are {', '.join(names)}"
+                f"--cipher-suites {suite}: no such suite; {hint}Supported suites: "
+                f"{', '.join(names)}"
             )
     if suites and not complaints and not any(suite in SUITES for suite in suites):
         complaints.append(

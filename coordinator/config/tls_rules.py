@@ -56,7 +56,7 @@ def _client_problems(config: Config) -> Iterator[str]:
             "--auto-tls"
         )
     if bool(config.cert_file) != bool(config.key_file):
-        yield "--cert-file and --key-file: one needs the other"
+        yield "--cert-file and --key-file must be set together"
     dependents = ("client-cert-auth", "client-crl-file", "client-cert-allowed-hostname")
     yield from _require(config, "trusted-ca-file", *dependents)
 
@@ -69,11 +69,11 @@ def _peer_problems(config: Config) -> Iterator[str]:
         if secure and not (all(files) or config.peer_auto_tls):
             yield f"--{flag} {secure[0]}: https needs {needed}, or --peer-auto-tls"
     if any(files) and not all(files):
-        yield f"{needed}: one needs the others"
+        yield f"{needed} must be set together"
     dependents = ("peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname")
     yield from _require(config, "peer-trusted-ca-file", *dependents, "peer-client-cert-auth")
     if config.peer_cert_allowed_cn and config.peer_cert_allowed_hostname:
-        yield "--peer-cert-allowed-cn and --peer-cert-allowed-hostname: only one of them"
+        yield "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive"
 
 
 def _version_problems(config: Config) -> Iterator[str]:
@@ -83,7 +83,10 @@ def _version_problems(config: Config) -> Iterator[str]:
             f"{config.tls_min_version}"
         )
     if config.cipher_suites and config.tls_min_version == "TLS1.3":
-        yield "--cipher-suites: those of TLS 1.3 are fixed; leave out --tls-min-version"
+        yield "--cipher-suites: TLS 1.3 suites are not configurable; omit --tls-min-version"
     yield from suites.problems(config.cipher_suites)
     if not 1 <= config.self_signed_cert_validity <= 100:
-        yield f"--self-signed-cert-validity {config.self_signed_cert_validity}: from 1 to 100 years"
+        yield (
+            f"--self-signed-cert-validity {config.self_signed_cert_validity}: must be from 1 to "
+            "100 years"
+        )

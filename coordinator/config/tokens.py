@@ -54,7 +54,7 @@ def parse_token_setting(text: str) -> TokenSetting:
     """
     kind, *rest = [part.strip() for part in text.split(",")]
     if kind not in (JWT, SIMPLE):
-        raise ValueError("simple, or jwt and its options")
+        raise ValueError("expected simple, or jwt followed by its options")
     options: dict[str, list[str]] = {}
     for part in rest:
         name, equals, value = part.partition("=")
@@ -65,14 +65,14 @@ def parse_token_setting(text: str) -> TokenSetting:
         raise ValueError("only pub-key may be repeated")
     ttl_ms = duration_ms(options["ttl"][0]) if "ttl" in options else 0
     if "ttl" in options and not 1000 <= ttl_ms <= TTL_MS_MAX:
-        raise ValueError("ttl from 1s to 744h")
+        raise ValueError("ttl must be from 1s to 744h")
     if kind == SIMPLE:
         if set(options) - {"ttl"}:
-            raise ValueError("simple tokens have the option ttl only")
+            raise ValueError("simple tokens support only the ttl option")
         return TokenSetting(SIMPLE, ttl_ms=ttl_ms or SIMPLE_TTL_MS)
     method = options.get("sign-method", ["HS256"])[0]
     if method not in METHODS:
-        raise ValueError(f"sign-method is one of {', '.join(METHODS)}")
+        raise ValueError(f"sign-method must be one of {', '.join(METHODS)}")
     setting = TokenSetting(
         JWT,
         method,

@@ -20,7 +20,9 @@ def duration_ms(text: str) -> int:
         return int(text)
     text = text.lower()
     if not re.fullmatch(r"([0-9]{1,12}(\.[0-9]{1,6})?(ms|s|m|h|d))+", text):
-        raise ValueError("a duration is a number of ms, or such as 100ms, 1.5s, 5m, 1h30m, 7d")
+        raise ValueError(
+            "expected a number of milliseconds, or a duration such as 100ms, 1.5s, 5m, 1h30m or 7d"
+        )
     units = {"ms": 1, "s": 1000, "m": 60_000, "h": HOUR_MS, "d": 24 * HOUR_MS}
     parts = re.findall(r"([0-9]+(?:\.[0-9]+)?)(ms|s|m|h|d)", text)
     return sum(round(float(number) * units[unit]) for number, unit in parts)
@@ -34,7 +36,7 @@ def size_bytes(text: str) -> int:
     """
     match = re.fullmatch(r"([0-9]{1,18}) ?(b|kib|mib|gib|tib)?", text.lower())
     if match is None:
-        raise ValueError("a size is a number of bytes, or such as 512MiB, 2GiB")
+        raise ValueError("expected a number of bytes, or a size such as 512MiB or 2GiB")
     power = {None: 0, "b": 0, "kib": 1, "mib": 2, "gib": 3, "tib": 4}[match[2]]
     return int(match[1]) << (10 * power)
 
@@ -65,7 +67,7 @@ def count(text: str) -> int:
         ValueError: The text is invalid.
     """
     if not re.fullmatch(r"[0-9]{1,18}", text):
-        raise ValueError("a whole number that is not negative")
+        raise ValueError("expected a non-negative whole number")
     return int(text)
 
 
@@ -77,7 +79,7 @@ def switch(text: str) -> bool:
     """
     words = {"true": True, "1": True, "yes": True, "false": False, "0": False, "no": False}
     if text.lower() not in words:
-        raise ValueError("true or false")
+        raise ValueError("expected true or false")
     return words[text.lower()]
 
 
@@ -121,7 +123,7 @@ def dns_zone(text: str) -> DnsZone:
     domain = domain.strip().lower().removesuffix(".")
     label = r"[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?"
     if len(domain) > 190 or not re.fullmatch(rf"{label}(\.{label})*", domain):
-        raise ValueError("a domain such as svc.example, or dev.example=NAMESPACE")
+        raise ValueError("expected a domain such as svc.example, or dev.example=NAMESPACE")
     return DnsZone(domain, namespace.strip() or "default")
 
 
@@ -160,7 +162,7 @@ def parse_url(url: str) -> Address:
     Raises:
         ValueError: It is not such a URL.
     """
-    rule = "written as http://HOST:PORT or https://HOST:PORT"
+    rule = "expected http://HOST:PORT or https://HOST:PORT"
     try:
         parts = urlsplit(url)
         port = parts.port

@@ -196,7 +196,7 @@ class TurnLoop:
                 try:
                     work()
                 except Exception as error:  # It affects one client, so the member goes on.
-                    context = {"message": "sending an answer failed", "exception": error}
+                    context = {"message": "sending a response failed", "exception": error}
                     self._loop.call_exception_handler(context)
 
     def guarded(self, step: Callable[[], None]) -> None:

@@ -362,7 +362,7 @@ class Node:
         if not self.replica.standing.is_leader or self.machine.requests.has(client, sequence):
             return None
         if self.cluster.has_successor:
-            return Unavailable("the disk of this member is full; another one takes over")
+            return Unavailable("the disk of this member is full; another member will take over")
         return NoSpace("the disk of this member is full; free some space", limit="disk")
 
     def open_batch(self) -> bool:

@@ -45,7 +45,7 @@ class Upgrade:
     async def _record(self, format: int) -> None:
         try:
             await self._directory.raise_format(format)
-            _log.info("all members understand format %d: it is in use from now on", format)
+            _log.info("all members support format %d, which is now in use", format)
         except Exception as error:
             self._on_failure(error)
         finally:

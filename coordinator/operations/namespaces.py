@@ -46,7 +46,7 @@ def operations(node: Node) -> dict[type[Any], Operation]:
             _check_add,
             route=Route(
                 "PUT /namespaces/{namespace:path}",
-                "Set a namespace up for a team: its roles, key prefix and quota",
+                "Set up a team's namespace with its roles, key prefix and quota",
                 raises=(AlreadyExists, Conflict),
                 example={"max_bytes": 100 << 20},
             ),
@@ -54,7 +54,7 @@ def operations(node: Node) -> dict[type[Any], Operation]:
         NamespaceRemove: Change(
             route=Route(
                 "DELETE /namespaces/{namespace:path}",
-                "Begin to remove a namespace with its contents",
+                "Start removing a namespace and its contents",
                 status=202,
                 raises=(Conflict,),
             ),

@@ -32,7 +32,7 @@ def operations() -> dict[type[Any], Operation]:
             _check_rule,
             route=Route(
                 "POST /role-rules",
-                "Give a role to an issuer's users by their names",
+                "Grant a role to an issuer's users whose names match a pattern",
                 raises=(NotFound, Exhausted),
                 example=_EXAMPLE,
             ),
@@ -50,7 +50,7 @@ def operations() -> dict[type[Any], Operation]:
 def _check_rule(op: RoleRuleAdd | RoleRuleDelete) -> None:
     check_lengths(op)
     if not re.fullmatch(ISSUER_NAME, op.issuer):
-        raise invalid("issuer", f"the name of an issuer, not its URL: {ISSUER_NAME_RULE}")
+        raise invalid("issuer", f"must be the name of an issuer, not its URL: {ISSUER_NAME_RULE}")
     if not 0 < len(op.pattern.encode()) <= NAME_BYTES_MAX:
         raise invalid("pattern", f"1 to {NAME_BYTES_MAX} bytes")
     refuse_controls("pattern", op.pattern)

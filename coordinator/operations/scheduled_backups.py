@@ -197,6 +197,6 @@ def _require_space(folder: Path, data_dir: Path) -> None:
     if free < size + SPARE_BYTES:
         raise NoSpace(
             f"{folder} has {free >> 20} MiB free, and a backup may take {size >> 20} MiB; "
-            f"{SPARE_BYTES >> 20} MiB have to stay free",
+            f"{SPARE_BYTES >> 20} MiB must stay free",
             limit="disk",
         )

@@ -40,7 +40,7 @@ def operations() -> dict[type[Any], Operation]:
     """Return the operation that reports who waits for whom."""
     route = Route(
         "GET /cluster/waits",
-        "Who waits for whom, over all locks and semaphores",
+        "List who is waiting for whom, across all locks and semaphores",
         descriptions={"limit": f"At most {LIMIT_MAX}; the longest waits come first."},
     )
     return {WaitList: Live(_answer, limit_check(LIMIT_MAX), fresh=True, route=route)}

@@ -96,7 +96,7 @@ def _send_progress(connection: Connection, id: int, op: Progress) -> None:
     if not isinstance(stream, WatchStream) and not (
         isinstance(stream, ChangeStream) and stream.source.sends_progress
     ):
-        raise invalid("stream", "no watch of this connection")
+        raise invalid("stream", "no such watch on this connection")
     revision = stream.progress()
     if op.max_staleness_ms and revision < connection.node.hub.revision:
         raise Unavailable("the watch has yet to catch up")

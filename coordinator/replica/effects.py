@@ -140,16 +140,16 @@ def too_late(proposal: Proposal) -> CoordinatorError:
     """Return the error for a proposal whose deadline has passed; its sender may retry."""
     if proposal.in_doubt:
         return OutcomeUnknown(
-            "the cluster did not tell in time what became of the change: it may have been applied",
+            "the cluster did not confirm the change in time: it may have been applied",
             ask_again=True,
         )
-    return Unavailable("the change was on its way for too long and was not made; try again")
+    return Unavailable("the change was in flight for too long and was not applied; try again")
 
 
 def refused_retry(error: NotApplied) -> OutcomeUnknown:
     """Return the error for a retry refused before the log: its first try may have been applied."""
     return OutcomeUnknown(
-        f"an earlier try may have been applied; this one was refused: {error.message}",
+        f"an earlier attempt may have been applied; this one was rejected: {error.message}",
         refused=error.code,
         ask_again=not isinstance(error, Unauthenticated),
     )
@@ -157,7 +157,7 @@ def refused_retry(error: NotApplied) -> OutcomeUnknown:
 
 def dropped() -> Unavailable:
     """Return the error for a proposal that the consensus core dropped."""
-    return Unavailable("the member can't take proposals at the moment; try again")
+    return Unavailable("the member cannot accept proposals at the moment; try again")
 
 
 def no_leader() -> NoLeader:

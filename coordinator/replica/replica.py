@@ -549,8 +549,8 @@ def _skipped_outcome(machine: Machine, proposal: Proposal) -> Outcome:
     if not proposal.client:
         return machine.refusal(
             OutcomeUnknown(
-                "this member fell behind and caught up by a snapshot: the change may have been "
-                "applied; only a request id would tell"
+                "this member fell behind and caught up from a snapshot: the change may have been "
+                "applied, but without a request id its outcome is unknown"
             )
         )
     outcome = machine.earlier_outcome(envelope_of(proposal, machine.clock_ms))

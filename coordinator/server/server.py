@@ -89,9 +89,9 @@ def _bind(config: Config, urls: Sequence[str], flag: str) -> Sockets:
 def _advice(error: OSError) -> str:
     """Return the first part of the advice for an address that can't be bound."""
     return {
-        errno.EADDRINUSE: "Stop what uses it, or ",
+        errno.EADDRINUSE: "Stop the process that uses it, or ",
         errno.EADDRNOTAVAIL: "This machine does not have that address: ",
-        errno.EACCES: "Ports below 1024 are for privileged processes: ",
+        errno.EACCES: "Ports below 1024 require privileges: ",
     }.get(error.errno or 0, "Please ")
 
 

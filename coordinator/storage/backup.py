@@ -221,8 +221,8 @@ def _refuse_etcd(source: Path) -> None:
     with source.open("rb") as file:
         if file.read(20)[16:] == _ETCD_MAGIC:
             raise ArchiveDamaged(
-                f"{source} is a snapshot of etcd, not a backup of this program: start etcd with "
-                "it, and copy the keys over"
+                f"{source} is an etcd snapshot, not a Coordinator backup: start etcd with it, and "
+                "copy the keys over"
             )
 
 

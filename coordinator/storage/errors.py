@@ -122,7 +122,7 @@ class SchemaTooNew(DirectoryRefused):
 
     def __init__(self, path: str, revision: str, newest: str) -> None:
         super().__init__(
-            f"{path} has revision {revision}, this release knows up to {newest}; "
+            f"{path} has revision {revision}, but this release supports only up to {newest}; "
             "start the newer release again, or restore a backup taken before the upgrade"
         )
         self.revision = revision

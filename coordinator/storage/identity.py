@@ -121,7 +121,7 @@ class DataDirectory:
             is_new = not folder.exists()
             if is_new and not folder.parent.exists():
                 raise StorageFailed(
-                    f"data directory {folder} can't be created: {folder.parent} does not exist; "
+                    f"data directory {folder} cannot be created: {folder.parent} does not exist; "
                     "create it, or choose another data directory"
                 )
             refuse_foreign(folder)
@@ -232,7 +232,7 @@ def refuse_foreign(folder: Path) -> None:
         raise DirectoryForeign(f"{folder} is not a directory") from None
     if names and not any(name in _OWN_NAMES for name in names):
         raise DirectoryForeign(
-            f"{folder} is not empty and holds no data of this program (has {sorted(names)[0]!r}); "
+            f"{folder} is not empty and contains no Coordinator data (has {sorted(names)[0]!r}); "
             "choose an empty directory"
         )
 

@@ -111,7 +111,7 @@ def read_header(chunk: bytes) -> SnapshotHeader:
         raise SchemaTooNew("the snapshot", header.schema, schema.SCHEMA_HEAD)
     if header.schema != schema.SCHEMA_HEAD or header.columns != _columns():
         raise ArchiveDamaged(
-            f"the snapshot has schema {header.schema}, this release cannot read it"
+            f"the snapshot has schema {header.schema}, which this release cannot read"
         )
     return header
 

@@ -117,7 +117,7 @@ def make_shrinkable(path: Path) -> bool:
         discard(DiskFiles(), str(copy))
     if not isinstance(failure, DiskFull):
         raise failure
-    _log.warning("%s can't release unused space until the disk has room for a copy of it", path)
+    _log.warning("%s cannot release unused space until the disk has room for a copy of it", path)
     return False
 
 

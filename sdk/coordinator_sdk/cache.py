@@ -242,14 +242,16 @@ class Cache(WarnsIfUnused):
         if service not in self._scope.services:
             covered = ", ".join(self._scope.services) or "none"
             raise InvalidRequest(
-                f"service: this copy does not have {service!r}; it has {covered}", field="service"
+                f"service: this copy does not include {service!r}; it includes {covered}",
+                field="service",
             )
 
     def _check_prefix(self, key: bytes, field: str) -> None:
         if not key.startswith(self._prefixes):
             covered = ", ".join(repr(prefix.decode(errors="replace")) for prefix in self._prefixes)
             raise InvalidRequest(
-                f"{field}: this copy has keys that begin with {covered or 'nothing'}", field=field
+                f"{field}: this copy includes only keys that begin with {covered or 'nothing'}",
+                field=field,
             )
 
     def _check_age(self, max_age: Duration | None) -> None:
@@ -330,7 +332,7 @@ class Cache(WarnsIfUnused):
                 raise
             if has_copy:
                 _log.warning(
-                    "the cluster does not answer: using the local copy on disk, %.0f s old",
+                    "the cluster is unreachable: using the local copy on disk, %.0f s old",
                     self.age,
                 )
         self._task = asyncio.create_task(self._follow(), name="coordinator-cache")
@@ -437,12 +439,12 @@ class Cache(WarnsIfUnused):
         cluster = link.conversation.cluster
         is_new_cluster = self._cluster not in (0, cluster)
         if is_leaderless and revision <= (_FIRST_REVISION if is_new_cluster else copy.revision):
-            raise NoLeader("the current member has no leader, and nothing newer than the copy")
+            raise NoLeader("the current member has no leader, and no data newer than the copy")
         if is_new_cluster:
             self.restarts += 1
             _log.warning(
-                "the cluster was replaced, as after a restore: the local copy starts over at "
-                "revision %d",
+                "the cluster was replaced, for example by a restore: the local copy starts over "
+                "at revision %d",
                 revision,
             )
             copy.retain()
@@ -542,7 +544,7 @@ class Cache(WarnsIfUnused):
             raise ConnectionLost("the watches are being opened")
         if PROGRESS not in hello.features:
             raise UpgradeNeeded(
-                f"member {hello.member_name} has to be upgraded to confirm local copies",
+                f"member {hello.member_name} must be upgraded to confirm local copies",
                 members=[hello.member_name],
             )
 
@@ -602,7 +604,7 @@ class Cache(WarnsIfUnused):
             await asyncio.to_thread(self._file.write, stored)
         except (OSError, ValueError) as error:
             if not self._stored_at:  # Warn only on the first attempt.
-                _log.warning("the local copy can't be kept in %s: %s", self._file.path, error)
+                _log.warning("the local copy cannot be kept in %s: %s", self._file.path, error)
         self._stored_revision, self._stored_at, self._store_task = stored.revision, at, None
 
 

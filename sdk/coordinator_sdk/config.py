@@ -200,7 +200,7 @@ class Configuration(ClientPart):
 
         async def decide(latest: ConfigVersion | None) -> ConfigVersion:
             if latest is None or latest.trial is None:
-                raise NotFound(f"config {name!r} has nothing on trial")
+                raise NotFound(f"config {name!r} has no trial version")
             return ConfigVersion(
                 name, value=latest.trial, reason=f"promoted from {latest.on_trial}"
             )
@@ -429,7 +429,7 @@ class Configuration(ClientPart):
         if latest is None:
             # Before 0.6.0 this needs `cluster:read`: report that, not an empty history.
             await self._client().cluster.blame(keys_of(self._namespace, name).document, limit=1)
-        raise NotFound(f"config {name!r} has no other document in its history")
+        raise NotFound(f"config {name!r} has no other version in its history")
 
     async def _blame(self, name: str, limit: int) -> Sequence[BlameLine]:
         """Return the changes of a document, newest first; none without the permission."""

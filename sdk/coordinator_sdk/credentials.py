@@ -29,7 +29,7 @@ class _Unpicklable:
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
         raise TypeError(
-            f"{type(self).__name__} holds a secret and can't be pickled: create it where needed"
+            f"{type(self).__name__} holds a secret and cannot be pickled: create it where needed"
         )
 
     def __copy__(self) -> Self:
@@ -59,7 +59,7 @@ class Password(_Unpicklable):
     def __post_init__(self) -> None:
         _check_text("user", self.user)
         if not isinstance(self.password, str):
-            raise InvalidRequest("password: must be text", field="password")
+            raise InvalidRequest("password: must be a string", field="password")
 
 
 @dataclass(frozen=True)
@@ -105,7 +105,7 @@ Credential = Password | Token | ApiKey
 
 def _check_text(name: str, text: object) -> None:
     if not isinstance(text, str) or not text.strip():
-        raise InvalidRequest(f"{name}: must be text, and not empty", field=name)
+        raise InvalidRequest(f"{name}: must be a non-empty string", field=name)
 
 
 @dataclass(frozen=True)

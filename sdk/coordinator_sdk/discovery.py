@@ -38,7 +38,8 @@ def split_url(url: str) -> tuple[str, str, str]:
     token = parts.path.removeprefix(PATH)
     if not parts.netloc or not parts.path.startswith(PATH) or not token or "/" in token:
         raise InvalidRequest(
-            f"url: {mask_url(url)!r} is not written as http://HOST:PORT{PATH}TOKEN", field="url"
+            f"url: {mask_url(url)!r} does not have the form http://HOST:PORT{PATH}TOKEN",
+            field="url",
         )
     namespace = parse_qs(parts.query).get("namespace", [""])[0]
     return f"{parts.scheme}://{parts.netloc}", namespace, token

@@ -151,5 +151,5 @@ class Groups(Grants[GroupInfo]):
         """
         change = await self._link.call(GroupRemove(self._namespace, name, ticket, reason))
         if not change.changed:
-            raise NotFound(f"ticket {ticket!r} is not a member of group {name!r}", name=name)
+            raise NotFound(f"ticket {ticket!r} is not a participant in group {name!r}", name=name)
         return change

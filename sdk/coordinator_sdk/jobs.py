@@ -147,7 +147,8 @@ class Run(Held):
                         break
         except TimeoutError:
             raise AcquireTimeout(
-                f"job {self.name!r} has no outcome after {timeout:g} s: no answer came",
+                f"job {self.name!r} has no outcome after {timeout:g} s: the cluster did not "
+                "respond",
                 name=self.name,
             ) from None
         self._adopt_outcome(job.last)
@@ -273,11 +274,13 @@ class Run(Held):
         try:
             outcome = json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
             if len(outcome) > OUTCOME_BYTES_MAX:
-                raise ValueError(f"it has {len(outcome)} bytes, {OUTCOME_BYTES_MAX} are allowed")
+                raise ValueError(
+                    f"it is {len(outcome)} bytes, but the limit is {OUTCOME_BYTES_MAX}"
+                )
         except (TypeError, ValueError, RecursionError) as error:
             text = (
-                f"its outcome cannot be kept: {error}. Return None, or what JSON has (numbers, "
-                "texts, lists, dicts); put anything else under a key, and return the key"
+                f"its outcome cannot be stored: {error}. Return None or a JSON value (numbers, "
+                "strings, lists, dicts); store anything else under a key, and return the key"
             )
             self._finish_request = self._make_finish(b"null", text)
             raise JobFailed(
@@ -530,8 +533,8 @@ class Jobs(Grants[JobInfo]):
             run._expire_after_ms = to_milliseconds(seconds, "expire_after")
         if self._function_names.setdefault(name, work) != work:
             raise InvalidRequest(
-                f"name: job {name!r} runs {self._function_names[name]} in this program, and cannot "
-                f"run {work} as well: give that a name of its own",
+                f"name: job {name!r} already runs {self._function_names[name]} in this program, "
+                f"so it cannot also run {work}: use a different job name",
                 field="name",
             )
         if len(self._function_names) > NAMES_KEPT:

@@ -87,7 +87,7 @@ class Latch:
         hello = self._part._link.hello
         if self._expire_after_ms and hello is not None and EXPIRING_LATCHES not in hello.features:
             raise UpgradeNeeded(  # It would keep the latch forever.
-                f"expire_after: member {hello.member_name} has to be upgraded first",
+                f"expire_after: member {hello.member_name} must be upgraded first",
                 members=[hello.member_name],
             )
         if party is None:
@@ -134,10 +134,10 @@ class Latch:
                 await wait_for_item(self._part._link, request, has_opened)
         except TimeoutError:
             if first is None:
-                message = f"latch {self.name!r}: no answer came from the cluster"
+                message = f"latch {self.name!r}: the cluster did not respond"
                 raise AcquireTimeout(message, name=self.name) from None
             raise AcquireTimeout(
-                f"latch {self.name!r}: not all {self.count} have arrived within {timeout:g} s; "
+                f"latch {self.name!r}: not all {self.count} parties arrived within {timeout:g} s; "
                 f"`coordctl latch show {self.name}` lists the arrivals",
                 name=self.name,
             ) from None

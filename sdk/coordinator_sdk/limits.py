@@ -54,7 +54,7 @@ class Used(WarnsIfUnused):
         self._used = units
 
     def _unused_warning(self) -> str:
-        return f"limit {self._budget.name!r} was never waited for: use take() in `async with`"
+        return f"limit {self._budget.name!r} was never awaited: use take() in `async with`"
 
     def actual(self, units: int) -> None:
         """Report how many units the call really used, before the body ends.
@@ -196,7 +196,7 @@ class RateLimits(Grants[LimitInfo]):
         except InvalidRequest as error:
             raise name_argument(error) from None
         if away not in (STOP, SHARE):
-            raise InvalidRequest(f"away: {STOP!r} or {SHARE!r}, not {away!r}", field="away")
+            raise InvalidRequest(f"away: must be {STOP!r} or {SHARE!r}, not {away!r}", field="away")
         return Budget(self, name, pace, away)
 
     async def resize(

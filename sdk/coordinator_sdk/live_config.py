@@ -196,12 +196,10 @@ class LiveConfig(Generic[T]):
                 raise error
             why = str(error)
         elif self._records is None:
-            why = f"the cluster does not answer, and there is no copy of config {name!r}"
+            why = f"the cluster is unreachable, and there is no copy of config {name!r}"
         value = self._model.default()
         if value is None:
-            raise error or NotFound(
-                f"{why}, and {self._model.name} has no defaults for all of its fields"
-            )
+            raise error or NotFound(f"{why}, and {self._model.name} has fields without defaults")
         self.value, self._document = value, {}
         self._journal.report(
             "config_defaults", f"{why}: the defaults of {self._model.name} apply", config=name
@@ -248,7 +246,7 @@ class LiveConfig(Generic[T]):
         if version is not None:
             self.error = self._apply(version)
         elif self.revision:
-            self.error = NotFound(f"config {self._keys.name!r} does not exist any more")
+            self.error = NotFound(f"config {self._keys.name!r} no longer exists")
         if not self._is_open:
             return
         if before != self._document:
@@ -268,7 +266,7 @@ class LiveConfig(Generic[T]):
             try:
                 value = self._model.read(document)
             except ValueError as problems:
-                why = f"does not fit {self._model.name}: {problems}"
+                why = f"does not match {self._model.name}: {problems}"
                 error = error or unreadable(version, why)
             else:
                 self.value, self._document = value, document
@@ -308,7 +306,7 @@ class LiveConfig(Generic[T]):
             try:
                 await call_function(partial(function, value), "coordinator-on-change")
             except Exception:
-                _log.exception("on_change of config %r has failed", self._keys.name)
+                _log.exception("on_change of config %r failed", self._keys.name)
 
     def _report_change(self, fields: list[str]) -> None:
         trial = ", on trial" if self.on_trial else ""

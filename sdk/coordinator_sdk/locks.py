@@ -115,7 +115,8 @@ class _Acquirable(Grant):
         except AcquireTimeout as error:
             if self._is_unanswered:
                 raise ConnectionLost(
-                    f"{self._full_name}: no answer came, so it is not known whether it is free"
+                    f"{self._full_name}: the cluster did not respond, so it is unknown whether "
+                    "the lock is free"
                 ) from error
             return False
         return True
@@ -291,7 +292,7 @@ class Lock(_Acquirable, Replaceable):
 
     def _advice(self, holder: Grant) -> str:
         if self._is_lock_set or isinstance(holder, LockSet):
-            return "; take it once, at the outermost place that needs it"
+            return "; acquire it only once, in the outermost block that needs it"
         if isinstance(holder, Lock) and holder._is_shared_now and not self.shared:
             return "; acquire it exclusively first, and downgrade it later with `share`"
         return "; create both with `reentrant=True` to allow nesting"

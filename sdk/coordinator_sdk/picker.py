@@ -148,7 +148,7 @@ class Picker:
         Raises:
             NoInstance: No instance can take the call.
         """
-        return self._pick_again(dict.fromkeys(avoid, "is to be avoided"))
+        return self._pick_again(dict.fromkeys(avoid, "is excluded"))
 
     def _pick_again(self, tried: Mapping[str, str]) -> Pick:
         """Choose an instance not in ``tried``, which maps ids to the reason for skipping them."""
@@ -328,7 +328,7 @@ class Picker:
     def _why_excluded(self, instance: Instance) -> str:
         """Return why an instance gets no calls from this picker; empty if it does."""
         if self._version and instance.version != self._version:
-            return f"is not of version {self._version!r}"
+            return f"does not have version {self._version!r}"
         for tag in self._tags:
             if tag not in instance.tags:
                 return f"lacks the tag {tag!r}"
@@ -346,7 +346,7 @@ class Picker:
         ]
         if len(instances) > LISTED_MAX:
             reasons.append(f"{len(instances) - LISTED_MAX} more")
-        return f"no instance of service {self._service!r} takes calls: {'; '.join(reasons)}"
+        return f"no instance of service {self._service!r} is available: {'; '.join(reasons)}"
 
 
 def _instance_at(host: str, service: str) -> Instance:
@@ -368,7 +368,7 @@ def _why_unusable(instance: Instance) -> str:
         reason = f" ({instance.status_reason})" if instance.status_reason else ""
         return f"is {instance.status}{reason}"
     if not instance.address:
-        return "has registered no address"
+        return "has no registered address"
     return "" if instance.weight else "has weight 0"
 
 

@@ -236,7 +236,7 @@ class Worker:
         except JobLost as error:
             _log.warning("schedule %r: %s", name, error)
         except CoordinatorError as error:
-            _log.warning("schedule %r: trying again: %s", name, error)
+            _log.warning("schedule %r: retrying: %s", name, error)
             self._pause = RETRY_SECONDS
 
     async def _take_run(self, life_cycle: _LifeCycle) -> None:
@@ -408,7 +408,7 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
     ) -> None:
         name = definition.name
         if name in self._names:
-            raise InvalidRequest(f"name: schedule {name!r} has a function already", field="name")
+            raise InvalidRequest(f"name: schedule {name!r} already has a function", field="name")
         self._names.add(name)
         self._add_task(partial(self._start, definition, work, ttl, time_limit))
 

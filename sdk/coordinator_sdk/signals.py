@@ -215,7 +215,9 @@ class Question:
 
     async def _send(self, answer: TopicReply) -> None:
         if self._is_answered:
-            raise NotHeld(f"the request in {self.topic!r} is already answered", topic=self.topic)
+            raise NotHeld(
+                f"the request on {self.topic!r} has already been answered", topic=self.topic
+            )
         remaining = self.remaining
         if remaining:
             try:
@@ -424,7 +426,7 @@ class Questions(Reader[Question]):
 
     def _log(self, question: Question, error: BaseException) -> None:
         _log.warning(
-            "a request in %r failed: %s", question.topic, error_text(error), exc_info=error
+            "a request on %r failed: %s", question.topic, error_text(error), exc_info=error
         )
 
     async def close(self, *, grace: Duration | None = None) -> None:
@@ -534,8 +536,8 @@ class SignalCalls(ClientPart):
         """
         if to_seconds(timeout, "timeout") == 0:
             raise InvalidRequest(
-                "timeout: a request cannot try once with 0, because its answer takes time; it is "
-                "sent at most once anyway, and raises NotServed at once if there is no server",
+                "timeout: must not be 0, because a reply takes time; a request is always sent at "
+                "most once, and raises NotServed immediately if there is no server",
                 field="timeout",
             )
         timeout = check_seconds(timeout, "timeout")

@@ -159,7 +159,7 @@ class CoordinatorProcess:
         assert not self.is_running, "the coordinator is already running"
         if is_taken(self.port):
             raise ConnectFailed(
-                f"port {self.port} is taken by another program: omit `port` to get a free one"
+                f"port {self.port} is in use by another program: omit `port` to get a free one"
             )
         self.data_dir.parent.mkdir(parents=True, exist_ok=True)
         command = [
@@ -214,7 +214,7 @@ class CoordinatorProcess:
         try:
             return self._process.wait(within)
         except subprocess.TimeoutExpired:
-            raise TimeoutError(f"{self.url} has not ended within {within:g} s") from None
+            raise TimeoutError(f"{self.url} did not exit within {within:g} s") from None
 
     def kill(self) -> None:
         """Kill the process."""

@@ -218,7 +218,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             return await self._link.call(TopicPublishMany(self._namespace, drafts, to_guard(guard)))
         except UnknownOperation as error:
             raise UpgradeNeeded(
-                "the member has to be upgraded for publish_many, id, expected_sequence, delay or at"
+                "the member must be upgraded to support publish_many, id, expected_sequence, "
+                "delay or at"
             ) from error
 
     async def planned(self, pattern: str = ">") -> list[PlannedMessage]:
@@ -517,7 +518,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         hello = self._link.hello
         if hello is not None and SELECTING not in hello.features:
             raise UpgradeNeeded(
-                f"member {hello.member_name} has to be upgraded to select messages",
+                f"member {hello.member_name} must be upgraded to select messages",
                 members=[hello.member_name],
             )
 

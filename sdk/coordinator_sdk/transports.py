@@ -221,7 +221,7 @@ class _Attempts:
 
 
 def _lookup_error(service: str, reason: str) -> NowhereToConnect:
-    return NowhereToConnect(f"service {service!r} can't be looked up: {reason}", service=service)
+    return NowhereToConnect(f"service {service!r} cannot be looked up: {reason}", service=service)
 
 
 def _forget_one(caches: dict[str, Copy], pickers: dict[str, Picker]) -> Copy:
@@ -237,7 +237,7 @@ def _forget_one(caches: dict[str, Copy], pickers: dict[str, Picker]) -> Copy:
         if not cache.instances(service, statuses=["*"]) and caches.pop(service, None) is cache:
             pickers.pop(service, None)
             return cache
-    raise Exhausted(f"a transport follows {SERVICES_MAX} services at most", limit="services")
+    raise Exhausted(f"a transport can watch at most {SERVICES_MAX} services", limit="services")
 
 
 class _FollowedServices(Generic[Copy]):

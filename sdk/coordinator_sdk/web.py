@@ -160,8 +160,8 @@ class coordinated:
         check_service(service)
         if client is not None and not callable(client):
             raise InvalidRequest(
-                "client: expected a function that makes a client, such as "
-                "`lambda: Client(namespace='shop')`: each start needs a new one",
+                "client: expected a function that creates a client, such as `lambda: "
+                "Client(namespace='shop')`: each start needs a new one",
                 field="client",
             )
         check_port(port)
@@ -362,11 +362,12 @@ class coordinated:
                 if not waiting.done():
                     if self._required:
                         raise ConnectFailed(
-                            f"{self._service} does not start without the cluster, which has not "
-                            f"answered for {CONNECT_SECONDS:g} s"
+                            f"{self._service} cannot start without the cluster, which has not "
+                            f"responded for {CONNECT_SECONDS:g} s"
                         )
                     _log.warning(
-                        "%s waits for the cluster, and takes no requests until it has run %s",
+                        "%s is waiting for the cluster, and accepts no requests until it has run "
+                        "%s",
                         self._service,
                         ", ".join(self._once),
                     )
@@ -403,7 +404,7 @@ class _Tasks:
     def _on_done(self, task: asyncio.Task[None]) -> None:
         self._running.discard(task)
         if not task.cancelled() and task.exception() is not None:
-            _log.error("a task of the application has failed", exc_info=task.exception())
+            _log.error("an application task failed", exc_info=task.exception())
 
     def cancel(self) -> None:
         for task in self._running:
@@ -443,7 +444,7 @@ async def _lead(client: Client, name: str, function: Function) -> None:
         except SessionLost:
             pause = RESTART_SECONDS  # Another process leads, or soon will.
         except Exception:
-            _log.exception("%s has failed, and is started again in %g s", name, pause)
+            _log.exception("%s failed, and will restart in %g s", name, pause)
             await asyncio.sleep(pause)
             pause = min(2 * pause, RESTART_SECONDS_MAX)
 

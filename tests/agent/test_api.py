@@ -165,7 +165,7 @@ def test_unsupported_requests_are_refused(agent, request_line, status, text):
         ({"Proxy": {"DestinationServiceName": "db"}}, "Proxy"),
         ({"EnableTagOverride": True}, "EnableTagOverride"),
         ({"Port": "80"}, "Port"),
-        ({"Tags": ["!only the cluster refuses this"]}, "the cluster refuses"),
+        ({"Tags": ["!only the cluster refuses this"]}, "the cluster rejected"),
         ({"Meta": {"k": "v" * 70_000}}, "at most"),
     ],
 )

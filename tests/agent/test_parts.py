@@ -86,7 +86,7 @@ async def test_a_registration_that_cannot_be_stored_is_refused(tmp_path):
     with contextlib.closing(Store(str(tmp_path))) as store:
         (tmp_path / "services").rmdir()
         registry = Registry(store)
-        with pytest.raises(Refusal, match="can't write"):
+        with pytest.raises(Refusal, match="cannot write"):
             await registry.put(parse_service({"Name": "s"}), None)
         assert registry.services == {}
 

@@ -47,7 +47,7 @@ async def test_a_broken_watch_ends_alone(
     async with running(tmp_path) as member, Client(f"http://127.0.0.1:{member.port}") as client:
         async with client.kv.watch(POISON) as broken, client.kv.watch("fine") as other:
             await client.kv.put(POISON, b"1")
-            with pytest.raises(Internal, match="log says more"):
+            with pytest.raises(Internal, match="see its log"):
                 await anext(broken)
             await client.kv.put("fine", b"2")
             assert (await anext(other)).kv.value == b"2"

@@ -17,7 +17,7 @@ LONG = "x" * 200
         ("", "must not be empty"),
         ("x" * 257, "at most 256 bytes"),
         ("é" * 129, "at most 256 bytes"),
-        ("a\nb", "no control characters"),
+        ("a\nb", "must not contain control characters"),
     ],
 )
 @pytest.mark.parametrize("field", ["namespace", "name", "owner"])

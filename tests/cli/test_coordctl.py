@@ -298,17 +298,17 @@ def test_group_commands(ctl: Ctl) -> None:
         block_until("an arrival", lambda: "  1 wait" in ctl.ok("group", "show", "crew"))
         lines = ctl.ok("group", "show", "crew").splitlines()
         assert lines[0] == f"crew: 2 members, generation {generation}"
-        assert lines[1] == "  1 wait at barrier 'epoch 1'"
+        assert lines[1] == "  1 waiting at barrier 'epoch 1'"
         assert lines[2].startswith("  rank 0: ")
-        assert lines[2].endswith(", waits at the barrier")
-        assert lines[3].endswith(", missing at the barrier")
+        assert lines[2].endswith(", waiting at the barrier")
+        assert lines[3].endswith(", not yet at the barrier")
         gone = json.loads(ctl.ok("group", "show", "crew", "-w", "json"))["places"][1]
         assert ctl.run("group", "remove", "crew", gone["ticket"]).returncode == 128
         ctl.ok("group", "remove", "crew", gone["ticket"], "--reason", "it hangs")
         assert second.lost.wait(30)
         with pytest.raises(MembershipLost, match="it hangs"):
             second.check()
-    assert ctl.ok("group", "show", "crew") == "crew has no members\n"
+    assert ctl.ok("group", "show", "crew") == "crew has no participants\n"
 
 
 def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
@@ -328,7 +328,7 @@ def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
     assert second.ends() == 0
     assert second.stdout == "mine now\n"
     done = ctl.run("lock", "anna", "--also", "ben", "--permits", "2")
-    assert "only locks can be taken together" in done.stderr
+    assert "only locks can be acquired together" in done.stderr
     assert "'anna' is named twice" in ctl.run("lock", "anna", "--also", "anna").stderr
 
 
@@ -351,7 +351,7 @@ def test_a_shared_lock_has_several_holders(ctl: Ctl) -> None:
     assert alone.ends() == 0
     assert alone.stdout == "mine now\n"
     done = ctl.run("lock", "catalog", "--shared", "--permits", "2")
-    assert (done.returncode, "a limit; choose one" in done.stderr) == (128, True)
+    assert (done.returncode, "but a semaphore has a limit" in done.stderr) == (128, True)
 
 
 @pytest.mark.slow
@@ -480,7 +480,7 @@ def test_a_job_runs_its_command_once(ctl: Ctl, tmp_path: Path) -> None:
     assert second.ends() == 0
     third = ctl.run("once", "schema", "--timeout", "0s", "--", "sh", "-c", work)
     assert (third.returncode, third.stdout) == (0, "")
-    assert "schema has run on" in third.stderr
+    assert "schema already ran on" in third.stderr
     (note,) = notes.read_text().splitlines()
     job = json.loads(ctl.ok("job", "show", "schema", "-w", "json"))
     assert note == f"schema {job['last']['token']}"
@@ -690,7 +690,10 @@ def test_a_voter_is_added_on_request(ctl: Ctl) -> None:
     """member add --learner=false adds a voter, which cannot be promoted."""
     url = f"--peer-urls=http://127.0.0.1:{free_port()}"
     done = ctl.run("member", "add", "x", url, "--learner=false", "--promote")
-    assert (done.returncode, done.stderr) == (128, "Error: --promote: only a learner is promoted\n")
+    assert (done.returncode, done.stderr) == (
+        128,
+        "Error: --promote: only a learner can be promoted\n",
+    )
 
 
 def test_move_leader_accepts_only_voters(ctl: Ctl) -> None:

@@ -305,7 +305,7 @@ def test_a_missing_login_prints_etcds_error_alone(guarded: CoordinatorProcess) -
     assert run_at(guarded.url, "role", "list") == refused
     health = run_at(guarded.url, "endpoint", "health")
     assert health[0] == 1
-    assert "answers, but was not checked: etcdserver: user name is empty\n" in health[2]
+    assert "responds, but was not checked: etcdserver: user name is empty\n" in health[2]
     root = run_at(guarded.url, *ROOT, "endpoint", "health")
     assert (root[0], "is healthy" in root[2]) == (0, True)
 
@@ -360,12 +360,12 @@ def test_tls_as_with_etcdctl(tmp_path: Path) -> None:
         assert (saved[0], (tmp_path / "backup.db").exists()) == (0, True), saved
         code, _, err = run_at(bare, stranger, *mine, "auth", "whoami")
         assert code == 2
-        assert err.startswith(f"Error: {url} shows a certificate whose issuer this client")
+        assert err.startswith(f"Error: {url} presents a certificate whose issuer this client")
         assert err.endswith("pass the file of its CA as --cacert\n")
         code, _, err = run_at(bare, f"--cacert={tmp_path / 'none'}", "auth", "whoami")
         assert (code, err) == (
             128,
-            f"Error: --cacert: '{tmp_path / 'none'}' can't be read: No such file or directory\n",
+            f"Error: --cacert: '{tmp_path / 'none'}' cannot be read: No such file or directory\n",
         )
         code, _, err = run_at(bare, ca, "--dial-timeout=4s", "auth", "whoami")
         assert code == 2

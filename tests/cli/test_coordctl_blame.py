@@ -84,13 +84,15 @@ def test_the_history_of_a_lock_is_human_readable(ctl: Ctl, server: CoordinatorPr
         client.locks.force_release("spoken", reason="it hangs")
         with client.locks.lock("spoken", owner="bob"):
             held, forced, given_back = ctl.ok("blame", "lock", "spoken").splitlines()
-    assert re.search(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d bob .* took it, has held it for ", held)
-    assert re.search(r" eve .* took it, held .*, taken away by 127\.0\.0\.1:\d+: it hangs$", forced)
-    assert re.search(r" ada .* took it, held .*, given back$", given_back)
+    assert re.search(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d bob .* acquired it, has held it for ", held)
+    assert re.search(
+        r" eve .* acquired it, held .*, taken away by 127\.0\.0\.1:\d+: it hangs$", forced
+    )
+    assert re.search(r" ada .* acquired it, held .*, given back$", given_back)
     newest = ctl.ok("blame", "lock", "spoken", "--limit", "1").splitlines()
-    assert "older ones: --before" in newest[1]
+    assert "older holders: --before" in newest[1]
     assert "lines" in json.loads(ctl.ok("blame", "lock", "spoken", "-w", "json"))
-    assert ctl.ok("blame", "lock", "never") == "nobody has held it within the retained history\n"
+    assert ctl.ok("blame", "lock", "never") == "it has had no holder within the retained history\n"
 
 
 def test_an_unknown_kind_is_rejected(ctl: Ctl) -> None:

@@ -20,7 +20,7 @@ def test_config_commands(server: CoordinatorProcess, tmp_path: Path) -> None:
     file = tmp_path / "checkout.toml"
     file.write_text("max_items = 50\r\n")
     put = ctl.ok("config", "put", "checkout", str(file), "--reason", "begin", "--if-revision", "0")
-    assert put.endswith(", for all\n")
+    assert put.endswith(", for all instances\n")
     put = ctl.ok("config", "put", "checkout", "--share", "10%", stdin='{"max_items": 80}')
     assert put.endswith(", on trial with 10 %\n")
     assert json.loads(ctl.ok("config", "get", "checkout")) == {"max_items": 50}

@@ -36,11 +36,11 @@ def test_a_command_consumes_messages_and_leaves_dead_letters(
     assert "busy consumers: 0" in shown  # those that wait for messages are not counted
     (letter,) = json.loads(ctl.ok("consumer", "dead", "sales", "-w", "json"))
     assert letter["reason"] == "exit status 1"
-    assert ctl.ok("consumer", "replay", "sales", letter["id"]) == "1 dead letters are replayed\n"
+    assert ctl.ok("consumer", "replay", "sales", letter["id"]) == "1 dead letters replayed\n"
     assert ctl.run(*run[:-1], "--count=1", "--", "false").returncode == 0
-    assert ctl.ok("consumer", "drop", "sales") == "1 dead letters are dropped\n"
+    assert ctl.ok("consumer", "drop", "sales") == "1 dead letters dropped\n"
     again = ctl.ok("consumer", "rewind", "sales", "--since=1h")
-    assert again == "consumer group sales is rewound\n"
+    assert again == "consumer group sales rewound\n"
     assert "sold.books: 3 unread" in ctl.ok("consumer", "show", "sales")
     assert ctl.ok("consumer", "rm", "sales") == "consumer group sales is removed\n"
     assert ctl.ok("consumer", "ls").splitlines()[1:] == []
@@ -85,10 +85,10 @@ def test_a_group_filters_by_header_and_holds_retention(server: CoordinatorProces
     assert ctl.ok("consumer", "set", "audit", "--no-hold") == "hold is False and was True\n"
     assert ctl.ok("consumer", "set", "audit", "--no-hold") == "consumer group audit is unchanged\n"
     ctl.ok("consumer", "rm", "audit")
-    assert ctl.ok("consumer", "set", "audit", "audited") == "consumer group audit is created\n"
+    assert ctl.ok("consumer", "set", "audit", "audited") == "consumer group audit created\n"
     ctl.ok("consumer", "rm", "audit")
-    assert ctl.ok("topic", "rm", "audited") == "topic audited is deleted\n"
-    assert ctl.run("topic", "rm", "audited").stderr == "Error: there is no topic 'audited'\n"
+    assert ctl.ok("topic", "rm", "audited") == "topic audited deleted\n"
+    assert ctl.run("topic", "rm", "audited").stderr == "Error: topic 'audited' does not exist\n"
     ctl.end()
 
 

@@ -27,13 +27,15 @@ def test_a_token_is_created_and_its_status_shown(ctl: Ctl, server: CoordinatorPr
     """`discovery new` prints a URL; `discovery status` shows who has joined and who is missing."""
     url = ctl.ok("discovery", "new", "--size", "2").strip()
     assert re.fullmatch(rf"{server.url}/v1/discovery/[0-9a-f]{{32}}", url)
-    assert ctl.ok("discovery", "status", url).startswith("0 of 2 have come, 2 awaited; expires in")
+    assert ctl.ok("discovery", "status", url).startswith(
+        "0 of 2 have registered, 2 awaited; expires in"
+    )
     with Client(server.url) as client:
         client.discovery.register(url, 0xA1, "a", ["http://10.0.0.5:2380"])
         found = client.discovery.register(url, 0xA2, "b", ["http://10.0.0.6:2380"])
         assert found == client.discovery.get(url)
     summary, titles, *rows = ctl.ok("discovery", "status", url.rpartition("/")[2]).splitlines()
-    assert summary.startswith("2 of 2 have come, complete; expires in ")
+    assert summary.startswith("2 of 2 have registered, complete; expires in ")
     assert titles.split() == ["MEMBER", "ID", "PEER", "URLS", "CAME"]
     assert [row.split()[:3] for row in rows] == [
         ["a", "00000000000000a1", "http://10.0.0.5:2380"],
@@ -56,7 +58,10 @@ def test_discovery_errors_are_one_line(ctl: Ctl) -> None:
     """A wrong size, a wrong URL and an unknown token each fail with one line that says why."""
     for args, text in (
         (("new", "--size", "10"), "size: from 1 to 9 members"),
-        (("status", "http://127.0.0.1:2379/v2/x"), "is not written as http://HOST:PORT/v1/disc"),
+        (
+            ("status", "http://127.0.0.1:2379/v2/x"),
+            "does not have the form http://HOST:PORT/v1/disc",
+        ),
         (("status", "0" * 32), "there is no discovery token"),
         (("status",), "discovery status takes the URL of a token"),
     ):

@@ -22,7 +22,9 @@ def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> 
     assert refused.returncode == 1
     assert "the last message of topic 'paid.books' is 1, not 7" in refused.stderr
     assert ctl.ok(*publish, "--lines", "--header", "a=b", stdin="two\nthree\r\n") == "2\n3\n"
-    assert ctl.ok(*publish, "later", "--id", "l", "--delay", "1h").startswith("l comes at 20")
+    assert ctl.ok(*publish, "later", "--id", "l", "--delay", "1h").startswith(
+        "l will be published at 20"
+    )
     told = json.loads(ctl.ok(*publish, "far", "--at", "2999-12-31T12:00Z", "-w", "json"))
     titles, first, second = ctl.ok("topic", "planned", "paid.>").splitlines()
     assert titles.split()[:3] == ["TOPIC", "ID", "COMES"]
@@ -30,11 +32,11 @@ def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> 
     assert first.split()[:3] == ["paid.books", told["id"], "2999-12-31T12:00:00Z"]
     for id in ("l", told["id"]):
         cancelled = ctl.ok("topic", "cancel", "paid.books", id)
-        assert cancelled == f"message {id} of topic paid.books is cancelled\n"
+        assert cancelled == f"message {id} in topic paid.books canceled\n"
     assert ctl.run("topic", "cancel", "paid.books", "l").returncode == 1
     assert len(ctl.ok("topic", "planned").splitlines()) == 1
     for wrong, words in (
-        (("--at", "tomorrow"), "--at: 'tomorrow' is no date with time, such as 2"),
+        (("--at", "tomorrow"), "--at: 'tomorrow' is not a date and time, such as 2"),
         (("--lines",), "--lines takes only a topic"),
     ):
         refused = ctl.run(*publish, "x", *wrong)

@@ -21,7 +21,7 @@ def test_schedule_commands(server: CoordinatorProcess) -> None:
             raise ValueError("no paper")
 
         client.schedules.ready()
-        assert "runs once a worker is ready" in ctl.ok("schedule", "run", "nightly")
+        assert "will run as soon as a worker is ready" in ctl.ok("schedule", "run", "nightly")
         with client.kv.watch(prefix=b"", system=True) as changes:
             while (
                 not (found := client.schedules.get("nightly")).runs[0].ended_ms or not found.next_ms
@@ -35,7 +35,7 @@ def test_schedule_commands(server: CoordinatorProcess) -> None:
         assert "nightly runs every 0 3 * * * (Europe/Berlin); next: in " in shown
         assert "ValueError: no paper" in shown
         assert ctl.ok("schedule", "pause", "nightly") == "schedule nightly paused\n"
-        assert ctl.ok("schedule", "pause", "nightly") == "schedule nightly is paused already\n"
+        assert ctl.ok("schedule", "pause", "nightly") == "schedule nightly is already paused\n"
         assert json.loads(ctl.ok("schedule", "show", "nightly", "-w", "json"))["paused"]
         assert ctl.ok("schedule", "resume", "nightly") == "schedule nightly resumed\n"
     assert "no worker is ready" in ctl.ok("schedule", "show", "nightly")

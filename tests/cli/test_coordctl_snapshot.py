@@ -199,7 +199,7 @@ def test_restore_to_a_revision_matches_its_dry_run(
     assert named == {"back": [b"undo/deleted"], "former": [b"key/1"], "gone": [b"undo/later"]}
     assert not target.exists()
     assert coordctl.main([*words, "--dry-run"]) == 0
-    assert "1 keys come back\n  + undo/deleted\n" in capsys.readouterr().out
+    assert "1 keys are restored\n  + undo/deleted\n" in capsys.readouterr().out
     assert coordctl.main(words) == 0
     assert f"the state of revision {revision}" in capsys.readouterr().out
     with closing(sqlite3.connect(target / "state.db")) as connection:
@@ -251,7 +251,7 @@ def test_a_folder_is_restored_from_after_earlier_restores(
     beside, _ = save(server.url, "beside.db")
     status, said = refusal(capsys, "snapshot", "restore", str(folder), "--dry-run")
     assert status == 1
-    assert all(text in said for text in ("side by side", beside, points[-1][0]))
+    assert all(text in said for text in ("at the same time", beside, points[-1][0]))
     with running() as other:
         unrelated, _ = save(other.url, "unrelated.db")
     for options in ((), ("--to", str(points[-1][1]))):
@@ -312,7 +312,10 @@ def test_a_backup_is_restored_into_a_shared_log(ctl: Ctl, backup: Path) -> None:
     log = ("--engine", "etcd", "--etcd-endpoints", f"http://{ctl.endpoint}")
     restored = ctl.ok("snapshot", "restore", str(backup), *log)
     assert "into the shared log" in restored
-    for more, why in (((), "holds a cluster already"), (("--data-dir", "x"), "need none")):
+    for more, why in (
+        ((), "already contains a cluster"),
+        (("--data-dir", "x"), "do not need this flag"),
+    ):
         refused = ctl.run("snapshot", "restore", str(backup), *log, *more)
         assert (refused.returncode != 0, why in refused.stderr) == (True, True), refused
     with running(options=[*log, "--name", "replica"]) as replica, Client(replica.url) as client:
@@ -339,13 +342,16 @@ def test_snapshot_errors_are_one_line(
     path, new = str(backup), str(tmp_path / "new")
     for args, text in (
         (("save",), "needs one argument"),
-        (("save", str(tmp_path / "nowhere" / "b.db")), "can't be written: No such file"),
+        (
+            ("save", str(tmp_path / "nowhere" / "b.db")),
+            f"cannot write {tmp_path / 'nowhere' / 'b.db'}: No such file",
+        ),
         (("status", str(tmp_path / "nowhere")), "No such file"),
-        (("status", str(etcd)), "is a snapshot of etcd"),
+        (("status", str(etcd)), "is an etcd snapshot"),
         (("status", path, "-w", "xml"), "xml"),
         (("restore", path, "--wal-dir", new), "the log is kept in the data directory"),
         (("restore", path, "--name", str(tmp_path / "no" / "name")), "name.coordinator"),
-        (("restore", str(etcd), "--data-dir", new), "is a snapshot of etcd"),
+        (("restore", str(etcd), "--data-dir", new), "is an etcd snapshot"),
         (("restore", path, "--data-dir", str(tmp_path / "full")), "is not empty"),
         (("restore", path, "--data-dir", new, "--skip-hash-check"), "is not supported"),
         (

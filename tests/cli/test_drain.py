@@ -98,10 +98,8 @@ def test_drain_fails_and_names_what_it_cannot_move(ctl: Ctl, on: Hosts) -> None:
     with client.locks.semaphore("gpu", limit=2), client.groups.join("crew", size=1):
         done = ctl.run("drain", "host-4", "--within", "1ms")
     assert done.returncode == 1
-    assert (
-        "host-4 cannot be stopped yet: it leads lonely, for which nobody on another" in done.stderr
-    )
-    assert "it is in group crew; it has permits of semaphore gpu" in done.stderr
+    assert "host-4 cannot be stopped yet: it leads lonely, and no process on another" in done.stderr
+    assert "it is in group crew; it holds permits of semaphore gpu" in done.stderr
     assert term.held
     term.resign()
     assert json.loads(ctl.ok("drain", "host-4", "-w", "json")) == {
@@ -118,7 +116,7 @@ def test_hand_over_names_the_successor(ctl: Ctl, on: Hosts) -> None:
         flags = ("--to", "host-6", "--reason", "lunch")
         assert (
             ctl.ok("hand-over", "election", "mail", *flags)
-            == "mail: postman on host host-6 is to follow\n"
+            == "mail: postman on host host-6 will take over\n"
         )
         assert term.asked_to_leave.wait(30)
         term.resign()
@@ -132,7 +130,10 @@ def test_drain_rejects_an_unknown_host_or_too_long_a_time(ctl: Ctl, on: Hosts) -
     client = on("host-8")
     instance = client.services.register("mail", address="10.0.0.8", port=25)
     unknown = ctl.run("drain", "hots-8")
-    assert (unknown.returncode, "no process on hots-8 is connected" in unknown.stderr) == (1, True)
+    assert (
+        unknown.returncode,
+        "no process that you can see is connected from hots-8" in unknown.stderr,
+    ) == (1, True)
     assert ctl.run("drain", "host-8", "--within", "2h").returncode == 128
     assert [one.instance for one in client.services.discover("mail")] == [instance.instance]
 
@@ -190,7 +191,7 @@ async def test_grants_of_any_other_domain_are_named() -> None:
     """A host that holds something in a domain that `drain` has no code for is not drained."""
     draining: Any = SimpleNamespace(_client=None, _host="a")
     left = await drain._Drain._describe(draining, "seats", "front/1")
-    assert left == "it holds or awaits front/1 of seats"
+    assert left == "it holds or is waiting for front/1 in seats"
 
 
 def test_holds_of_an_older_member_are_split_at_every_slash() -> None:
@@ -213,7 +214,7 @@ def test_drain_waits_for_a_request_handler(
             with next(questions):
                 assert isinstance(asking.exception(), AnswerTimeout)
                 done = ctl.run("drain", "host-1", "--within", "3s")
-        assert (done.returncode, "it handles requests of price.*" in done.stderr) == (1, True)
+        assert (done.returncode, "it handles requests for price.*" in done.stderr) == (1, True)
         client.locks.lock("keeps the host known").acquire().release()
         assert ctl.ok("drain", "host-1") == "host-1 can be stopped\n"
 

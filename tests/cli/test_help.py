@@ -26,8 +26,8 @@ def test_settings_have_kinds_and_units(capsys: pytest.CaptureFixture[str]) -> No
     page = " ".join(page_of(capsys, "serve").split())
     for row in (
         "--heartbeat-interval DURATION Time between heartbeats. [100ms]",
-        "--keep-alive-timeout DURATION Idle time between HTTP requests. [75s]",
-        "--quota-backend-bytes SIZE Quota for all records; 0 for the default. [2GiB]",
+        "--keep-alive-timeout DURATION Maximum idle time between HTTP requests. [75s]",
+        "--quota-backend-bytes SIZE Storage quota for all records; 0 for the default. [2GiB]",
         "--max-request-bytes SIZE Maximum size of a request. [1536KiB]",
         "--max-txn-ops N Maximum operations in a transaction. [128]",
         "--listen-peer-urls URL,... URLs to listen on for peers. [http://127.0.0.1:2380]",
@@ -60,10 +60,10 @@ def test_flags_of_commands_have_kinds(capsys: pytest.CaptureFixture[str]) -> Non
     with pytest.raises(SystemExit):
         coordctl.main(["lock", "--help"])
     page = " ".join(capsys.readouterr().out.split())
-    assert "--ttl DURATION how long it outlives this process [10s]" in page
+    assert "--ttl DURATION how long the lock stays held after this process dies [10s]" in page
     assert "--permits N " in page
     assert "--cacert" not in page
-    assert "More flags, such as --endpoints and --user: coordctl --help" in page
+    assert "For global flags, such as --endpoints and --user, see coordctl --help" in page
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])

@@ -59,4 +59,4 @@ def test_the_open_file_limit_is_raised_for_connections(
     else:
         (line,) = lines
         assert "--max-connections 2000" in line
-        assert f"the process may have {soft}" in line
+        assert f"but the limit is {soft}" in line

@@ -114,7 +114,7 @@ def test_the_probe_flag_is_parsed(text: str, probe: object) -> None:
     words = ["service", "register", "web", "[::1]:80", "--probe", text, "--every", "7s"]
     flags = coordctl.build_parser().parse_args(words)
     if probe is None:
-        with pytest.raises(CommandError, match="bad probe 'ping'; it looks like http:/healthz"):
+        with pytest.raises(CommandError, match="bad probe 'ping'; expected http:/healthz"):
             probe_of(flags)
     else:
         assert probe_of(flags) == probe

@@ -79,7 +79,7 @@ def test_stored_controls_do_not_reach_a_terminal(server: CoordinatorProcess) -> 
     printed = on_terminal(ctl, "get", "controls")
     assert "\\u009b" in printed
     assert not set(CONTROLS) & set(printed)
-    assert "not written to a terminal" in on_terminal(ctl, "snapshot", "save", "-")
+    assert "cannot write a backup to a terminal" in on_terminal(ctl, "snapshot", "save", "-")
 
 
 @pytest.mark.parametrize("password", PASSWORDS)

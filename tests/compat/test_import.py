@@ -97,9 +97,9 @@ async def brought_over(port: int, tmp_path: Path) -> None:
     status, printed = await command(*words, folder=tmp_path)
     assert status == 0, printed
     assert f"1503 keys and 1 leases of revision {revision}, 2 users and 2 roles" in printed
-    assert "etcd hides passwords" in printed
+    assert "etcd does not export passwords" in printed
     status, again = await command(*words, folder=tmp_path)
-    assert (status, "exists already" in again) == (1, True)
+    assert (status, "already exists" in again) == (1, True)
     restore = ("coordinator.cli.coordctl", "snapshot", "restore", "copy.db", "--data-dir", "new")
     status, printed = await command(*restore, folder=tmp_path)
     assert status == 0, printed

@@ -175,4 +175,4 @@ def test_a_wrong_deletion_is_undone(page: Path, tmp_path: Path) -> None:
     names = ("wrong_deletion", "wrong_deletion_find", "wrong_deletion_fix")
     printed = typed(page, tmp_path, *names, after="echo; echo now; coordctl get shop/ --prefix")
     assert printed.rstrip().endswith("now\nshop/1\ntea\nshop/2\njam"), printed
-    assert "2 keys come back" in printed
+    assert "2 keys are restored" in printed

@@ -136,7 +136,9 @@ async def how_they_ended(processes: Sequence[CoordinatorProcess]) -> str:
         while any(process.is_running for process in processes):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
     texts = [process.log.read_text() for process in processes]
-    return "all stopped" if all("put back to an" in text for text in texts) else "no reason given"
+    return (
+        "all stopped" if all("rolled back to an" in text for text in texts) else "no reason given"
+    )
 
 
 async def write(url: str, key: str) -> None:

@@ -63,7 +63,7 @@ def _seeds() -> Iterator[bytes]:
 SEEDS = list(_seeds())
 _MESSAGE = bytes([MESSAGE, 0])
 FAULTS = {
-    "parts inside parts": _MESSAGE
+    "nested message parts": _MESSAGE
     + message(msgspec.msgpack.encode(Part(True, msgspec.msgpack.encode(Part(True, b""))))),
     "parts that are not an item": _MESSAGE + message(msgspec.msgpack.encode(Part(True, b"\xc1"))),
     **{

@@ -57,7 +57,7 @@ async def test_a_schedule_that_stopped_the_release_is_reported_and_can_be_delete
                 pass
             await client.topics.delete(TOPIC)
             assert [each.topic for each in await client.topics.list()] == ["in"]
-            with pytest.raises(InvalidRequest, match="topic: no control characters"):
+            with pytest.raises(InvalidRequest, match="topic: must not contain control characters"):
                 await client.topics.delete(f"{TOPIC}.other")
         assert member.output().count("Planning a schedule failed") == 1
     finally:

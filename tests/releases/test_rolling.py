@@ -88,7 +88,7 @@ async def test_a_command_upgrades_a_cluster_under_load(
             wrong = ("--to", "9.9.9", "--restart", COMMAND)
             late = await asyncio.to_thread(ctl.run, "upgrade", *wrong)
             assert late.returncode == 1
-            assert f"came back with {__version__} and not 9.9.9" in late.stderr
+            assert f"restarted with {__version__} instead of 9.9.9" in late.stderr
             assert len(restarted) == 4
     except BaseException as error:
         error.add_note(cluster.output())

@@ -232,7 +232,7 @@ async def test_an_older_member_cannot_confirm_a_copy(
             await until(lambda: near.source == "memory")
             await client.kv.put("config/a", "1")
             await until(lambda: near.get("config/a") is not None)
-            assert "has to be upgraded" in caplog.text
+            assert "must be upgraded" in caplog.text
 
 
 @pytest.mark.slow
@@ -371,4 +371,4 @@ async def test_a_failing_disk_is_reported_once(
             await until(lambda: bool(caplog.records))
             await near.reached((await client.kv.put("config/a")).revision)
             assert near.source == "live"
-    assert [record.message for record in caplog.records if "can't be kept" in record.message]
+    assert [record.message for record in caplog.records if "cannot be kept" in record.message]

@@ -150,7 +150,7 @@ async def test_paths_and_addresses_are_stored_as_text(member: Running) -> None:
             await config.reached(written.revision)
             assert str(config.error).endswith("host: has an invalid value")
         with pytest.raises(
-            InvalidRequest, match="model: Unclear can't be decoded from JSON: Type un"
+            InvalidRequest, match="model: Unclear cannot be decoded from JSON: Type un"
         ):
             client.config.follow("places", Unclear)
 
@@ -213,7 +213,7 @@ async def test_an_inaccessible_copy_folder_is_not_fatal(
     async with Client(url(member)) as client:
         async with client.config.follow("no-disk", Checkout, disk="a" * 300) as config:
             assert config.source == "defaults"
-            await until(lambda: "can't be kept in" in caplog.text)
+            await until(lambda: "cannot be kept in" in caplog.text)
 
 
 @anew
@@ -222,12 +222,12 @@ async def test_a_start_searches_at_most_100_versions(member: Running) -> None:
     async with Client(url(member)) as client:
         await client.config.put("long", Checkout())
         key = "config/default/long"
-        await asyncio.gather(*(client.kv.put(key, "no JSON") for _ in range(100)))
+        await asyncio.gather(*(client.kv.put(key, "not a JSON") for _ in range(100)))
         assert (await client.config.follow("long", Checkout)).revision > 0
-        await client.kv.put(key, "no JSON")
+        await client.kv.put(key, "not a JSON")
         with pytest.raises(UnreadableConfig):
             await client.config.follow("long", Checkout)
-        with pytest.raises(NotFound, match="no other document"):
+        with pytest.raises(NotFound, match="no other version"):
             await client.config.rollback("long")
         assert len(await client.config.history("long", limit=102)) == 102
 
@@ -281,8 +281,8 @@ async def test_the_last_valid_value_is_kept(
             await client.config.delete("good")
             await until(lambda: isinstance(config.error, NotFound))
             assert config.value.max_items == 6
-        await client.kv.put("config/default/bad", "no JSON")
-        with pytest.raises(UnreadableConfig, match="no JSON object"):
+        await client.kv.put("config/default/bad", "not a JSON")
+        with pytest.raises(UnreadableConfig, match="not a JSON object"):
             await client.config.follow("bad", Checkout)
         async with client.config.follow("bad", Checkout, defaults=True) as config:
             assert config.value == Checkout()
@@ -300,7 +300,7 @@ async def test_an_invalid_document_is_not_written(member: Running) -> None:
     wrong: list[tuple[Any, str]] = [
         (Plain(max_items="many"), "max_items: expected `int`"),  # type: ignore[arg-type]
         (Checkout.model_construct(max_items=-1), "max_items: greater than"),
-        (hidden(key="hunter2"), "key: can't be read back"),
+        (hidden(key="hunter2"), "key: cannot be read back"),
         ({"rate": float("nan")}, "JSON"),
         ({"at": object()}, "JSON"),
         ([1], "expected a dataclass"),
@@ -329,7 +329,7 @@ async def test_an_invalid_document_is_not_written(member: Running) -> None:
             await client.config.history("refused", limit=None)  # type: ignore[arg-type]
         with pytest.raises(NotFound, match="does not exist"):
             await client.config.get("refused")
-        with pytest.raises(NotFound, match="no defaults"):
+        with pytest.raises(NotFound, match="fields without defaults"):
             await client.config.follow("refused", Strict)
         with pytest.raises(NotFound, match="for all instances first"):
             await client.config.put("refused", Strict(1), share=5)
@@ -364,7 +364,7 @@ async def test_a_trial_reaches_a_stable_share_of_the_instances(member: Running) 
             ended = await client.config.rollback("trial")
             await config.reached(ended.revision)
             assert (config.value, config.on_trial) == (old, False)
-            with pytest.raises(NotFound, match="nothing on trial"):
+            with pytest.raises(NotFound, match="no trial version"):
                 await client.config.promote("trial")
             await client.config.put("trial", new, share=25)
             promoted = await client.config.promote("trial", reason="it sells")
@@ -398,7 +398,7 @@ async def test_history_records_when_where_and_why(member: Running) -> None:
             await client.config.delete("told")
         assert (await client.config.rollback("told")).value == {"a": 3}
         assert [version.name for version in await client.config.list("tol")] == ["told"]
-        with pytest.raises(NotFound, match="no other document"):
+        with pytest.raises(NotFound, match="no other version"):
             await client.config.rollback("never")
 
 

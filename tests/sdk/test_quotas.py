@@ -29,6 +29,6 @@ async def test_a_lost_instance_warns_and_returns_once_there_is_room(
         for counter in (counters, counters.of_kind("instances")):
             counter.overhead_bytes += ALLOWANCE_BYTES_MIN
         await member.node.execute(SessionClose(instance.session))
-        await until(lambda: "can't register again: namespace 'shop' has used up" in caplog.text)
+        await until(lambda: "cannot register again: namespace 'shop' has used up" in caplog.text)
         await client.quotas.remove()
         await until(lambda: registration.state == "registered")

@@ -108,7 +108,7 @@ async def test_telemetry_errors_do_not_fail_operations(
         await use(client)
     name, labels = "coordinator_client_operation_seconds_count", {"operation": "kv.put"}
     assert registry.get_sample_value(name, {**labels, "error": ""}) == 1
-    assert "telemetry has failed" in caplog.text
+    assert "telemetry failed" in caplog.text
 
 
 async def test_without_telemetry_the_connection_is_not_wrapped() -> None:

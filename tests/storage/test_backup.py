@@ -194,9 +194,9 @@ async def test_snapshot_of_etcd_is_refused(tmp_path: Path):
     """An etcd snapshot is refused, and identified as one."""
     path = tmp_path / "etcd.db"
     write(path, bytes(16) + (0xED0CDAED).to_bytes(4, "little") + bytes(32768))
-    with pytest.raises(ArchiveDamaged, match="snapshot of etcd"):
+    with pytest.raises(ArchiveDamaged, match="an etcd snapshot"):
         verify_backup(path)
-    with pytest.raises(ArchiveDamaged, match="snapshot of etcd"):
+    with pytest.raises(ArchiveDamaged, match="an etcd snapshot"):
         restore_backup(path, tmp_path / "new.db")
 
 

@@ -79,7 +79,7 @@ class Application:
                     return endpoint
                 methods.append(endpoint.method)
         if methods:
-            raise Refusal(f"this path takes only {' or '.join(methods)}", 405)
+            raise Refusal(f"this path accepts only {' or '.join(methods)}", 405)
         for prefix, feature in _MISSING_APIS.items():
             if f"{path}/".startswith(f"/v1/{prefix}/"):
                 raise unsupported(feature, 501)
@@ -107,7 +107,7 @@ def _check_caller(query: Query) -> None:
         raise Refusal("host: the agent answers only to localhost and to IP addresses", 403)
     for origin in headers.getlist("origin"):
         if not is_same_origin(origin, hosts[0], is_tls=False):
-            raise Refusal(f"origin: a page of {origin[:200]!r} may not use the agent", 403)
+            raise Refusal(f"origin: a page from {origin[:200]!r} may not use the agent", 403)
     if headers.get("x-consul-token") or headers.get("authorization"):
         raise unsupported("ACLs: send no token")
     for header in ("x-consul-namespace", "x-consul-partition"):

@@ -89,7 +89,7 @@ class KeyRoutes:
             await (kv.delete(prefix=key) if is_prefix else kv.delete(key))
             return json_answer(True)
         if is_prefix:
-            raise Refusal("cas: can't be combined with recurse")
+            raise Refusal("cas: cannot be combined with recurse")
         unchanged = ops.mod_revision(key) == _cas(query)
         result = await kv.txn([unchanged], [ops.delete(key)], [ops.get(key)])
         read = result.responses[0]

@@ -54,7 +54,7 @@ class Query(Request):
     def is_consistent(self) -> bool:
         """Whether the answer must include every earlier change."""
         if self.has("consistent") and (self.has("stale") or self.has("cached")):
-            raise Refusal("consistent: can't be combined with stale or cached")
+            raise Refusal("consistent: cannot be combined with stale or cached")
         return self.has("consistent")
 
     @property
@@ -76,7 +76,7 @@ class Query(Request):
                 async for part in self.stream():
                     body += part
                     if len(body) > limit:
-                        raise Refusal(f"the body of this request has at most {limit} bytes", 413)
+                        raise Refusal(f"the request body must be at most {limit} bytes", 413)
         except TimeoutError:
             raise Refusal(f"the body did not arrive within {BODY_SECONDS:g} s", 408) from None
         return bytes(body)

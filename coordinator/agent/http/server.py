@@ -35,7 +35,7 @@ def listen(host: str, port: int) -> socket.socket:
     try:
         return socket.create_server((host, port), family=family, backlog=2048)
     except OSError as error:
-        raise CannotStart(f"--listen: can't listen on {host} port {port}: {error}") from None
+        raise CannotStart(f"--listen: cannot listen on {host} port {port}: {error}") from None
 
 
 class _Protocol(HttpToolsProtocol):
@@ -62,7 +62,7 @@ class _Protocol(HttpToolsProtocol):
         super().data_received(data)
         is_long = is_head and (self._head_bytes or 0) > HEAD_BYTES_MAX
         if is_long and not self.transport.is_closing():
-            self.send_400_response(f"a request head has at most {HEAD_BYTES_MAX} bytes")
+            self.send_400_response(f"the request headers must be at most {HEAD_BYTES_MAX} bytes")
 
     def on_message_begin(self) -> None:
         super().on_message_begin()

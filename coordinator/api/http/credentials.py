@@ -88,7 +88,8 @@ def _check_csrf(headers: Headers, method: str, origin_check: OriginCheck, *, is_
     values = {name: value.decode("latin-1") for name, value in headers}
     if not origin_check.is_own(values.get(b"origin", ""), values.get(b"host", ""), is_tls=is_tls):
         raise PermissionDenied(
-            "origin: a cookie needs the Origin of a page of this member", field="origin"
+            "origin: a request with a cookie must come from a page served by this member",
+            field="origin",
         )
     if method != "WEBSOCKET" and values.get(CSRF_HEADER.encode()) != "1":
         raise PermissionDenied(f"{CSRF_HEADER}: must be 1 with a cookie", field=CSRF_HEADER)

@@ -22,18 +22,24 @@ if TYPE_CHECKING:
 
     from coordinator.node.clients.turns import Turns
 
-INTRODUCTION: Final = """\
-Services, fair fenced locks, elections and topics on one replicated, revisioned keyspace.
-
-Ids are 16 hexadecimal digits, revisions and tokens are numbers. Bytes are text, with `encoding`
-beside them: `utf-8` or `base64`. Every error has the same body, with a stable `code`. The headers
-`coordinator-cluster`, `coordinator-member`, `coordinator-term` and `coordinator-revision` identify
-the answering member and its state; `coordinator-leaderless-ms` says how stale an answer may be if
-that member has no leader. The same operations are served over the WebSocket at `/v1/ws`.
-
-In a path, a slash that belongs to a name is written `%2F`. Query parameters that a route does not
-know are refused, except those that begin with `_`.
-"""
+INTRODUCTION: Final = (
+    "Service discovery, locks, leader elections and topics on a replicated key-value store.\n"
+    "\n"
+    "Ids are 16 hexadecimal digits, and revisions and tokens are numbers. Bytes are sent as text, "
+    "with an\n"
+    "`encoding` field of `utf-8` or `base64`. Every error has the same body, with a stable "
+    "`code`. The\n"
+    "headers `coordinator-cluster`, `coordinator-member`, `coordinator-term` and "
+    "`coordinator-revision`\n"
+    "identify the responding member and its state. If that member has no leader,\n"
+    "`coordinator-leaderless-ms` says how stale the response may be. The same operations are "
+    "available\n"
+    "over the WebSocket at `/v1/ws`.\n"
+    "\n"
+    "In a path, write a slash that is part of a name as `%2F`. Unknown query parameters are "
+    "rejected,\n"
+    "except those that begin with `_`.\n"
+)
 CORE_TAGS: Final = ("Keys", "Leases", "Sessions", "Cluster", "Maintenance", "Auth", "Health")
 """The OpenAPI tags that belong to no domain, in display order."""
 BEARER: Final = {

@@ -45,11 +45,15 @@ WHOLE_LIST_RECORDS_MAX: Final = 10_000
 IF_NONE_MATCH: Final = {
     "name": "If-None-Match",
     "in": "header",
-    "description": "The `ETag` of an earlier answer; the status is 304 while the list is the same.",
+    "description": (
+        "The `ETag` of an earlier response; the status is 304 if the list is unchanged."
+    ),
     "schema": {"type": "string"},
 }
 """The OpenAPI parameter of cached lists."""
-NOT_MODIFIED: Final = {"description": "The list is the same as in the answer with that `ETag`."}
+NOT_MODIFIED: Final = {
+    "description": ("The list has not changed since the response with that `ETag`.")
+}
 """The OpenAPI response with status 304."""
 
 _encode = msgspec.json.Encoder().encode

@@ -145,7 +145,7 @@ async def _check_body(request: _StrictRequest) -> None:
         return
     kind = request.headers.get("content-type", "").split(";")[0].strip().lower()
     if kind != JSON_TYPE and not kind.endswith("+json"):
-        raise invalid("content-type", f"this route takes {JSON_TYPE}, not {kind or 'nothing'!r}")
+        raise invalid("content-type", f"this route accepts {JSON_TYPE}, not {kind or 'nothing'!r}")
     await request.json()
 
 

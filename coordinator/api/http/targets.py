@@ -93,5 +93,5 @@ def check_parameters(
         elif nearest := get_close_matches(shown, names, 1):
             hint = f"did you mean {nearest[0]!r}?"
         else:
-            hint = f"there is {', '.join(names) or 'none'}"
-        raise invalid(shown, f"no query parameter of this route; {hint}")
+            hint = f"it accepts {', '.join(names) or 'none'}"
+        raise invalid(shown, f"unknown query parameter for this route; {hint}")

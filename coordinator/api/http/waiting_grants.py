@@ -29,12 +29,14 @@ if TYPE_CHECKING:
 
     from coordinator_sdk.protocol.tickets import NamedTicket
 
-DESCRIPTION: Final = """\
-Answers with success only if the ticket is granted. Keep the session alive meanwhile.
-
-Without `ticket`, a client that hangs up leaves the queue. With a `ticket` of your own, the place is
-kept: repeat the request at any member to continue waiting, or cancel the ticket.
-"""
+DESCRIPTION: Final = (
+    "Succeeds only if the ticket is granted. Keep the session alive while you wait.\n"
+    "\n"
+    "Without `ticket`, a client that disconnects leaves the queue. If you supply your own "
+    "`ticket`, it\n"
+    "keeps its place: repeat the request on any member to continue waiting, or cancel the "
+    "ticket.\n"
+)
 
 
 def waiting_for_grant(summary: str, cancel: type[NamedTicket]) -> WaitingRoute:

@@ -71,8 +71,8 @@ class ConnectionSlot:
         if self in self.pool.awaiting_root and not self.pool.quotas.is_privileged(caller):
             most = self.pool.limits.connections
             raise Exhausted(
-                f"connections: there are too many, at most {most} of all clients, and the rest "
-                "is reserved for root; --max-connections changes that",
+                f"connections: the limit of {most} for all clients is reached, and the remaining "
+                "connections are reserved for root; raise it with --max-connections",
                 limit="connections",
             )
 

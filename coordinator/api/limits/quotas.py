@@ -91,7 +91,7 @@ class Quota:
             raise Exhausted(_with_flag_hint(message, actor_flag), limit=f"{self.field}_per_user")
         if is_full:
             self.refused += 1
-            message = f"{self.what}: there are too many, at most {self.most} of all clients"
+            message = f"{self.what}: the limit of {self.most} for all clients is reached"
             raise Exhausted(_with_flag_hint(message, all_flag), limit=self.field)
 
     def add(self, actor: Actor, amount: int) -> None:
@@ -105,7 +105,7 @@ class Quota:
 
 
 def _with_flag_hint(message: str, flag: str) -> str:
-    return f"{message}; {flag} changes that" if flag else message
+    return f"{message}; raise it with {flag}" if flag else message
 
 
 class QuotaUse:

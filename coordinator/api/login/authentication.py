@@ -61,11 +61,11 @@ if TYPE_CHECKING:
 audit = logging.getLogger("coordinator.audit")
 
 ISSUER_UNREACHABLE: Final = (
-    "this member can't read the keys of the token's issuer; its log says why. Try again"
+    "this member cannot read the keys of the token's issuer; see its log for details, and try again"
 )
 AUTH_REQUIRED: Final = (
-    "authentication is required here and not turned on yet; `coordctl auth init` on the member's "
-    "own machine creates the user root and turns it on"
+    "authentication is required but not yet enabled; run `coordctl auth init` on the member's "
+    "machine to create the user root and enable it"
 )
 
 
@@ -169,7 +169,7 @@ class Authenticator:
             reason = f"longer than {TOKEN_BYTES_MAX} bytes"
             raise Unauthenticated(INVALID_TOKEN, reason=reason) from None
         except CredentialRefused as refused:
-            audit.debug("a credential was refused: %s", refused)
+            audit.debug("a credential was rejected: %s", refused)
             raise Unauthenticated(INVALID_TOKEN) from refused
 
     async def identify_linearizable(

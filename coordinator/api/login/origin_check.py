@@ -117,14 +117,14 @@ class OriginCheck:
         host = hosts[0].strip().lower() if hosts else ""
         if hosts and not is_probe and not self._is_known_host(host_name(host)):
             return PermissionDenied(
-                f"host: {host[:200]!r} is not a name of this member; --allowed-hosts adds names",
+                f"host: {host[:200]!r} is not a name of this member; add it with --allowed-hosts",
                 field="host",
             )
         for origin in origins:
             if not (self.allows(origin) or is_same_origin(origin, host, is_tls=is_tls)):
                 return PermissionDenied(
-                    f"origin: a page of {origin[:200]!r} may not use this member; "
-                    "--allowed-origins adds origins",
+                    f"origin: a page from {origin[:200]!r} may not use this member; allow it with "
+                    "--allowed-origins",
                     field="origin",
                 )
         return None

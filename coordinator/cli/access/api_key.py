@@ -17,7 +17,7 @@ KEY_TEXT = re.compile(r"ck_([0-9a-f]{16})_.*")
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("api-key", "API keys: credentials for programs")
+    group = command_set.group("api-key", "manage API keys for programs")
     new = group.command("create", create, "<user>", "create a key; it is printed only once")
     new.add_argument("--role", default="", metavar="ROLE", help="limit the key to this role")
     new.add_argument(
@@ -55,12 +55,12 @@ async def revoke(context: Context) -> None:
     key = hexadecimal(full_key[1] if full_key else text, "bad API key ID")
     async with context.client() as client:
         await client.auth.revoke_key(key)
-    output.answer(context, {"id": f"{key:016x}"}, f"API key {key:016x} is revoked")
+    output.answer(context, {"id": f"{key:016x}"}, f"API key {key:016x} revoked")
 
 
 async def list_all(context: Context) -> None:
     """List the keys of a user, or of all users."""
-    args = context.arguments(0, 1, "api-key list command takes a user name, or nothing")
+    args = context.arguments(0, 1, "api-key list command takes at most a user name")
     async with context.client() as client:
         keys = await client.auth.keys(args[0] if args else "")
     rows = [

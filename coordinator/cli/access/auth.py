@@ -21,13 +21,15 @@ _NO_ARGUMENTS = "auth {} command does not accept any arguments"
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("auth", "authentication: enable, disable, log in")
+    group = command_set.group("auth", "enable or disable authentication, and log in")
     parser = group.command("init", init, "", "create the user root and enable authentication")
     parser.add_argument("--generate", action="store_true", help="generate a password and print it")
     user.add_interactive(parser)
     parser.set_defaults(prompts=_ask_for_root)
     group.command("enable", enable, "", "enable authentication")
-    group.command("disable", disable, "", "disable authentication; anyone can do anything")
+    group.command(
+        "disable", disable, "", "disable authentication, which gives every client full access"
+    )
     group.command("status", status, "", "show whether authentication is enabled")
     group.command("login", login, "", "log in, and print the token for other programs")
     group.command("whoami", whoami, "", "show the current user and its roles")
@@ -50,7 +52,7 @@ async def init(context: Context) -> None:
     value, lines = {"user": ROOT}, [f"User {ROOT} created", "Authentication Enabled"]
     if context.flags.generate:
         value["password"] = password
-        lines.append(f"Password of {ROOT}, shown this once: {password}")
+        lines.append(f"Password of {ROOT}, shown only once: {password}")
     output.answer(context, value, *lines)
 
 
@@ -100,7 +102,9 @@ async def login(context: Context) -> None:
         output.say_json({**answer, **output.filled(expires_ms=identity.expires_ms)})
         return
     output.say(token)
-    output.notify(f"token of user {identity.user}, good until {output.moment(identity.expires_ms)}")
+    output.notify(
+        f"token of user {identity.user}, valid until {output.moment(identity.expires_ms)}"
+    )
 
 
 async def whoami(context: Context) -> None:
@@ -112,7 +116,7 @@ async def whoami(context: Context) -> None:
         output.say_json(identity)
         return
     if not identity.enabled:
-        output.say("authentication is off: everybody may do everything")
+        output.say("authentication is disabled: every client has full access")
     if identity.user:
         output.say(*user.lines(identity.user, identity.roles))
     if identity.scope:

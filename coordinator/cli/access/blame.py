@@ -29,7 +29,7 @@ def add(command_set: CommandSet) -> None:
     command = command_set.command("blame", blame, words, summary, 0, formats=tables.FORMATS)
     command.add_argument("--limit", type=integer, default=0, help="number of changes to show")
     command.add_argument(
-        "--before", type=integer, default=0, help="only changes below this revision"
+        "--before", type=integer, default=0, help="show only changes before this revision"
     )
     command.add_argument(
         "--records", action="store_true", help="list changed records instead of holders"
@@ -90,11 +90,11 @@ def _print_grants(result: GrantHistoryResult) -> None:
         else:
             seconds = max(0, grant.until_ms - grant.since_ms) / 1000
             held = f"held {output.span(seconds) if seconds >= 1 else 'under 1s'}, {grant.account}"
-        output.say(output.clean(f"{_moment(grant.since_ms)[:19]} {who} took it, {held}"))
+        output.say(output.clean(f"{_moment(grant.since_ms)[:19]} {who} acquired it, {held}"))
     if result.more:
-        output.say(f"older ones: --before {result.grants[-1].token}")
+        output.say(f"older holders: --before {result.grants[-1].token}")
     elif not result.grants:
-        output.say("nobody has held it within the retained history")
+        output.say("it has had no holder within the retained history")
 
 
 def _moment(milliseconds: int) -> str:

@@ -17,14 +17,15 @@ if TYPE_CHECKING:
 
 VERBS = ("create", "client", "renew", "new-ca", "drop-ca")
 NOT_CLIENTS = ("ca", "peer-ca", "server", "peer")
-EPILOG = """\
-create   (the default) makes two certificate authorities (CAs), for clients and for members,
-         and a server, a peer and a client certificate
-client   makes certificates for more clients: coordctl certs client alice bob
-renew    reissues all certificates, with new keys
-new-ca   makes new CAs, which are trusted along with the old ones
-drop-ca  stops trusting the old CAs
-"""
+EPILOG = (
+    "create   (the default) creates two certificate authorities (CAs), for clients and for "
+    "members,\n"
+    "         and a server, a peer and a client certificate\n"
+    "client   creates certificates for more clients: coordctl certs client alice bob\n"
+    "renew    reissues all certificates, with new keys\n"
+    "new-ca   creates new CAs, which are trusted along with the old ones\n"
+    "drop-ca  stops trusting the old CAs\n"
+)
 
 
 def add(command_set: CommandSet) -> None:
@@ -33,7 +34,7 @@ def add(command_set: CommandSet) -> None:
         "certs",
         certs,
         "[create | client <name>... | renew | new-ca | drop-ca]",
-        "make and renew certificates for TLS",
+        "create and renew TLS certificates",
     )
     parser.formatter_class = EpilogFormatter
     parser.epilog = EPILOG
@@ -46,7 +47,7 @@ def add(command_set: CommandSet) -> None:
         action="append",
         default=[],
         metavar="HOST",
-        help="a name or address of a member, besides localhost; may be repeated",
+        help="additional name or address of a member (localhost is included); may be repeated",
     )
     parser.add_argument(
         "--client", action="append", default=[], metavar="NAME", help="a client's name [client]"
@@ -105,7 +106,7 @@ def _next_steps(path: str, verb: str, names: list[str]) -> list[str]:
     quoted = quote(folder)
     if verb == "new-ca":
         return [
-            f"{folder}: ca.pem and peer-ca.pem hold the new authorities beside the old ones.",
+            f"{folder}: ca.pem and peer-ca.pem now contain both the old and the new CAs.",
             "Copy both to every member and client, then: coordctl certs renew",
         ]
     if verb == "renew":
@@ -115,13 +116,13 @@ def _next_steps(path: str, verb: str, names: list[str]) -> list[str]:
         ]
     if verb == "drop-ca":
         files = " and ".join(f"{name}.pem" for name in names)
-        return [f"{folder}: {files or 'no file'} held old authorities; only the newest remain."]
+        return [f"{folder}: removed old CAs from {files or 'no file'}; only the newest remain."]
     client = next(name for name in names if name not in NOT_CLIENTS)
     pair = f"--cert {quoted}/{client}.pem --key {quoted}/{client}-key.pem"
     lines = [f"{folder}: {', '.join(f'{name}.pem' for name in names)}, and their keys (-key.pem)."]
     if verb == "create":
         lines += [
-            "No server needs ca-key.pem and peer-ca-key.pem; their holder can impersonate anyone.",
+            "No server needs ca-key.pem or peer-ca-key.pem; their holder can impersonate anyone.",
             "",
             "Members:",
             f"  --cert-file {quoted}/server.pem --key-file {quoted}/server-key.pem \\",

@@ -29,21 +29,25 @@ NAMED = ("lock", "service", "topic", "election")
 """Kinds of action whose permissions require a namespace and a name."""
 GRANT_USAGE = "<role> <read|write|readwrite> <key> [range_end] | <role> <action> [namespace name]"
 REVOKE_USAGE = "<role> <key> [range_end] | <role> <action> [namespace name]"
-EPILOG = "An action is e.g. lock:acquire, or lock:* for all lock actions; see docs/reference."
+EPILOG = "An action has the form lock:acquire, or lock:* for all lock actions. See docs/reference."
 
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("role", "roles: sets of permissions for users")
+    group = command_set.group("role", "manage roles and their permissions")
     group.command("add", add_role, "<role>", "add a role without permissions")
     group.command("delete", delete, "<role>", "delete a role and remove it from its users")
     group.command("get", get, "<role>", "show the permissions of a role")
     group.command("list", list_all, "", "list the roles")
     grant = group.command("grant-permission", grant_permission, GRANT_USAGE, "add a permission")
-    revoke = group.command("revoke-permission", revoke_permission, REVOKE_USAGE, "remove one")
+    revoke = group.command(
+        "revoke-permission", revoke_permission, REVOKE_USAGE, "remove a permission"
+    )
     for parser in (grant, revoke):
         parser.add_argument("--prefix", action="store_true", help="all keys with this prefix")
-        parser.add_argument("--from-key", action="store_true", help="all keys from this one on")
+        parser.add_argument(
+            "--from-key", action="store_true", help="all keys greater than or equal to this key"
+        )
         parser.epilog = EPILOG
         parser.formatter_class = EpilogFormatter
 

@@ -15,8 +15,8 @@ _NEEDS = "role-rule {} command requires a role, an issuer and a pattern as its a
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("role-rule", "roles for pods and other users of an issuer")
-    group.command("add", add_rule, USAGE, "give a role to the names that match a pattern")
+    group = command_set.group("role-rule", "grant roles to pods and other users of an OIDC issuer")
+    group.command("add", add_rule, USAGE, "grant a role to users whose names match a pattern")
     group.command("delete", delete, USAGE, "delete a rule")
     group.command("list", list_all, "", "list the rules")
 

@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("user", "users: passwords and roles")
+    group = command_set.group("user", "manage users, their passwords and their roles")
     new = group.command("add", add_user, "<name or name:password>", "add a user")
     add_interactive(new)
     new.add_argument("--new-user-password", default="", metavar="TEXT", help="the password")
     new.add_argument(
-        "--no-password", action="store_true", help="log in only by certificate or API key"
+        "--no-password", action="store_true", help="allow login only by certificate or API key"
     )
     new.add_argument(
         "--certificate-name",
@@ -39,8 +39,8 @@ def add(command_set: CommandSet) -> None:
     change = group.command("passwd", passwd, "<name>", "change a password")
     add_interactive(change)
     change.set_defaults(prompts=_ask_for_change)
-    group.command("grant-role", grant_role, "<name> <role>", "give a user a role")
-    group.command("revoke-role", revoke_role, "<name> <role>", "take a role from a user")
+    group.command("grant-role", grant_role, "<name> <role>", "grant a role to a user")
+    group.command("revoke-role", revoke_role, "<name> <role>", "revoke a role from a user")
 
 
 def add_interactive(parser: Parser) -> None:

@@ -55,13 +55,15 @@ _NAMES = {"small": "s", "medium": "m", "large": "l", "xlarge": "xl"}
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("check", "checks: how a cluster handles a load")
+    group = command_set.group("check", "run load tests against the cluster")
     timed = group.command("perf", perf, "", "write for a minute; report throughput and latency")
-    timed.add_argument("--duration", type=int, default=DURATION_SECONDS, help="seconds to write")
+    timed.add_argument(
+        "--duration", type=int, default=DURATION_SECONDS, help="number of seconds to write for"
+    )
     sized = group.command("datascale", datascale, "", "write many keys; report the memory used")
     for parser, prefix in ((timed, "/etcdctl-check-perf/"), (sized, "/etcdctl-check-datascale/")):
         parser.add_argument("--prefix", default=prefix, help="prefix of the keys to write")
-        parser.add_argument("--load", default="s", help="s, m, l or xl")
+        parser.add_argument("--load", default="s", help="workload size: s, m, l or xl")
         parser.add_argument("--auto-compact", action="store_true", help="compact at the end")
         parser.add_argument("--auto-defrag", action="store_true", help="defragment at the end")
 
@@ -186,7 +188,7 @@ async def perf(context: Context) -> int:
         schedule = takewhile(lambda _: time.monotonic() - begun < length, due_times)
         try:
             await _with_progress(
-                f"{load.amount} writes a second from {load.clients} clients",
+                f"{load.amount} writes per second from {load.clients} clients",
                 length,
                 lambda: time.monotonic() - begun,
                 _write(clients, prefix, schedule, results),
@@ -263,7 +265,7 @@ async def _resident_bytes(context: Context, endpoint: str) -> float:
     try:
         metrics = await metrics_of(context, endpoint)
     except OSError as error:
-        raise CommandError(f"{endpoint}/metrics can't be read: {error}") from None
+        raise CommandError(f"cannot read {endpoint}/metrics: {error}") from None
     for name, _, value in metrics:
         if name == "process_resident_memory_bytes":
             return value

@@ -40,9 +40,7 @@ if TYPE_CHECKING:
 _Holds = set[tuple[str, str]]
 """The domain and name of everything that a host holds or awaits in one namespace."""
 _MOVED_DOMAINS = ("services", "locks", "elections")
-_PARTLY_SEEN = (
-    "only your own sessions are certain to be visible without the permission session:read"
-)
+_PARTLY_SEEN = "without the permission session:read, sessions of other users may be hidden"
 REASON = "host is drained"
 """The status reason of drained instances, by which `drain --off` finds them again."""
 WITHIN_MAX = 3600
@@ -56,25 +54,28 @@ def add(command_set: CommandSet) -> None:
     """Add the commands."""
     summary = "ask a lock holder or a leader to hand over to a waiter"
     parser = command_set.command("hand-over", hand_over, "<lock|election> <name>", summary)
-    parser.add_argument("--to", default="", metavar="HOST", help="the successor [next in line]")
+    parser.add_argument("--to", default="", metavar="HOST", help="the successor [the next waiter]")
     _add_flags(parser)
     summary = "move leaderships, locks and traffic off a host, and report when it can be stopped"
     parser = command_set.command("drain", drain, "<host>", summary)
     parser.epilog = (
-        "Hosts are named as in `coordctl session ls`. Locks and leaderships without a waiter on "
-        "another host cannot be moved, nor can permits, group memberships, runs, requests and "
-        "messages in flight: the command lists what is left, and fails. It also fails if you may "
-        "not see everything on the host. An instance stays drained until its server is restarted, "
-        "or until --off."
+        "Use the host name that `coordctl session ls` shows. A lock or leadership can be moved "
+        "only if a process on another host is waiting for it. Permits, group memberships, runs, "
+        "and requests and messages in flight cannot be moved. If anything remains on the host, "
+        "the command lists it and fails. It also fails if you lack permission to see everything "
+        "on the host. An instance stays drained until its server restarts or you run this command "
+        "with --off."
     )
     _add_flags(parser)
-    parser.add_argument("--off", action="store_true", help="send traffic to its services again")
+    parser.add_argument("--off", action="store_true", help="return the host's instances to service")
 
 
 def _add_flags(parser: Parser) -> None:
     add_flag = parser.add_argument
-    add_flag("--within", type=seconds, default=30.0, help="how long holders have to leave")
-    add_flag("--reason", default="", help="reason, shown to holders and recorded")
+    add_flag(
+        "--within", type=seconds, default=30.0, help="how long to wait for holders to hand over"
+    )
+    add_flag("--reason", default="", help="reason to record and to show to the holders")
 
 
 async def hand_over(context: Context) -> None:
@@ -87,7 +88,7 @@ async def hand_over(context: Context) -> None:
     async with context.client() as client:
         domain: Locks | Elections = client.locks if kind == "lock" else client.elections
         result = await domain.hand_over(name, to=flags.to, within=flags.within, reason=flags.reason)
-    line = f"{name}: {result.successor} on host {result.host} is to follow"
+    line = f"{name}: {result.successor} on host {result.host} will take over"
     output.answer(context, result, output.clean(line))
 
 
@@ -96,7 +97,7 @@ async def drain(context: Context) -> None:
     [host] = context.arguments(1, 1, "drain takes the name of a host")
     shown = output.clean(host)
     if context.flags.within > WITHIN_MAX:
-        raise UsageError(f"--within: at most {WITHIN_MAX} s")
+        raise UsageError(f"--within: must be at most {WITHIN_MAX} s")
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(context.client())
         drains: dict[str, _Drain] = {}
@@ -106,8 +107,8 @@ async def drain(context: Context) -> None:
             sessions = [session for session in await client.sessions.list() if session.host == host]
             if is_first and not sessions:
                 raise CommandError(
-                    f"no process on {shown} is connected that you may see; "
-                    "`coordctl session ls` has the hosts"
+                    f"no process that you can see is connected from {shown}; `coordctl session "
+                    "ls` lists the hosts"
                 )
             ids = {session.session for session in sessions}
             left = []
@@ -125,7 +126,7 @@ async def drain(context: Context) -> None:
         deadline = time.monotonic() + within
         left = await poll(is_first=True)
         if context.flags.off:
-            line = f"{shown} has traffic again" + ("" if sees_all else f"; {_PARTLY_SEEN}")
+            line = f"{shown} receives traffic again" + ("" if sees_all else f"; {_PARTLY_SEEN}")
             output.answer(context, {"host": host, "drained": False}, line)
             return
         while left and time.monotonic() < deadline + GRACE_SECONDS:
@@ -148,7 +149,7 @@ async def _may_see_all_sessions(client: Client) -> bool:
 def _requests_in_progress(sessions: Iterable[SessionInfo]) -> list[str]:
     """Describe the busy request servers, each of which keeps a session that names its pattern."""
     patterns = {session.metadata.get(HANDLES_REQUESTS, "") for session in sessions} - {""}
-    return [f"it handles requests of {pattern}" for pattern in sorted(patterns)]
+    return [f"it handles requests for {pattern}" for pattern in sorted(patterns)]
 
 
 def _holds_by_namespace(sessions: Iterable[SessionInfo]) -> dict[str, _Holds]:
@@ -310,7 +311,9 @@ class _Drain:
         return [waiter.host for waiter in others]
 
     def _nobody_else(self, queue: Sequence[LockWaiter | ElectionCandidate]) -> str:
-        return "" if self._other_hosts(queue) else ", for which nobody on another host waits"
+        return (
+            "" if self._other_hosts(queue) else ", and no process on another host is waiting for it"
+        )
 
     async def _ask_to_leave(
         self,
@@ -354,9 +357,10 @@ class _Drain:
             case "semaphores":
                 semaphore = await client.semaphores.get(name)
                 if any(holder.host == host for holder in semaphore.holders):
-                    return f"it has permits of semaphore {name}"
+                    return f"it holds permits of semaphore {name}"
                 if sum(holder.permits for holder in semaphore.holders) < semaphore.taken:
-                    return f"it has or awaits permits of semaphore {name}"  # Not all are listed.
+                    # Not all holders are listed.
+                    return f"it holds or is waiting for permits of semaphore {name}"
                 return ""
             case "jobs":
                 runner = (await client.jobs.get(name)).runner
@@ -370,4 +374,4 @@ class _Drain:
             case "consumers":
                 return f"it has messages of consumer group {name} in flight"
             case _:
-                return f"it holds or awaits {name} of {domain}"
+                return f"it holds or is waiting for {name} in {domain}"

@@ -34,7 +34,7 @@ STATUS_TITLES = (
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("endpoint", "endpoints: health and status of each member")
+    group = command_set.group("endpoint", "check the health and status of members")
     for name, run, summary in (
         ("health", health, "check each endpoint with a linearizable read"),
         ("status", status, "show version, size, term and indexes of each endpoint"),
@@ -44,14 +44,14 @@ def add(command_set: CommandSet) -> None:
     hashes = group.command("hashkv", hashkv, "", summary, formats=tables.FORMATS)
     hashes.add_argument("--rev", type=integer, default=0, help="hash the keys as of this revision")
     cluster_flag(hashes)
-    about = "check whether each endpoint is ready; needs no login, for probes"
+    about = "check whether each endpoint is ready, without logging in"
     cluster_flag(group.command("ready", ready, "", about))
 
 
 def cluster_flag(parser: Any) -> None:
     """Add ``--cluster``, which asks all members."""
     parser.add_argument(
-        "--cluster", action="store_true", help="ask all members, not only the endpoints"
+        "--cluster", action="store_true", help="query all members, not only the given endpoints"
     )
 
 
@@ -153,7 +153,7 @@ async def _check_health(context: Context, client: Client) -> float:
         pass  # A refusal also proves that the member answers.
     took = time.monotonic() - begun
     if await asyncio.to_thread(_lacks_space, context, client.endpoint):
-        output.notify(f"Warning: {client.endpoint} has the alarm NOSPACE, and refuses new data")
+        output.notify(f"Warning: {client.endpoint} has a NOSPACE alarm and rejects new data")
     return took
 
 
@@ -187,7 +187,7 @@ async def health(context: Context) -> int:
     elif context.write_out == "simple":
         for endpoint, reason, spent in results:
             if endpoint in refusals:
-                output.notify(f"{endpoint} answers, but was not checked: {reason}")
+                output.notify(f"{endpoint} responds, but was not checked: {reason}")
                 continue
             output.notify(
                 f"{endpoint} is unhealthy: failed to commit proposal: {reason}"
@@ -276,8 +276,8 @@ def _warn_of_mixed_releases(statuses: list[tuple[str, ClusterStatusResult]]) -> 
     if behind:
         used = min(status.format for _, status in statuses)
         output.notify(
-            f"members of two releases: the cluster uses format {used} until {', '.join(behind)} "
-            f"is upgraded to support format {newest}"
+            f"the members run different releases: the cluster uses format {used} until "
+            f"{', '.join(behind)} is upgraded to support format {newest}"
         )
 
 

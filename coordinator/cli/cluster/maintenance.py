@@ -24,8 +24,10 @@ def add(command_set: CommandSet) -> None:
     command = command_set.command(
         "compaction", compact, "<revision>", "discard the history below a revision"
     )
-    command.add_argument("--physical", action="store_true", help="wait until the space is free")
-    group = command_set.group("alarm", "alarms: members that are out of space or corrupt")
+    command.add_argument(
+        "--physical", action="store_true", help="wait until the disk space has been reclaimed"
+    )
+    group = command_set.group("alarm", "list or clear disk space and corruption alarms")
     group.command("list", list_alarms, "", "list the alarms", formats=fields.FORMATS)
     summary = "clear all alarms; an alarm whose cause persists is raised again"
     group.command("disarm", disarm, "", summary, formats=fields.FORMATS)
@@ -34,7 +36,10 @@ def add(command_set: CommandSet) -> None:
     )
     endpoint.cluster_flag(command)
     command.add_argument(
-        "--data-dir", default="", metavar="DIR", help="not supported; never needed"
+        "--data-dir",
+        default="",
+        metavar="DIR",
+        help="not supported; offline defragmentation is never needed",
     )
 
 
@@ -81,7 +86,8 @@ async def defragment(context: Context) -> int:
     context.arguments(0, 0, "defrag takes no argument")
     if context.flags.data_dir:
         raise UsageError(
-            "--data-dir: a stopped member needs no defragmenting; it frees space once it runs"
+            "--data-dir: offline defragmentation is not needed; a member reclaims space while it "
+            "runs"
         )
     endpoints = await endpoint.endpoints_of(context)
     failed = 0

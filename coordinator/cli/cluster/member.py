@@ -24,22 +24,22 @@ _PEER_URLS = "comma-separated URLs at which the other members reach it"
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("member", "members of the cluster")
+    group = command_set.group("member", "manage the members of the cluster")
     group.command("list", list_all, "", "list the members", formats=tables.FORMATS)
-    parser = group.command("add", add_one, "NAME", "add a member, before it is started")
+    parser = group.command("add", add_one, "NAME", "add a member; run this before starting it")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
     parser.add_argument(
         "--learner",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help="add it as a learner, without a vote until promoted; the default",
+        help="add it as a learner, which does not vote until it is promoted (the default)",
     )
     parser.add_argument("--promote", action="store_true", help="promote it once it has caught up")
     group.command("remove", remove, "ID", "remove a member permanently")
     group.command("promote", promote, "ID", "promote a learner that has caught up to a voter")
     parser = group.command("update", update, "ID", "change the peer URLs of a member")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
-    command_set.command("move-leader", move_leader, "ID", "hand leadership over to a member")
+    command_set.command("move-leader", move_leader, "ID", "transfer leadership to another member")
 
 
 async def list_all(context: Context) -> None:
@@ -68,7 +68,7 @@ async def add_one(context: Context) -> None:
     urls = _peer_urls(context)
     flags = context.flags
     if flags.promote and not flags.learner:
-        raise UsageError("--promote: only a learner is promoted")
+        raise UsageError("--promote: only a learner can be promoted")
     async with context.client() as client:
         result = await client.cluster.add_member(
             urls, learner=flags.learner, promote_when_ready=flags.promote

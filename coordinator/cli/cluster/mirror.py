@@ -33,16 +33,24 @@ Op = Put | Delete
 
 def add(command_set: CommandSet) -> None:
     """Add the command."""
-    summary = "copy keys to another cluster, then every later change"
+    summary = "continuously copy keys to another cluster"
     add_flag = command_set.command("make-mirror", mirror, "<destination>", summary).add_argument
-    add_flag("--prefix", default="", help="only keys with this prefix")
-    add_flag("--dest-prefix", default="", help="replaces the prefix at the destination")
+    add_flag("--prefix", default="", help="copy only keys with this prefix")
+    add_flag(
+        "--dest-prefix", default="", help="replace the prefix with this one at the destination"
+    )
     add_flag("--no-dest-prefix", action="store_true", help="strip the prefix at the destination")
     add_flag("--rev", type=integer, default=0, help="copy only the changes after this revision")
     add_flag("--max-txn-ops", type=integer, default=128, help="keys per transaction")
     for name in ("cacert", "cert", "key", "user", "password"):
-        add_flag(f"--dest-{name}", default="", help=f"as --{name}, of the destination")
-    add_flag("--dest-insecure-transport", nargs="?", const="true", default="true", help="use http")
+        add_flag(f"--dest-{name}", default="", help=f"like --{name}, but for the destination")
+    add_flag(
+        "--dest-insecure-transport",
+        nargs="?",
+        const="true",
+        default="true",
+        help="connect to the destination without TLS",
+    )
 
 
 @dataclass
@@ -88,7 +96,7 @@ class Mirror:
             try:
                 await self.target.kv.txn((), part)
             except (ConnectFailed, OutcomeUnknown, Unavailable) as error:
-                output.notify(f"the destination cannot be written to, retrying: {error}")
+                output.notify(f"cannot write to the destination, retrying: {error}")
                 await asyncio.sleep(RETRY_SECONDS)
                 parts.appendleft(part)
             except RequestTooLarge as error:

@@ -50,7 +50,7 @@ def _row(event: ClusterEvent) -> tuple[object, ...]:
 
 async def metrics(context: Context) -> None:
     """Print the last, minimum and maximum value of each metric over the last hour."""
-    names = context.arguments(0, 1000, "metrics takes names")
+    names = context.arguments(0, 1000, "metrics takes metric names")
     async with context.client() as client:
         result = await client.cluster.metrics(names)
     rows = []

@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("namespace", "namespaces of teams: roles, key prefix and usage")
+    group = command_set.group(
+        "namespace", "manage team namespaces with their roles, key prefix and quota"
+    )
     adding = group.command("add", add_team, "<name>", "create a team's roles, key prefix and quota")
     adding.epilog = (
         "If the namespace exists, this applies the given flags and recreates missing roles."

@@ -21,12 +21,12 @@ _TARGET: Final = "<namespace> | --prefix <key prefix>"
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("quota", "quotas of namespaces and key prefixes")
+    group = command_set.group("quota", "manage namespace and key prefix quotas")
     group.command("ls", ls, "", "list the quotas with their usage", formats=tables.FORMATS)
     setting = group.command("set", change, _TARGET, "set the limits of a namespace or key prefix")
     setting.epilog = (
-        "Omitted limits are unchanged. With both a namespace and --prefix, the limits apply to "
-        "the prefix, and its keys also count in the namespace."
+        "Omitted limits are unchanged. If you give both a namespace and --prefix, the limits "
+        "apply to the prefix, and its keys also count toward the namespace's quota."
     )
     limit_flags(setting)
     removing = group.command("rm", remove, _TARGET, "remove a quota, without deleting data")

@@ -70,7 +70,9 @@ def _newest(path: str, backups: list[BackupHistory]) -> BackupHistory:
     newest = backups[-1]  # A restored cluster has higher revisions than all before it.
     began_ms = min(backup.saved_ms for backup in backups if backup.cluster_id == newest.cluster_id)
     if any(b.cluster_id != newest.cluster_id and b.saved_ms > began_ms for b in backups):
-        raise _ambiguous(f"{path} has backups of several clusters that ran side by side", backups)
+        raise _ambiguous(
+            f"{path} has backups of several clusters that ran at the same time", backups
+        )
     return newest
 
 
@@ -98,7 +100,9 @@ def _ambiguous(problem: str, backups: list[BackupHistory]) -> CommandError:
         + (f", saved {output.moment(backup.saved_ms)}" if backup.saved_ms else "")
         for backup in newest.values()
     ]
-    return CommandError("\n".join((f"{problem}: name the file. The newest of each:", *lines)))
+    return CommandError(
+        "\n".join((f"{problem}: specify a file. The newest backup of each cluster:", *lines))
+    )
 
 
 def _revisions(backup: BackupHistory) -> str:
@@ -112,7 +116,7 @@ def _time_ranges(backups: Iterable[BackupHistory]) -> str:
         if backup.times and backup.saved_ms
     ]
     if not spans:
-        return "name a revision: the backups have no timestamps"
+        return "specify a revision: the backups have no timestamps"
     return f"they cover {', '.join(spans)}"
 
 
@@ -141,8 +145,8 @@ def print_plan(file: str, revision: int, is_json: bool) -> None:
         "compared with its newest state,",
     )
     for sign, verb, keys in (
-        ("+", "come back", changes.revived),
-        ("~", "get an earlier value", changes.reverted),
+        ("+", "are restored", changes.revived),
+        ("~", "revert to an earlier value", changes.reverted),
         ("-", "disappear", changes.removed),
     ):
         output.say(f"{len(keys)} keys {verb}")

@@ -36,28 +36,32 @@ LAST_TITLES = ("MADE", "FILE", "REVISION", "SIZE", "KEPT", "BY", "LAST ATTEMPT")
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("snapshot", "backups: take, check and restore them")
-    group.command("save", save, "<file>", "save the whole state of a member to a file")
+    group = command_set.group("snapshot", "save, verify and restore backups")
+    group.command("save", save, "<file>", "save a member's complete state to a file")
     summary = "show the newest scheduled backup"
     group.command("last", last, "", summary, formats=tables.FORMATS)
-    summary = "verify a backup and show what it holds"
+    summary = "verify a backup and summarize its contents"
     check = group.command("status", status, "<file>", summary, formats=tables.FORMATS)
     check.set_defaults(connects=False)
     restoring = group.command(
-        "restore", restore, "<file or folder>", "make a data directory from a backup"
+        "restore", restore, "<file or folder>", "create a data directory from a backup"
     )
     restoring.set_defaults(connects=False)
     restoring.add_argument(
         "--to",
         default="",
         metavar="WHEN",
-        help="a revision, a duration ago such as 10m, or 2030-01-31T12:00; the newest by default",
+        help="point to restore: a revision, an age such as 10m, or a time such as "
+        "2030-01-31T12:00; the latest by default",
     )
     restoring.add_argument(
         "--dry-run", action="store_true", help="show what would change; write nothing"
     )
     restoring.add_argument(
-        "--data-dir", default="", metavar="DIR", help="new or empty; NAME.coordinator by default"
+        "--data-dir",
+        default="",
+        metavar="DIR",
+        help="new or empty data directory; NAME.coordinator by default",
     )
     restoring.add_argument(
         "--wal-dir",
@@ -73,13 +77,16 @@ def add(command_set: CommandSet) -> None:
         help="all members restored from this file: name=url,...",
     )
     restoring.add_argument(
-        "--initial-cluster-token", default="", metavar="TOKEN", help="distinguishes clusters"
+        "--initial-cluster-token",
+        default="",
+        metavar="TOKEN",
+        help="token that distinguishes this cluster from others",
     )
     restoring.add_argument(
         "--initial-advertise-peer-urls",
         default="",
         metavar="URLS",
-        help="where the other members reach this one",
+        help="URLs at which the other members reach this member",
     )
     restoring.add_argument(
         "--skip-hash-check", action="store_true", help="not supported: backups are always checked"
@@ -92,14 +99,14 @@ async def save(context: Context) -> None:
     [path] = context.arguments(1, 1, "snapshot save needs one argument, the file")
     target = STANDARD_OUTPUT if path == "-" else path
     if _is_standard_output(target) and terminal.is_terminal():
-        raise CommandError("a backup is not written to a terminal: name a file, or use a pipe")
+        raise CommandError("cannot write a backup to a terminal: specify a file, or use a pipe")
     # Messages must not mix with the backup on standard output.
     say = output.notify if _is_standard_output(target) else output.say
     async with context.client() as client:
         try:
             info = await client.cluster.snapshot(target, on_progress=_progress())
         except OSError as error:
-            raise CommandError(f"{path} can't be written: {error.strerror or error}") from None
+            raise CommandError(f"cannot write {path}: {error.strerror or error}") from None
         url = client.endpoint
     if context.is_json:
         details = {
@@ -131,9 +138,9 @@ async def last(context: Context) -> int:
             member_status = await client.cluster.status()
     report = member_status.backup
     if member_status.member != member_status.leader or report is None:
-        reason = "the cluster has no leader to make the backups"
+        reason = "the cluster has no leader to take backups"
         if member_status.leader:
-            reason = f"the leader, {member_status.name}, makes no backups"
+            reason = f"the leader, {member_status.name}, does not take backups"
         raise CommandError(f"{reason}: start every member with --backup-dir")
     saved, size = output.moment(report.saved_ms), endpoint.size(report.size_bytes)
     row = (saved, report.file or "-", str(report.revision), size, str(report.kept))
@@ -301,8 +308,8 @@ def _shared_log(context: Context) -> SharedLog | None:
             if getattr(flags, name):
                 flag = name.replace("_", "-")
                 raise UsageError(
-                    f"--{flag}: replicas on {system_of(config.engine)} need none; start them with "
-                    "the same --engine"
+                    f"--{flag}: replicas on {system_of(config.engine)} do not need this flag; "
+                    "start them with the same --engine"
                 )
         return shared_log_of(config)
     except (ConfigError, LogUnusable) as error:

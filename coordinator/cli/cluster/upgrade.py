@@ -26,7 +26,7 @@ LAG_ENTRIES = 100
 """A member that is further behind has not caught up."""
 SILENT_SECONDS = 15.0
 """How long a member may be silent before the command gives up."""
-AGAIN = "then run the same command again: it continues with the remaining members"
+AGAIN = "then run the same command again to continue with the remaining members"
 
 
 def add(command_set: CommandSet) -> None:
@@ -38,21 +38,23 @@ def add(command_set: CommandSet) -> None:
         "--restart",
         default="",
         metavar="COMMAND",
-        help="restarts a member, given $MEMBER, $HOST and $URL; without it, restart each by hand",
+        help="shell command that restarts a member, given $MEMBER, $HOST and $URL; without "
+        "this flag, restart each member manually",
     )
     add_flag(
         "--to",
         default=__version__,
         metavar="VERSION",
-        help=f"target release; members that run it are skipped. This coordctl is {__version__}",
+        help="target release; members that already run it are skipped. The version of "
+        f"coordctl is {__version__}",
     )
     add_flag("--all", action="store_true", help="restart every member, e.g. for new settings")
-    add_flag("--within", type=seconds, default=600.0, help="timeout for each member; 10m")
+    add_flag("--within", type=seconds, default=600.0, help="timeout for each member [10m]")
     parser.epilog = (
-        "Install the new release on each machine beforehand, or in the command: --restart "
-        "'ssh $HOST sudo systemctl restart coordinator'. Leadership is moved away from a member "
-        "first. The command waits until it serves and has caught up, and stops at the first one "
-        "that does not."
+        "Install the new release on each machine beforehand, or as part of the restart command: "
+        "--restart 'ssh $HOST sudo systemctl restart coordinator'. Before a leader is restarted, "
+        "leadership is transferred to another member. The upgrade waits until each member is "
+        "serving and has caught up, and stops at the first member that fails to do so."
     )
 
 
@@ -73,7 +75,9 @@ async def upgrade(context: Context) -> None:
     ]
     uses_raft = all(status.engine == "raft" for status in statuses.values())
     if uses_raft and len([each for each in members if not each.is_learner]) < 3 and pending:
-        output.notify("fewer than three voters: while one restarts, requests wait")
+        output.notify(
+            "the cluster has fewer than three voters, so requests will wait during each restart"
+        )
     # Learners first and the leader last, so that leadership moves only once.
     leader = next(iter(statuses.values())).leader
     pending.sort(key=lambda member: (member.member == leader, not member.is_learner, member.name))
@@ -108,8 +112,8 @@ def _health_problem(statuses: dict[int, ClusterStatusResult]) -> str:
         name = output.clean(status.name)
         if status.alarms:
             raise CommandError(
-                f"{name} has the alarm {', '.join(status.alarms)}: `coordctl doctor` tells what "
-                f"to do; {AGAIN}"
+                f"{name} has the alarm {', '.join(status.alarms)}: `coordctl doctor` explains "
+                f"what to do; {AGAIN}"
             )
         if status.applied_index < newest - LAG_ENTRIES:
             return f"{name} has not caught up"
@@ -161,7 +165,9 @@ class _Upgrade:
             answered = {id: status for id, status in statuses.items() if status is not None}
             silent = [member for member in self._members if member.member not in answered]
             reason = (
-                f"{member_name(silent[0])} does not answer" if silent else _health_problem(answered)
+                f"{member_name(silent[0])} does not respond"
+                if silent
+                else _health_problem(answered)
             )
             if not reason:
                 return answered
@@ -169,8 +175,8 @@ class _Upgrade:
             timeout = SILENT_SECONDS if silent else self._context.flags.within
             if time.monotonic() >= begun + timeout:
                 raise CommandError(
-                    f"{reason}: no member is restarted while another is unhealthy. "
-                    f"`coordctl doctor` tells what to do; {AGAIN}"
+                    f"{reason}: no member is restarted while another is unhealthy. `coordctl "
+                    f"doctor` explains what to do; {AGAIN}"
                 )
             await asyncio.sleep(POLL_SECONDS)
 
@@ -205,19 +211,20 @@ class _Upgrade:
             await asyncio.sleep(POLL_SECONDS)
         if status.version != flags.to:
             raise CommandError(
-                f"{name} came back with {status.version} and not {flags.to}: install that on its "
-                f"machine (--to names another release); {AGAIN}"
+                f"{name} restarted with {status.version} instead of {flags.to}: install that "
+                f"release on its machine, or choose another with --to; {AGAIN}"
             )
         await self.require_health()
-        self._say(f"{name} serves with {status.version}")
+        self._say(f"{name} is serving with {status.version}")
 
     def _timeout_message(self, name: str, is_up: bool) -> str:
         within = output.span(self._context.flags.within)
         if is_up:
             return f"{name} was not restarted within {within}; {AGAIN}"
         return (
-            f"{name} is not back after {within}, and the others continue without it: see its "
-            f"log. Fix it, or start the previous release on it again; {AGAIN}"
+            f"{name} has not come back after {within}, and the other members continue without it. "
+            "Check its log, and fix the problem or start the previous release on it again; "
+            f"{AGAIN}"
         )
 
     async def _move_leadership(
@@ -229,7 +236,10 @@ class _Upgrade:
         if not voters:
             return
         successor = max(voters, key=lambda voter: statuses[voter.member].version == to)
-        self._say(f"{member_name(member)} leads: {member_name(successor)} takes over")
+        self._say(
+            f"{member_name(member)} is the leader: transferring leadership to "
+            f"{member_name(successor)}"
+        )
         deadline = time.monotonic() + self._context.flags.within
         while True:
             try:
@@ -259,7 +269,7 @@ class _Upgrade:
             status = await asyncio.wait_for(process.wait(), self._context.flags.within)
         except TimeoutError:
             raise CommandError(
-                f"the command for {name} has not ended within "
+                f"the command for {name} did not finish within "
                 f"{output.span(self._context.flags.within)}; {AGAIN}"
             ) from None
         finally:

@@ -22,35 +22,45 @@ if TYPE_CHECKING:
 HISTORY_MAX = 100
 """How many versions `diff` searches for a different document."""
 _PUT_EPILOG = (
-    "The file is JSON, TOML or YAML, by its extension. JSON can also be given inline, as in "
-    "'{\"max_items\": 80}', or come from standard input."
+    "The file's extension selects the format: JSON, TOML or YAML. JSON can also be given inline, "
+    "as in '{\"max_items\": 80}', or read from standard input."
 )
 
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("config", "configuration: documents that programs watch")
+    group = command_set.group("config", "manage configuration documents that programs watch")
     listing = group.command("ls", ls, "[prefix]", "list the documents", formats=tables.FORMATS)
     listing.set_defaults(reads_past=True)
     getting = group.command("get", get, "<name>", "print a document")
     getting.set_defaults(reads_past=True)
-    getting.add_argument("--rev", type=integer, default=0, help="as it was at this revision")
-    getting.add_argument("--trial", action="store_true", help="the version on trial")
+    getting.add_argument(
+        "--rev", type=integer, default=0, help="print the document as of this revision"
+    )
+    getting.add_argument("--trial", action="store_true", help="print the trial version")
 
     putting = group.command("put", put, "<name> [file]", "write a document")
     putting.epilog = _PUT_EPILOG
     putting.add_argument(
-        "--share", type=_share, default=0, metavar="10", help="only for this %% of instances"
+        "--share",
+        type=_share,
+        default=0,
+        metavar="10",
+        help="start a trial on this percentage of instances",
     )
     putting.add_argument(
-        "--instances", default="", metavar="NAMES", help="only for these, comma-separated"
+        "--instances",
+        default="",
+        metavar="NAMES",
+        help="start a trial on these instances (comma-separated)",
     )
     putting.add_argument("--model", default="", help="validate against a type: module:Class")
     usage = "<name> [revision | file] [revision]"
     difference = group.command("diff", diff, usage, "show what changed, or what is on trial")
     difference.epilog = (
-        "With only a name: compares the trial with the current document or, without a trial, shows "
-        "the last change. With a revision or a file: compares that with the current document."
+        "Given only a name, this command compares the trial version with the current document, or "
+        "shows the last change if there is no trial. Given a revision or a file, it compares that "
+        "version with the current document."
     )
     summary = "show who changed a document, and why"
     versions = group.command("history", history, "<name>", summary, formats=tables.FORMATS)
@@ -62,7 +72,7 @@ def add(command_set: CommandSet) -> None:
         parser.add_argument("--reason", default="", help="reason to record in the history")
         summary = "only if the document is still at this revision; 0 if it must not exist"
         parser.add_argument("--if-revision", type=integer, metavar="REV", help=summary)
-    group.command("rm", remove, "<name>", "delete a document; rollback brings it back")
+    group.command("rm", remove, "<name>", "delete a document; rollback can restore it")
 
 
 def _share(text: str) -> float:
@@ -70,7 +80,9 @@ def _share(text: str) -> float:
     try:
         return float(text.removesuffix("%"))
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a share, such as 10 or 10%") from None
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a percentage, such as 10 or 10%"
+        ) from None
 
 
 # ---------------------------------------------------------------- reading
@@ -97,7 +109,7 @@ async def get(context: Context) -> None:
         version = await client.config.get(name, revision=revision)
     value = version.trial if context.flags.trial else version.value
     if value is None:
-        raise CommandError(f"config {name!r} has nothing on trial")
+        raise CommandError(f"config {name!r} has no trial version")
     if version.error and not context.is_json:
         raise CommandError(f"config {name!r} {version.error}; read its key with `get`")
     output.answer(context, msgspec.to_builtins(version), _text(value))
@@ -180,7 +192,7 @@ def _text(value: dict[str, Any]) -> str:
 
 async def put(context: Context) -> None:
     """Write a document."""
-    name, *words = context.arguments(1, 2, "config put takes a name, and a file")
+    name, *words = context.arguments(1, 2, "config put takes a name and a file")
     flags = context.flags
     document = documents.read_document(words[0] if words else "")
     if flags.model:
@@ -210,7 +222,9 @@ async def promote(context: Context) -> None:
 
 async def rollback(context: Context) -> None:
     """End a trial, or restore an earlier version."""
-    name, *revision = context.arguments(1, 2, "config rollback takes a name, and a revision")
+    name, *revision = context.arguments(
+        1, 2, "config rollback takes a name and an optional revision"
+    )
     flags = context.flags
     if revision and not _is_revision(revision[0]):
         raise UsageError(f"config rollback: {revision[0]!r} is not a revision")
@@ -233,6 +247,8 @@ async def remove(context: Context) -> None:
 
 
 def _confirm(context: Context, version: ConfigVersion) -> None:
-    who = f"on trial with {version.on_trial}" if version.trial is not None else "for all"
+    who = (
+        f"on trial with {version.on_trial}" if version.trial is not None else ("for all instances")
+    )
     line = f"config {version.name}: revision {version.revision}, {who}"
     output.answer(context, msgspec.to_builtins(version), line)

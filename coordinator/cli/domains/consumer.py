@@ -27,23 +27,26 @@ IN_FLIGHT_SHOWN = 10
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group(
-        "consumer", "consumer groups: each message goes to one of many workers"
+        "consumer", "manage consumer groups, which distribute messages among workers"
     )
-    summary = "run a command for each message that this worker gets"
+    summary = "run a command for each message that this worker receives"
     parser = group.command("run", run, "<group> <pattern> -- <command> [arguments]", summary, 2)
     parser.epilog = (
-        "The command gets the payload on standard input, and COORD_TOPIC, COORD_SEQUENCE, "
-        "COORD_TRIES, the fencing token COORD_MESSAGE_TOKEN, and a header such as customer-id in "
-        "COORD_HEADER_CUSTOMER_ID. Exit code 0 acknowledges the message; otherwise it is "
-        "redelivered after a growing delay, and after --tries it becomes a dead letter. Any number "
-        "of workers can run. After SIGTERM, running commands may finish within --grace."
+        "The command receives the payload on standard input. Its environment contains "
+        "COORD_TOPIC, COORD_SEQUENCE, COORD_TRIES, the fencing token COORD_MESSAGE_TOKEN, and one "
+        "variable per header, such as COORD_HEADER_CUSTOMER_ID for customer-id. Exit code 0 "
+        "acknowledges the message. Otherwise the message is redelivered with backoff, and becomes "
+        "a dead letter after --tries attempts. Any number of workers can run. After SIGTERM, "
+        "running commands have the --grace period to finish."
     )
-    parser.add_argument("--workers", type=integer, default=1, help="concurrent commands")
+    parser.add_argument(
+        "--workers", type=integer, default=1, help="maximum number of commands to run at once"
+    )
     parser.add_argument("--count", type=integer, default=0, help="exit after this many messages")
     worker_flags(parser)
-    summary = f"most messages to fetch ahead [{DEFAULT_PREFETCH}]"
+    summary = f"maximum number of messages to prefetch [{DEFAULT_PREFETCH}]"
     parser.add_argument("--prefetch", type=integer, default=DEFAULT_PREFETCH, help=summary)
-    summary = f"most bytes to fetch at a time [{DEFAULT_PREFETCH_BYTES}]"
+    summary = f"maximum number of bytes to fetch at a time [{DEFAULT_PREFETCH_BYTES}]"
     parser.add_argument(
         "--prefetch-bytes", type=integer, default=DEFAULT_PREFETCH_BYTES, help=summary
     )
@@ -55,7 +58,12 @@ def add(command_set: CommandSet) -> None:
     summary = "list the messages that consumers hold, with host and age"
     listing.tabular(group.command("in-flight", in_flight, "<group>", summary))
     listing.tabular(
-        group.command("dead", dead, "<group>", "list the messages that nobody could handle")
+        group.command(
+            "dead",
+            dead,
+            "<group>",
+            "list the dead letters, which are messages that failed every attempt",
+        )
     )
     _add_start(
         group.command(
@@ -64,18 +72,26 @@ def add(command_set: CommandSet) -> None:
     )
     group.command("replay", replay, "<group> [letter ...]", "redeliver dead letters")
     group.command("drop", drop, "<group> [letter ...]", "delete dead letters")
-    group.command("rm", remove, "<group>", "remove a group; the messages stay")
+    group.command("rm", remove, "<group>", "remove a group, but keep the messages")
 
 
 def _add_settings(parser: Parser) -> None:
     """Add the flags for the settings of a group; omitted ones keep their current value."""
     add_flag = parser.add_argument
     add_flag("--tries", type=integer, help="attempts per message [5]")
-    add_flag("--within", type=seconds, help="redeliver a message not acknowledged by then [30s]")
+    add_flag(
+        "--within",
+        type=seconds,
+        help="redeliver a message that is not acknowledged within this time [30s]",
+    )
     add_flag("--backoff", type=seconds, help="delay before the first retry; 0 for none [1s]")
-    add_flag("--backoff-max", type=seconds, help="limit of the growing delay [5m]")
+    add_flag("--backoff-max", type=seconds, help="maximum delay between retries [5m]")
     _add_start(parser)
-    add_flag("--ordered-by", metavar="HEADER", help="messages with the same value run in order")
+    add_flag(
+        "--ordered-by",
+        metavar="HEADER",
+        help="handle messages with the same value of this header in order",
+    )
     summary = "protect unhandled messages from retention"
     add_flag("--hold", action=argparse.BooleanOptionalAction, help=summary)
     messages.add_header_filter(parser)
@@ -86,7 +102,9 @@ def _add_start(parser: Parser) -> None:
     add_flag = parser.add_argument
     summary = "start with all messages, or only with new ones"
     add_flag("--start", choices=("earliest", "latest"), default="earliest", help=summary)
-    add_flag("--since", type=messages.since, help="start at a time, or a duration ago such as 1h")
+    add_flag(
+        "--since", type=messages.since, help="start at a given time, or a duration ago such as 1h"
+    )
 
 
 def _settings(context: Context) -> dict[str, Any]:
@@ -165,14 +183,14 @@ async def run(context: Context) -> None:
 
 async def change(context: Context) -> None:
     """Create a group, or change its settings."""
-    usage = "consumer set takes a group and, for a new one, the pattern of its topics"
+    usage = "consumer set takes a group name and, for a new group, a topic pattern"
     name, *pattern = context.arguments(1, 2, usage)
     async with context.client() as client:
         result = await client.consumers.set(name, *pattern, **_settings(context))
     if not result.changed:
         lines = [f"consumer group {name} is unchanged"]
     else:
-        lines = result.differences or [f"consumer group {name} is created"]
+        lines = result.differences or [f"consumer group {name} created"]
     output.answer(context, {"name": name, **output.plain(result)}, *map(output.clean, lines))
 
 
@@ -209,7 +227,7 @@ async def show(context: Context) -> None:
         if group.hold:
             yield "  retention keeps its unhandled messages"
         if group.is_stopped:
-            yield "  stopped: replay or drop dead letters to get new messages"
+            yield "  stopped: replay or drop dead letters to receive new messages"
         yield f"  {group.under_way} in flight, {group.waiting} awaiting redelivery"
         yield f"  busy consumers: {group.members}"
         for message in held[:IN_FLIGHT_SHOWN]:
@@ -275,21 +293,21 @@ async def rewind(context: Context) -> None:
     async with context.client() as client:
         result = await client.consumers.rewind(name, start=flags.start, since=flags.since)
     value = {"name": name, "revision": result.revision}
-    output.answer(context, value, f"consumer group {output.clean(name)} is rewound")
+    output.answer(context, value, f"consumer group {output.clean(name)} rewound")
 
 
 async def replay(context: Context) -> None:
     """Redeliver dead letters."""
-    await _change_dead_letters(context, "replay", "are replayed")
+    await _change_dead_letters(context, "replay", "replayed")
 
 
 async def drop(context: Context) -> None:
     """Delete dead letters."""
-    await _change_dead_letters(context, "drop", "are dropped")
+    await _change_dead_letters(context, "drop", "dropped")
 
 
 async def _change_dead_letters(context: Context, verb: str, words: str) -> None:
-    usage = f"consumer {verb} takes a group, and letters as `consumer dead` lists them"
+    usage = f"consumer {verb} takes a group, and dead letters as listed by `consumer dead`"
     name, *letters = context.arguments(1, 1000, usage)
     async with context.client() as client:
         count = await getattr(client.consumers, verb)(name, letters or None)
@@ -302,4 +320,4 @@ async def remove(context: Context) -> None:
     async with context.client() as client:
         result = await client.consumers.remove(name)
         value = {"name": name, "revision": result.revision}
-        output.answer(context, value, f"consumer group {output.clean(name)} is removed")
+        output.answer(context, value, f"consumer group {output.clean(name)} removed")

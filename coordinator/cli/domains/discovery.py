@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("discovery", "discovery tokens, for bootstrapping a new cluster")
-    new = group.command("new", make, "", "make a token and print its URL")
+    group = command_set.group("discovery", "manage discovery tokens for bootstrapping a cluster")
+    new = group.command("new", make, "", "create a token and print its URL")
     new.add_argument("--size", type=integer, default=3, help="number of initial members")
     group.command("status", status, "<url or token>", "show which members have registered")
 
@@ -53,4 +53,4 @@ def _summary(info: DiscoveryInfo) -> str:
     left = output.span(max(0.0, info.expires_ms / 1000 - time.time()))
     awaited = info.size - len(info.members)
     state = "complete" if info.complete else f"{awaited} awaited"
-    return f"{len(info.members)} of {info.size} have come, {state}; expires in {left}"
+    return f"{len(info.members)} of {info.size} have registered, {state}; expires in {left}"

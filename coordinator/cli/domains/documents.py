@@ -67,7 +67,7 @@ def check_model(document: dict[str, Any], model: str) -> None:
     except ValueError as error:
         problems = str(error)
     if problems:
-        raise CommandError(f"the document does not fit {model}: {problems}", BAD_INPUT)
+        raise CommandError(f"the document does not match {model}: {problems}", BAD_INPUT)
 
 
 def _parse(data: bytes, name: str, suffix: str) -> dict[str, Any]:
@@ -113,7 +113,7 @@ def _is_json(word: str) -> bool:
 
 
 def _refuse(name: str) -> None:
-    raise ValueError(f"JSON has no {name}")
+    raise ValueError(f"JSON does not allow {name}")
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -25,27 +25,28 @@ DEFAULT_TTL = 10.0
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    summary = "campaign, and lead until a signal; with -l, follow the leader"
+    summary = "campaign for leadership and hold it until interrupted; with -l, watch the leader"
     usage = "<name> [value] [-- command [arguments]]"
     parser = command_set.command("elect", elect, usage, summary, 1)
     parser.epilog = (
-        "A command after -- runs while this process leads, with the token in COORD_ELECTION_TOKEN. "
-        "With ETCDCTL_API=3 in the environment the election is one of keys, as with etcdctl."
+        "A command after -- runs while this process is the leader, with the fencing token in "
+        "COORD_ELECTION_TOKEN. If ETCDCTL_API=3 is set in the environment, the election uses "
+        "keys, as it does in etcdctl."
     )
     parser.add_argument("-l", "--listen", action="store_true", help="print every new leader")
     parser.add_argument(
-        "--ttl", type=seconds, help="how long leadership outlives this process [10s]"
+        "--ttl", type=seconds, help="how long leadership lasts after this process dies [10s]"
     )
     parser.add_argument(
         "--timeout", type=seconds, help="how long to wait to be elected; forever by default"
     )
     loss_flags(parser)
-    group = command_set.group("election", "elections: one leader out of many candidates")
+    group = command_set.group("election", "inspect leader elections")
     summary = "list the elections that have a leader"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
-    group.command("observe", observe, "<name>", "print every new leader, the present one first")
+    group.command("observe", observe, "<name>", "print the current leader, then every new leader")
     reads(group.command("show", show, "<name>", "show the leader and the candidates, in order"))
-    summary = "show what the leader waits for, and who holds that"
+    summary = "show what the leader is waiting for, and who holds it"
     group.command("why", partial(waits.why, "elections"), "<name>", summary)
 
 
@@ -100,7 +101,9 @@ def _announce(context: Context, term: Leadership) -> None:
         )
     else:
         output.write(_lines(term.name, term.session.id, term.value, context.hex))
-        output.notify(f"leading {term.name!r} with fencing token {term.token}; Ctrl-C resigns")
+        output.notify(
+            f"leading {term.name!r} with fencing token {term.token}; press Ctrl-C to resign"
+        )
 
 
 async def listen(context: Context, client: Client, name: str) -> None:

@@ -19,11 +19,19 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("group", "groups: members, ranks and barriers")
-    listing.tabular(group.command("ls", ls, "[prefix]", "list the groups that have members"))
-    reads(group.command("show", show, "<name>", "show the members, and who waits at the barrier"))
-    removing = group.command("remove", remove, "<name> <ticket> --reason <why>", "remove a member")
-    removing.add_argument("--reason", default="", help="shown to the member, and recorded")
+    group = command_set.group("group", "inspect groups, their ranks and their barriers")
+    listing.tabular(group.command("ls", ls, "[prefix]", "list the groups that have participants"))
+    reads(
+        group.command(
+            "show", show, "<name>", "show the participants, and which are waiting at the barrier"
+        )
+    )
+    removing = group.command(
+        "remove", remove, "<name> <ticket> --reason <why>", "remove a participant"
+    )
+    removing.add_argument(
+        "--reason", default="", help="reason to record and to show to the participant"
+    )
 
 
 def _row(info: GroupInfo) -> tuple[object, ...]:
@@ -34,17 +42,19 @@ def _row(info: GroupInfo) -> tuple[object, ...]:
 def lines(info: GroupInfo) -> Iterator[str]:
     """Describe the members of a group by rank, and who is missing at the barrier."""
     if not info.members:
-        yield f"{info.name} has no members"
+        yield f"{info.name} has no participants"
         return
     wanted = f" of {info.size}" if info.size else ""
     state = f"generation {info.generation}" if info.generation else "waiting for the others"
     yield f"{info.name}: {info.members}{wanted} members, {state}"
     if info.arrived:
-        yield f"  {info.arrived} wait at barrier {info.barrier!r}"
+        yield f"  {info.arrived} waiting at barrier {info.barrier!r}"
     for member in info.places:
         barrier, place = "", "in reserve" if member.rank == RESERVE else f"rank {member.rank}"
         if info.arrived and member.rank != RESERVE:
-            barrier = ", waits at the barrier" if member.has_arrived else ", missing at the barrier"
+            barrier = (
+                ", waiting at the barrier" if member.has_arrived else (", not yet at the barrier")
+            )
         yield (
             f"  {place}: {output.process(member)}, owner {member.owner}, "
             f"for {output.since(member.since_ms)}, ticket {member.ticket}{barrier}"
@@ -57,12 +67,12 @@ show = listing.show("groups", lines)
 
 async def remove(context: Context) -> None:
     """Remove a member from its group, for example one that hangs."""
-    usage = "group remove takes a name, and a ticket as `group show` lists it"
+    usage = "group remove takes a name and a ticket as listed by `group show`"
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason
     if not reason:
-        raise UsageError("group remove needs --reason, which is shown to the member")
+        raise UsageError("group remove needs --reason, which is shown to the participant")
     async with context.client() as client:
         changed = await client.groups.remove(name, ticket, reason)
         value = {"name": name, "ticket": ticket, "revision": changed.revision}
-        output.answer(context, value, f"a member of {output.clean(name)} removed")
+        output.answer(context, value, f"participant removed from {output.clean(name)}")

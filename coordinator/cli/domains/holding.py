@@ -59,7 +59,7 @@ async def hold(
     try:
         await release()
     except OutcomeUnknown:
-        output.notify("Warning: the cluster does not answer; the grant expires with its TTL")
+        output.notify("Warning: the cluster is unreachable; the grant expires with its TTL")
     if code:
         output.notify(f"Error: exit status {code}")
     return code

@@ -36,17 +36,22 @@ def add(command_set: CommandSet) -> None:
         "`coordctl job rm <name>` lets a job run again."
     )
     add_flag = parser.add_argument
-    add_flag("--ttl", type=seconds, default=10.0, help="how long the job outlives this process")
+    add_flag(
+        "--ttl",
+        type=seconds,
+        default=10.0,
+        help="how long the job stays claimed after this process dies",
+    )
     add_flag("--timeout", type=seconds, help="how long to wait for others; forever by default")
     add_flag(
         "--expire-after", type=seconds, help="how long to keep the outcome; forever by default"
     )
     worker_flags(parser)
     loss_flags(parser)
-    group = command_set.group("job", "jobs: work that runs once, and its outcome")
-    listing.tabular(group.command("ls", ls, "[prefix]", "list the jobs that run or have run"))
-    reads(group.command("show", show, "<name>", "show who runs a job, and how it ended"))
-    group.command("rm", remove, "<name>", "forget how a job ended, so that it can run again")
+    group = command_set.group("job", "inspect run-once jobs and their outcomes")
+    listing.tabular(group.command("ls", ls, "[prefix]", "list running and finished jobs"))
+    reads(group.command("show", show, "<name>", "show a job's runner and outcome"))
+    group.command("rm", remove, "<name>", "delete a job's outcome, so that the job can run again")
 
 
 # ---------------------------------------------------------------- running
@@ -88,8 +93,9 @@ async def once(context: Context) -> None:
             job = await client.jobs.get(name)
             if job.last is not None:
                 output.notify(
-                    f"{output.clean(name)} has run on {output.clean(output.process(job.last))} "
-                    f"{output.since(job.last.ended_ms)} ago"
+                    f"{output.clean(name)} already ran on "
+                    f"{output.clean(output.process(job.last))} {output.since(job.last.ended_ms)} "
+                    "ago"
                 )
 
 
@@ -155,7 +161,7 @@ def lines(job: JobInfo) -> Iterator[str]:
         )
         yield f"  {last.error or output.decoded(last.outcome)}"
         if last.expire_after_ms:
-            yield f"  expires {output.span(last.expire_after_ms / 1000)} after its end"
+            yield f"  expires {output.span(last.expire_after_ms / 1000)} after it finished"
 
 
 ls = listing.ls("jobs", ("JOB", "STATE", "PROCESS", "SINCE", "TOOK", "WORK OR ERROR"), _row)

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("latch", "latches: gates that open once, when all have arrived")
+    group = command_set.group("latch", "use latches, which open once all parties have arrived")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the latches with arrivals"))
     reads(group.command("show", show, "<name>", "show who has arrived, and who is missing"))
-    usage = "<name> <count, or names joined by commas>"
+    usage = "<name> <count, or comma-separated names>"
     arriving = group.command(
         "arrive", arrive, f"{usage} [party]", "record that a party has arrived"
     )
@@ -30,7 +30,7 @@ def add(command_set: CommandSet) -> None:
     arriving.add_argument(
         "--expire-after", type=seconds, help="remove the latch this long after its last arrival"
     )
-    waiting = group.command("wait", wait, usage, "wait until all have arrived")
+    waiting = group.command("wait", wait, usage, "wait until all parties have arrived")
     waiting.add_argument("--timeout", type=seconds, help="how long to wait; forever by default")
     group.command("reset", reset, "<name>", "clear the arrivals, which closes the latch")
     group.command("rm", remove, "<name>", "remove a latch with its arrivals")
@@ -43,7 +43,7 @@ def _row(info: LatchInfo) -> tuple[object, ...]:
 def lines(info: LatchInfo) -> Iterator[str]:
     """Describe who has arrived at a latch, and who is missing."""
     if not info.count:
-        yield f"{info.name}: nobody has arrived"
+        yield f"{info.name}: no arrivals"
         return
     state = f"open since revision {info.opened}" if info.opened else "closed"
     yield f"{info.name}: {info.arrived} of {info.count} have arrived, {state}"
@@ -86,7 +86,7 @@ async def reset(context: Context) -> None:
     [name] = context.arguments(1, 1, "latch reset takes the name of a latch")
     async with context.client() as client:
         result = await client.latches.reset(name)
-    line = "closed again" if result.changed else "nobody had arrived"
+    line = "closed again" if result.changed else "no party had arrived"
     output.answer(context, result, f"{output.clean(name)}: {line}")
 
 
@@ -95,5 +95,5 @@ async def remove(context: Context) -> None:
     [name] = context.arguments(1, 1, "latch rm takes the name of a latch")
     async with context.client() as client:
         result = await client.latches.remove(name)
-    line = "removed" if result.changed else "nobody had arrived"
+    line = "removed" if result.changed else "no party had arrived"
     output.answer(context, result, f"{output.clean(name)}: {line}")

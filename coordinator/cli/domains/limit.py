@@ -18,12 +18,18 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("limit", "rate limits: budgets that all clients share")
+    group = command_set.group("limit", "use and manage rate limits that all clients share")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the rate limits in use"))
     reads(group.command("show", show, "<name>", "show the rate, the holders and the queue"))
-    taking = group.command("take", take, "<name> <units> --rate <n>", "wait until units are free")
+    taking = group.command(
+        "take",
+        take,
+        "<name> <units> --rate <n>",
+        "wait until units are available, and consume them",
+    )
     taking.epilog = (
-        "coordctl limit take api 1 --rate 10 && curl https://api.example.com waits for its turn."
+        "For example, `coordctl limit take api 1 --rate 10 && curl https://api.example.com` "
+        "delays the request until the rate limit allows it."
     )
     taking.add_argument("--rate", type=integer, required=True, help="units per period")
     taking.add_argument("--timeout", type=seconds, help="how long to wait; forever by default")
@@ -31,7 +37,12 @@ def add(command_set: CommandSet) -> None:
     for parser in (taking, setting):
         parser.add_argument("--per", type=seconds, default=1.0, help="the period of the rate")
         parser.add_argument("--burst", type=integer, help="units that can accumulate [the rate]")
-    group.command("rm", remove, "<name>", "remove a limit that is not in use, with its set rate")
+    group.command(
+        "rm",
+        remove,
+        "<name>",
+        "remove a rate limit that is not in use, including its configured rate",
+    )
 
 
 def _rate(info: LimitInfo) -> str:

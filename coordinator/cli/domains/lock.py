@@ -27,46 +27,51 @@ WORDS = ("ls", "show", "why", "release", "force-release")
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    summary = "hold a lock until a signal or while a command runs; ls, show, release"
+    summary = "hold a lock until interrupted or while a command runs; also ls, show, release"
     parser = command_set.command("lock", hold, "<name> [[--] command [arguments]]", summary, 1)
     parser.epilog = (
-        "`lock ls [prefix]` lists the locks that are held, `lock show <name>` shows the holder "
-        "and the queue, `lock why <name>` what its holders wait for and who holds that, "
-        "`lock force-release <name> --reason <why>` takes it from them. A lock "
-        "called ls, show, why, release or force-release is taken with `lock --name`. With "
-        "ETCDCTL_API=3 in the environment the lock is a key, as with etcdctl, and the exit code is "
-        "1 if the command fails."
+        "`lock ls [prefix]` lists the locks that are held. `lock show <name>` shows the holder "
+        "and the queue. `lock why <name>` shows what the holders are waiting for, and who holds "
+        "it. `lock force-release <name> --reason <why>` releases the lock from its holders. To "
+        "acquire a lock named ls, show, why, release or force-release, use `lock --name`. If "
+        "ETCDCTL_API=3 is set in the environment, the lock is a key, as it is in etcdctl, and the "
+        "exit code is 1 if the command fails."
     )
     add_flag = parser.add_argument
-    add_flag("--name", help="name of the lock; all arguments are then the command")
-    add_flag("--ttl", type=seconds, default=10.0, help="how long it outlives this process")
-    add_flag("--timeout", type=seconds, help="how long to wait for it; forever by default")
+    add_flag("--name", help="name of the lock; all arguments then form the command")
+    add_flag(
+        "--ttl",
+        type=seconds,
+        default=10.0,
+        help="how long the lock stays held after this process dies",
+    )
+    add_flag("--timeout", type=seconds, help="how long to wait for the lock; forever by default")
     add_flag(
         "--shared",
         action="store_true",
-        help="hold it in shared mode; exclusive by default",
+        help="hold the lock in shared mode; exclusive by default",
     )
     add_flag(
         "--also",
         action="append",
         default=[],
         metavar="NAME",
-        help="also take this lock, all or none; may be repeated",
+        help="also acquire this lock, atomically with the others; may be repeated",
     )
     add_flag(
         "--permits",
         type=integer,
         metavar="N",
-        help="treat the name as a semaphore with N permits, and take one",
+        help="treat the name as a semaphore with N permits, and acquire one",
     )
-    add_flag("--reason", default="", help="reason, shown to operators")
+    add_flag("--reason", default="", help="reason to show to operators")
     loss_flags(parser)
     listing.tabular(parser.add_word("ls", ls, "[prefix]"))
     reads(parser.add_word("show", show, "<name>"))
     parser.add_word("why", partial(waits.why, "locks"), "<name>")
     for word in ("release", "force-release"):
         release_flag = parser.add_word(word, release, "<name> --reason <why>").add_argument
-        release_flag("--reason", default="", help="shown to the holder, and recorded")
+        release_flag("--reason", default="", help="reason to record and to show to the holder")
         release_flag(
             "--ticket", default="", help="release only this holder; all holders by default"
         )
@@ -85,24 +90,26 @@ async def hold(context: Context) -> int | None:
         name, *args = args
         if name in WORDS:
             raise UsageError(
-                f"`{name}` is a command only directly after `lock`; "
-                f"a lock of that name is taken with `lock --name {name}`"
+                f"`{name}` is a command only directly after `lock`; to acquire a lock with that "
+                f"name, use `lock --name {name}`"
             )
     if flags.shared and flags.permits is not None:
         raise UsageError(
-            "--shared and --permits: a lock can be shared by any number, a semaphore has a limit; "
-            "choose one"
+            "--shared and --permits cannot be combined: a shared lock has any number of holders, "
+            "but a semaphore has a limit"
         )
     if flags.also and flags.permits is not None:
-        raise UsageError("--also and --permits: only locks can be taken together")
+        raise UsageError(
+            "--also and --permits cannot be combined: only locks can be acquired together"
+        )
     async with context.client() as client:
         if recipe.is_wanted():
             if flags.shared:
-                raise UsageError("--shared: etcd's kind of lock has one holder")
+                raise UsageError("--shared: an etcd-style lock has only one holder")
             if flags.permits is not None:
-                raise UsageError("--permits: etcd's kind of lock has one holder")
+                raise UsageError("--permits: an etcd-style lock has only one holder")
             if flags.also:
-                raise UsageError("--also: etcd's kind of lock cannot be combined with others")
+                raise UsageError("--also: an etcd-style lock cannot be combined with other locks")
             await recipe.lock(context, client, name, args)
             return None
         options = {"timeout": flags.timeout, "ttl": flags.ttl, "reason": flags.reason}
@@ -134,7 +141,8 @@ def _announce(context: Context, lock: Lock | Semaphore, noun: str) -> None:
         output.say(key_of(lock), "")
         hint = " (`coordctl lock ls` lists locks)" if lock.name == "list" else ""
         output.notify(
-            f"holding {noun} {lock.name!r} with fencing token {lock.token}; Ctrl-C releases{hint}"
+            f"holding {noun} {lock.name!r} with fencing token {lock.token}; press Ctrl-C to "
+            f"release it{hint}"
         )
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from coordinator_sdk import TopicMessage, TopicSignal
 
 
-def add_header_flag(parser: Parser, summary: str = "a header; may be repeated") -> None:
+def add_header_flag(parser: Parser, summary: str = "message header; may be repeated") -> None:
     """Add ``--header`` to a command that sends messages."""
     parser.add_argument("--header", action="append", default=[], metavar="NAME=VALUE", help=summary)
 
@@ -35,7 +35,7 @@ def since(text: str) -> datetime | timedelta:
         return datetime.fromisoformat(text)
     except ValueError:
         raise argparse.ArgumentTypeError(
-            f"{text!r} is neither a duration such as 10m, nor a date with time such as "
+            f"{text!r} is neither a duration such as 10m nor a date and time such as "
             "2030-01-31T12:00"
         ) from None
 

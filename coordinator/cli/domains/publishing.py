@@ -31,10 +31,12 @@ def add(group: CommandSet) -> None:
         "--expect",
         type=integer,
         metavar="SEQUENCE",
-        help="only if this is the topic's last sequence; 0 for an empty topic",
+        help="publish only if this is the topic's last sequence number; 0 for an empty topic",
     )
     add_flag(
-        "--lines", action="store_true", help="publish each line of standard input, all or none"
+        "--lines",
+        action="store_true",
+        help="publish each line of standard input as a message, atomically",
     )
     summary = "list the planned messages"
     listing.tabular(group.command("planned", planned, "[pattern]", summary))
@@ -62,7 +64,7 @@ async def _publish_lines(context: Context, args: list[str], options: dict[str, A
     if len(args) > 1 or context.flags.id or context.flags.expect is not None:
         raise UsageError("topic publish --lines takes only a topic: no payload, --id or --expect")
     try:
-        text = _utf8_of(output.read_input("a message in each line"))
+        text = _utf8_of(output.read_input("one message per line"))
     except ValueError as error:
         raise CommandError(f"standard input: {error}", BAD_INPUT) from None
     lines = [line for line in text.splitlines() if line.strip()]
@@ -76,7 +78,7 @@ async def _publish_lines(context: Context, args: list[str], options: dict[str, A
 def _outcome(result: TopicPublishResult) -> str:
     if result.sequence:
         return str(result.sequence)
-    return f"{output.clean(result.id)} comes at {output.moment(result.at_ms)}"
+    return f"{output.clean(result.id)} will be published at {output.moment(result.at_ms)}"
 
 
 def moment_of(text: str) -> datetime:
@@ -89,7 +91,7 @@ def moment_of(text: str) -> datetime:
         return datetime.fromisoformat(text).astimezone(UTC)
     except (ValueError, OverflowError):
         example = datetime.fromtimestamp(time.time() + 3600).strftime("%Y-%m-%dT%H:%M")
-        raise UsageError(f"--at: {text!r} is no date with time, such as {example}") from None
+        raise UsageError(f"--at: {text!r} is not a date and time, such as {example}") from None
 
 
 async def planned(context: Context) -> None:
@@ -107,7 +109,7 @@ async def planned(context: Context) -> None:
         )
         for message in pending
     ]
-    tables.show(context, ("TOPIC", "ID", "COMES AT", "BYTES", "PAYLOAD"), rows, pending)
+    tables.show(context, ("TOPIC", "ID", "PUBLISH AT", "BYTES", "PAYLOAD"), rows, pending)
 
 
 async def cancel(context: Context) -> None:
@@ -115,5 +117,5 @@ async def cancel(context: Context) -> None:
     topic, id = context.arguments(2, 2, "topic cancel takes a topic and an id")
     async with context.client() as client:
         result = await client.topics.cancel(topic, id)
-        text = f"message {output.clean(id)} of topic {output.clean(topic)} is cancelled"
+        text = f"message {output.clean(id)} in topic {output.clean(topic)} canceled"
         output.answer(context, result, text)

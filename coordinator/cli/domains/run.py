@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the command."""
-    summary = "run a server, registered while its port is open, and drained before it closes"
+    summary = "run a server, register it while its port is open, and drain it before it stops"
     parser = command_set.command(
         "run", run, "<service> --port PORT -- command [arguments]", summary, 1
     )
@@ -33,7 +33,11 @@ def add(command_set: CommandSet) -> None:
     add_flag("--address", default="", help="address to register; by default this host's")
     summary = "time for clients to notice that it is draining"
     add_flag("--drain", type=seconds, default=DRAIN_SECONDS, help=summary)
-    add_flag("--required", action="store_true", help="do not start without the cluster")
+    add_flag(
+        "--required",
+        action="store_true",
+        help="do not start the command if the cluster is unreachable",
+    )
     registration_flags(parser)
 
 

@@ -55,7 +55,7 @@ class Reports:
         except ConnectionError:
             pass  # The process has died.
         except (ValueError, msgspec.DecodeError) as error:
-            output.notify(f"a report of the application is ignored: {error}")
+            output.notify(f"ignoring a report from the application: {error}")
         finally:
             del self._reports[writer]
             writer.close()

@@ -20,12 +20,12 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("schedule", "schedules: periodic work, run by one worker each time")
+    group = command_set.group("schedule", "manage schedules, which run periodic work on one worker")
     summary = "list schedules, each with its last run"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
     reads(group.command("show", show, "<name>", "show the timing, the workers and the last runs"))
-    group.command("run", run, "<name>", "run it now, in addition to its planned times")
-    group.command("pause", pause, "<name>", "skip planned times until it is resumed")
+    group.command("run", run, "<name>", "run a schedule now, in addition to its planned times")
+    group.command("pause", pause, "<name>", "skip planned runs until the schedule is resumed")
     group.command("resume", resume, "<name>", "resume at the next planned time")
     group.command("rm", remove, "<name>", "remove a schedule with its history")
 
@@ -43,7 +43,7 @@ def lines(schedule: ScheduleInfo) -> Iterator[str]:
     timing = f"{schedule.every} ({_zone(schedule)})"
     yield f"{schedule.name} runs every {timing}; next: {_next(schedule)}"
     if schedule.missed:
-        yield f"planned times missed in all: {schedule.missed}"
+        yield f"total missed runs: {schedule.missed}"
     if not schedule.ready and not any(run.state == RUNNING for run in schedule.runs):
         yield "no worker is ready: start a program that serves it"
     for worker in schedule.workers:
@@ -67,12 +67,14 @@ async def run(context: Context) -> None:
     async with context.client() as client:
         moment = await client.schedules.run(name)
     value = {"name": name, "planned_ms": round(moment.timestamp() * 1000)}
-    output.answer(context, value, f"schedule {output.clean(name)} runs once a worker is ready")
+    output.answer(
+        context, value, f"schedule {output.clean(name)} will run as soon as a worker is ready"
+    )
 
 
 async def pause(context: Context) -> None:
     """Pause a schedule."""
-    await _change(context, Schedules.pause, "paused", "is paused already")
+    await _change(context, Schedules.pause, "paused", "is already paused")
 
 
 async def resume(context: Context) -> None:

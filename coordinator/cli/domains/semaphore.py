@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("semaphore", "semaphores: who has permits, and how many there are")
+    group = command_set.group("semaphore", "inspect and resize semaphores")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the semaphores in use"))
-    reads(group.command("show", show, "<name>", "show who has permits, and the queue"))
-    summary = "show what the holders wait for, and who holds that"
+    reads(group.command("show", show, "<name>", "show the permit holders and the queue"))
+    summary = "show what the holders are waiting for, and who holds it"
     group.command("why", partial(waits.why, "semaphores"), "<name>", summary)
-    group.command("resize", resize, "<name> <permits>", "change how many permits there are")
+    group.command("resize", resize, "<name> <permits>", "change the number of permits")
     group.command("rm", remove, "<name>", "remove a resized semaphore that is not in use")
     taking = group.command(
         "force-release",
@@ -36,7 +36,7 @@ def add(command_set: CommandSet) -> None:
         "<name> <ticket> --reason <why>",
         "release a holder's permits",
     )
-    taking.add_argument("--reason", default="", help="shown to the holder, and recorded")
+    taking.add_argument("--reason", default="", help="reason to record and to show to the holder")
 
 
 def _row(info: SemaphoreInfo) -> tuple[object, ...]:
@@ -89,7 +89,7 @@ async def remove(context: Context) -> None:
 
 async def force_release(context: Context) -> None:
     """Release the permits of a holder, or cancel a waiter."""
-    usage = "semaphore force-release takes a name, and a ticket as `semaphore show` lists it"
+    usage = "semaphore force-release takes a name and a ticket as listed by `semaphore show`"
     name, ticket = context.arguments(2, 2, usage)
     reason = context.flags.reason
     if not reason:

@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group(
-        "session", "sessions: the leases behind locks, leaderships and instances"
+        "session", "manage the sessions behind locks, leaderships and instances"
     )
     group.command("ls", list_all, "", "list sessions and what they hold", formats=tables.FORMATS)
-    group.command("end", end, "<session>", "end a session and release all that it holds")
+    group.command("end", end, "<session>", "close a session and release everything it holds")
 
 
 async def list_all(context: Context) -> None:

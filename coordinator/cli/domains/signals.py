@@ -20,24 +20,27 @@ def add(group: CommandSet) -> None:
     summary = "send a signal to the current listeners; it is not stored"
     messages.add_header_flag(group.command("signal", send, "<topic> [payload]", summary, 1))
     listen_flag = group.command(
-        "listen", listen, "<pattern>", "print signals as they come"
+        "listen", listen, "<pattern>", "print signals as they arrive"
     ).add_argument
     listen_flag("--count", type=integer, default=0, help="exit after this many signals")
-    listen_flag("--payload-only", action="store_true", help="print nothing but payloads")
-    summary = "send a request to a server of the topic, and print the answer"
+    listen_flag("--payload-only", action="store_true", help="print only payloads")
+    summary = "send a request to a topic's server and print the reply"
     request_parser = group.command("request", request, "<topic> [payload]", summary, 1)
     messages.add_header_flag(request_parser)
     request_parser.add_argument(
-        "--timeout", type=seconds, default=5.0, help="how long to wait for the answer [5s]"
+        "--timeout", type=seconds, default=5.0, help="how long to wait for the reply [5s]"
     )
-    summary = "answer each request with the output of a command"
+    summary = "reply to each request with the output of a command"
     serve_parser = group.command("serve", serve, "<pattern> -- <command> [arguments]", summary, 1)
     serve_parser.epilog = (
-        "The command gets the payload on standard input, the topic in COORD_TOPIC, and a header "
-        "such as currency in COORD_HEADER_CURRENCY. If its exit code is not 0, the caller gets an "
-        "error. Any number of servers can run; each request goes to one of them."
+        "The command receives the payload on standard input. Its environment contains COORD_TOPIC "
+        "and one variable per header, such as COORD_HEADER_CURRENCY for currency. If the exit "
+        "code is not 0, the caller receives an error. Any number of servers can run, and each "
+        "request goes to one of them."
     )
-    serve_parser.add_argument("--workers", type=integer, default=1, help="concurrent commands")
+    serve_parser.add_argument(
+        "--workers", type=integer, default=1, help="maximum number of commands to run at once"
+    )
     worker_flags(serve_parser)
 
 
@@ -63,7 +66,9 @@ async def listen(context: Context) -> None:
     async with context.client() as client, client.topics.listen(pattern) as listener:
         async for signal in listener:
             if listener.lost > lost:
-                output.notify(f"{listener.lost - lost} signals were lost: they arrive too fast")
+                output.notify(
+                    f"{listener.lost - lost} signals were lost because they arrived too fast"
+                )
                 lost = listener.lost
             messages.print_message(context, signal, signal.topic)
             left -= 1

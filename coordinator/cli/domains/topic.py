@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("topic", "topics: durable publish and subscribe")
-    summary = "create a topic, or change the limits that are given"
+    group = command_set.group("topic", "publish and subscribe to durable topics")
+    summary = "create a topic, or change its retention limits"
     create_flag = group.command("create", create, "<topic>", summary).add_argument
     for flag, parse, about in (
         ("--max-age", seconds, "how long to keep messages, e.g. 24h"),
@@ -31,23 +31,23 @@ def add(command_set: CommandSet) -> None:
     ):
         create_flag(flag, type=_or_default(parse), help=f"{about}; 0 for no limit, or 'default'")
     publishing.add(group)
-    summary = "print messages of the topics that match, as they come"
+    summary = "print messages from matching topics as they arrive"
     parser = group.command("subscribe", subscribe, "<pattern>", summary)
     add_flag = parser.add_argument
     add_flag(
         "--start",
         default="latest",
-        help="latest, earliest, last (of each topic), or the first sequence wanted",
+        help="latest, earliest, last (the last message of each topic), or a sequence number",
     )
     add_flag(
         "--since",
         type=messages.since,
-        help="start a duration ago, such as 1h, or at 2030-01-31T12:00",
+        help="start a duration ago, such as 1h, or at a time, such as 2030-01-31T12:00",
     )
-    add_flag("--after-revision", type=integer, help="begin after this revision instead")
+    add_flag("--after-revision", type=integer, help="start after this revision instead")
     add_flag("--count", type=integer, default=0, help="exit after this many messages")
-    add_flag("--payload-only", action="store_true", help="print nothing but payloads")
-    add_flag("--name", default="", help="name of the subscription, for operators")
+    add_flag("--payload-only", action="store_true", help="print only payloads")
+    add_flag("--name", default="", help="subscription name to show to operators")
     messages.add_header_filter(parser)
     last_parser = group.command("last", last, "[pattern]", "print the last message of each topic")
     last_parser.add_argument("--payload-only", action="store_true", help="print only payloads")
@@ -92,8 +92,8 @@ async def remove(context: Context) -> None:
     async with context.client() as client:
         result = await client.topics.delete(topic)
     if not result.changed:
-        raise CommandError(f"there is no topic {topic!r}")
-    output.answer(context, result, f"topic {output.clean(topic)} is deleted")
+        raise CommandError(f"topic {topic!r} does not exist")
+    output.answer(context, result, f"topic {output.clean(topic)} deleted")
 
 
 def start_of(text: str, after_revision: int | None) -> dict[str, Any]:

@@ -58,7 +58,7 @@ def put_flags(parser: Parser) -> None:
     """Add the flags of put."""
     add_flag = parser.add_argument
     add_flag("--lease", default="0", metavar="ID", help="lease to attach the key to (in hex)")
-    add_flag("--prev-kv", action="store_true", help="print the record as it was before")
+    add_flag("--prev-kv", action="store_true", help="print the previous key and value")
     add_flag("--ignore-value", action="store_true", help="keep the value, change the lease")
     add_flag("--ignore-lease", action="store_true", help="keep the lease, change the value")
 
@@ -70,20 +70,24 @@ def get_flags(parser: Parser) -> None:
     add_flag("--order", default="", help="ASCEND or DESCEND")
     add_flag("--sort-by", default="", help="CREATE, KEY, MODIFY, VALUE or VERSION")
     add_flag("--limit", type=integer, default=0, help="maximum number of records")
-    add_flag("--prefix", action="store_true", help="all keys with the key as prefix")
-    add_flag("--from-key", action="store_true", help="all keys from the key on")
-    add_flag("--rev", type=integer, default=0, help="as it was at this revision")
-    add_flag("--keys-only", action="store_true", help="leave the values out")
-    add_flag("--count-only", action="store_true", help="print only how many there are")
-    add_flag("--print-value-only", action="store_true", help="leave the keys out")
+    add_flag("--prefix", action="store_true", help="read all keys with this prefix")
+    add_flag(
+        "--from-key", action="store_true", help="read all keys greater than or equal to this key"
+    )
+    add_flag("--rev", type=integer, default=0, help="read as of this revision")
+    add_flag("--keys-only", action="store_true", help="print only the keys")
+    add_flag("--count-only", action="store_true", help="print only the number of keys")
+    add_flag("--print-value-only", action="store_true", help="print only the values")
 
 
 def del_flags(parser: Parser) -> None:
     """Add the flags of del."""
     add_flag = parser.add_argument
-    add_flag("--prefix", action="store_true", help="all keys with the key as prefix")
-    add_flag("--from-key", action="store_true", help="all keys from the key on")
-    add_flag("--prev-kv", action="store_true", help="print the records as they were")
+    add_flag("--prefix", action="store_true", help="delete all keys with this prefix")
+    add_flag(
+        "--from-key", action="store_true", help="delete all keys greater than or equal to this key"
+    )
+    add_flag("--prev-kv", action="store_true", help="print the deleted keys and values")
 
 
 # ---------------------------------------------------------------- from arguments to operations

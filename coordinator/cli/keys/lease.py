@@ -22,14 +22,16 @@ SHORTEST_SECONDS = 2
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("lease", "leases: keys that expire unless renewed")
+    group = command_set.group(
+        "lease", "manage leases, whose keys expire unless the lease is renewed"
+    )
     command = partial(group.command, formats=fields.FORMATS)
-    command("grant", grant, "<ttl>", "create a lease that lives for <ttl> seconds")
-    command("revoke", revoke, "<id>", "end a lease and delete its keys")
+    command("grant", grant, "<ttl>", "create a lease with a TTL of <ttl> seconds")
+    command("revoke", revoke, "<id>", "revoke a lease and delete its keys")
     show = command("timetolive", timetolive, "<id>", "show the remaining time of a lease")
     show.add_argument("--keys", action="store_true", help="also list the keys attached to it")
     command("list", list_all, "", "list the leases")
-    keep = command("keep-alive", keep_alive, "<id>", "renew a lease until it ends")
+    keep = command("keep-alive", keep_alive, "<id>", "keep renewing a lease")
     keep.add_argument("--once", action="store_true", help="renew it once")
 
 

@@ -45,7 +45,7 @@ class WatchSpec:
 def add(command_set: CommandSet) -> None:
     """Add the command."""
     usage = "<key> [range_end] [-- command [arguments]]"
-    summary = "follow the changes of a key or range of keys"
+    summary = "watch a key or a range of keys for changes"
     parser = command_set.command("watch", run, usage, summary, 0, formats=fields.FORMATS)
     watch_flags(parser)
     parser.add_argument(
@@ -56,10 +56,12 @@ def add(command_set: CommandSet) -> None:
 def watch_flags(parser: Parser) -> None:
     """Add the flags of a single watch."""
     add_flag = parser.add_argument
-    add_flag("--prefix", action="store_true", help="all keys with the key as prefix")
-    add_flag("--from-key", action="store_true", help="all keys from the key on")
-    add_flag("--prev-kv", action="store_true", help="also print the record as it was before")
-    add_flag("--rev", type=integer, default=0, help="begin with this revision")
+    add_flag("--prefix", action="store_true", help="watch all keys with this prefix")
+    add_flag(
+        "--from-key", action="store_true", help="watch all keys greater than or equal to this key"
+    )
+    add_flag("--prev-kv", action="store_true", help="also print the previous key and value")
+    add_flag("--rev", type=integer, default=0, help="start at this revision")
 
 
 def spec_of(flags: Namespace) -> WatchSpec:

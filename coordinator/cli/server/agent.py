@@ -27,12 +27,12 @@ logger = logging.getLogger("coordinator")
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of the command."""
     for flag, metavar, default, text in (
-        ("--data-dir", "DIR", "agent.coordinator", "where registrations are kept"),
+        ("--data-dir", "DIR", "agent.coordinator", "directory in which registrations are stored"),
         (
             "--endpoints",
             "URLS",
             "",
-            "members, separated by commas; COORDINATOR_ENDPOINTS by default",
+            "comma-separated member URLs; COORDINATOR_ENDPOINTS by default",
         ),
         ("--listen", "ADDRESS:PORT", "127.0.0.1:8500", "a loopback address to serve on"),
         ("--node", "NAME", "", "the unique name of this host; its host name by default"),
@@ -40,11 +40,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             "--advertise",
             "ADDRESS",
             "",
-            "this host's address; by default, the one facing the cluster",
+            "this host's address; by default, the one used to reach the cluster",
         ),
         ("--datacenter", "NAME", "dc1", "the datacenter that clients see"),
         ("--namespace", "NAME", "default", "the namespace of the services"),
-        ("--session-ttl", "SECONDS", "30", "how long the host's services outlast the agent"),
+        (
+            "--session-ttl",
+            "SECONDS",
+            "30",
+            "how long the host's services stay registered after the agent dies",
+        ),
     ):
         suffix = f" (default: {default})" if default else ""
         parser.add_argument(flag, metavar=metavar, default=default, help=text + suffix)
@@ -117,7 +122,7 @@ def _address_facing(urls: tuple[str, ...]) -> str:
                 return str(route.getsockname()[0])
         except OSError:
             continue
-    raise ConfigError(["--advertise: needed, because there is no route to any endpoint"])
+    raise ConfigError(["--advertise: required because there is no route to any endpoint"])
 
 
 async def run(settings: Settings, stop: asyncio.Event) -> int:

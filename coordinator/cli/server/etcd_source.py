@@ -103,8 +103,8 @@ class Source:
             if self._post(f"{prefix}/cluster/member/list", {})[0] != 404:
                 return prefix
         raise SourceError(
-            f"{self._url}: no etcd of version 3.3 or later answers there, "
-            "or one whose JSON gateway is off (--enable-grpc-gateway=false)"
+            f"{self._url}: no etcd 3.3 or later responds at this address, or its JSON gateway is "
+            "disabled (--enable-grpc-gateway=false)"
         )
 
     def _post(self, path: str, body: dict[str, Any]) -> tuple[int, Any]:
@@ -122,7 +122,7 @@ class Source:
         try:
             return response.status, json.loads(data)
         except ValueError:
-            raise SourceError(f"{self._url}: its answer is not JSON") from None
+            raise SourceError(f"{self._url}: the response is not JSON") from None
 
     def log_in(self, user: str, password: str) -> None:
         """Log in, if a user was given.
@@ -150,13 +150,15 @@ class Source:
         live = [key for key in contents.keys if not key.lease or key.lease in lease_ids]
         if expired := len(contents.keys) - len(live):
             contents.keys = live
-            contents.warnings.append(f"{expired} keys are left out: their leases expired meanwhile")
+            contents.warnings.append(
+                f"{expired} keys were skipped because their leases expired during the import"
+            )
         try:
             self._read_users(contents)
         except SourceError as error:
             contents.users, contents.roles = {}, {}
             contents.warnings.append(
-                f"users and roles are left out, as only root can read them: {error}"
+                f"users and roles were skipped because only root can read them: {error}"
             )
         return contents
 

@@ -46,7 +46,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="grant leases with their remaining TTL instead of their full TTL",
     )
-    parser.add_argument("--user", default="", metavar="NAME[:PASSWORD]", help="usually root")
+    parser.add_argument(
+        "--user", default="", metavar="NAME[:PASSWORD]", help="etcd user, usually root"
+    )
     parser.add_argument("--cacert", default="", metavar="FILE", help="CA certificates to trust")
     parser.add_argument("--cert", default="", metavar="FILE", help="client certificate")
     parser.add_argument("--key", default="", metavar="FILE", help="private key of --cert")
@@ -62,9 +64,9 @@ def run(arguments: argparse.Namespace) -> int:
     if not _is_http_url(arguments.source):
         return _fail(f"--from {mask_url(arguments.source)}: must be an http or https URL")
     if path.exists():
-        return _fail(f"{path}: exists already; a backup never overwrites a file")
+        return _fail(f"{path}: already exists; a backup never overwrites a file")
     if not path.parent.is_dir():
-        return _fail(f"{path}: there is no such directory")
+        return _fail(f"{path}: no such directory")
     name, _, password = arguments.user.partition(":")
     try:
         if name and not password:
@@ -119,8 +121,8 @@ def _print_summary(contents: Contents, backup: BackupStatus, path: Path) -> None
         terminal.print_line(f"note: {warning}")
     if contents.users:
         terminal.print_line(
-            "note: etcd hides passwords: the users have none yet, and authentication is off; "
-            "set them with `coordctl user passwd NAME`, then `coordctl auth enable`"
+            "note: etcd does not export passwords, so the users have none and authentication is "
+            "disabled; set them with `coordctl user passwd NAME`, then run `coordctl auth enable`"
         )
     terminal.print_line(
         f"next: coordctl snapshot restore {path} --data-dir DIR, then start a member there"

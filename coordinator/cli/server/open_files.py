@@ -30,8 +30,8 @@ def fit_connections(config: Config) -> Config:
     if config.max_connections <= limit:
         return config
     logger.warning(
-        "--max-connections %d needs %d open files, the process may have %d: at most %d clients "
-        "are admitted; raise it with `ulimit -Hn` or LimitNOFILE=",
+        "--max-connections %d needs %d open files, but the limit is %d, so at most %d clients are "
+        "accepted; raise the limit with `ulimit -Hn` or LimitNOFILE=",
         config.max_connections,
         config.max_connections + OWN_FILES,
         allowed,

@@ -53,7 +53,7 @@ def run(arguments: argparse.Namespace) -> int:
     folder = Path(arguments.data_dir)
     try:
         if files.STATE not in os.listdir(folder):
-            raise CommandError(f"--data-dir {folder}: is not the data directory of a member")
+            raise CommandError(f"--data-dir {folder}: not a member's data directory")
         password = new_password("root", arguments.interactive)
         passwords.check_password(password)
         salt = secrets.token_bytes(passwords.SALT_BYTES)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from coordinator.config import Config
 
-MOST_USED: Final = "Most used"
+MOST_USED: Final = "Common settings"
 FIRST: Final = (
     "data-dir",
     "listen-client-urls",

@@ -101,15 +101,17 @@ API = DomainApi(
             raises=(*ACQUIRE_ERRORS, errors.LimitDiffers),
             example={"size": 8},
             descriptions={
-                "size": "Number of members that the group needs; any number if omitted.",
-                "parts": "Number of parts into which members divide their work; none if omitted.",
+                "size": "Number of participants that the group needs; any number if omitted.",
+                "parts": (
+                    "Number of parts into which participants divide their work; none if omitted."
+                ),
             },
         ),
         GroupLeave: GROUPS.release("Leave a group", verb="leave"),
         GroupRemove: Change(
             route=Route(
                 "POST /groups/{name:path}/remove",
-                "Remove a member from its group",
+                "Remove a participant from its group",
                 example={"ticket": "3f2a.7", "reason": "it hangs"},
             )
         ),
@@ -117,7 +119,7 @@ API = DomainApi(
             _check_arrive,
             route=Route(
                 "POST /groups/{name:path}/arrive",
-                "Arrive at a barrier; it passes once all members have arrived",
+                "Arrive at a barrier; it passes once all participants have arrived",
                 raises=(errors.NotHeld, errors.GenerationChanged, errors.Conflict),
                 example={
                     "session": "0000000000000a1b",
@@ -128,20 +130,20 @@ API = DomainApi(
                 },
             ),
         ),
-        GroupTicket: GROUPS.ticket("Check whether a ticket's owner is still a member"),
+        GroupTicket: GROUPS.ticket("Check whether a ticket's owner is still a participant"),
         GroupFollow: Live(
             _follow,
             fresh=True,
             route=Route(
                 "GET /groups/{name:path}/follow",
-                "Stream a member's view of its group: rank, generation, barriers",
+                "Stream a participant's view of its group: rank, generation, barriers",
                 raises=(errors.NotHeld,),
             ),
         ),
         GroupList: replace(
-            GROUPS.list_held("List the groups that have members"), ranges=_list_ranges
+            GROUPS.list_held("List the groups that have participants"), ranges=_list_ranges
         ),
-        GroupGet: GROUPS.get("Read a group: members and barrier arrivals"),
+        GroupGet: GROUPS.get("Read a group: participants and barrier arrivals"),
     },
     tallies=(partial(GrantTally, "groups", has_queues=False),),
     searchable_kinds=("group", "holder"),

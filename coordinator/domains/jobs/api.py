@@ -146,7 +146,7 @@ API = DomainApi(
         JobForget: Change(
             route=Route(
                 "DELETE /jobs/{name:path}",
-                "Forget the last run, so that the job can run again",
+                "Delete the outcome of the last run, so that the job can run again",
                 raises=(errors.NotFound, errors.Conflict),
             )
         ),

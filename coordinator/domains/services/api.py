@@ -108,7 +108,7 @@ def _check_probe(request: ServiceRegister, probe: Probe) -> None:
     if not (is_ip(request.address) or re.fullmatch(r"[A-Za-z0-9_][\w.-]*", request.address, re.A)):
         raise invalid(
             "address",
-            (f"{request.address!r} cannot be probed: expected an IP address or a host name"),
+            (f"{request.address!r} can't be probed: an IP address or the name of a host"),
         )
     if not request.port:
         raise invalid("port", "required for an instance with a probe")

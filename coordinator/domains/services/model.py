@@ -317,6 +317,6 @@ def _clause(text: str) -> Callable[[Version], bool]:
     match = _CLAUSE.match(text)
     bound = parse_version(match[2]) if match else None
     if match is None or bound is None:
-        raise ValueError(f"{text.strip()!r} is no comparison such as '>=2.1'")
+        raise ValueError(f"{text.strip()!r} is not a comparison such as '>=2.1'")
     compare = _COMPARISONS[match[1]]
     return lambda version: compare(version, bound)

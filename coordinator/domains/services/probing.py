@@ -105,8 +105,8 @@ class Prober:
         if not self._has_warned and NowView(self._node.keyspace).scan(*model.all_probes(), limit=1):
             self._has_warned = True
             _log.warning(
-                "instances have probes, but this member leads without --probe-networks: "
-                "they are not probed, and keep their status"
+                "instances have probes, but the leader runs without --probe-networks, so they are "
+                "not probed and keep their current status"
             )
 
     def _find_new(self, now_ms: int) -> None:

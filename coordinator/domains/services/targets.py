@@ -104,7 +104,7 @@ def _chosen_groups(
 
 @router.get(
     "/discovery/prometheus",
-    summary="List instances as targets of Prometheus",
+    summary="List instances as Prometheus targets",
     operation_id="services_prometheus_targets",
     responses=documented({JSON_TYPE: {"example": _EXAMPLE}}, 200, ALWAYS),
 )

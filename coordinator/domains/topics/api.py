@@ -223,7 +223,7 @@ API = DomainApi(
             check_topic,
             route=Route(
                 "GET /topics/{topic}/messages",
-                "Read messages from a sequence on",
+                "Read messages, starting at a sequence number",
                 raises=(NotFound,),
                 descriptions={
                     "first": "First sequence to read; 0 for the oldest.",

@@ -28,7 +28,7 @@ def check_publish(request: TopicPublish | MessageDraft) -> None:
     """
     check_topic_name("topic", request.topic, wildcards=False)
     if len(request.headers) > HEADERS_MAX:
-        raise invalid("headers", f"at most {HEADERS_MAX} of them")
+        raise invalid("headers", f"at most {HEADERS_MAX} headers")
     for name, value in request.headers.items():
         if len(value.encode()) > HEADER_BYTES_MAX:
             raise invalid(f"headers.{name}", f"at most {HEADER_BYTES_MAX} bytes")
@@ -64,9 +64,9 @@ def _has_valid_names(namespace: str, topic: str) -> bool:
 
 def _check_time(request: TopicPublish | MessageDraft) -> None:
     if request.delay_ms and request.at_ms:
-        field, rule = "delay_ms", "not together with at_ms"
+        field, rule = "delay_ms", "cannot be combined with at_ms"
     elif request.expected_sequence is not None:
-        field, rule = "expected_sequence", "only for what is published at once"
+        field, rule = "expected_sequence", "cannot be used with a delayed message"
     elif not 0 <= request.delay_ms <= DELAY_MS_MAX:
         field, rule = "delay_ms", f"from 0 to {DELAY_MS_MAX}, which is 366 days"
     elif not 0 <= request.at_ms <= AT_MS_MAX:

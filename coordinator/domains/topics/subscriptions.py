@@ -139,7 +139,7 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
     revision = node.keyspace.revision
     if request.start == REVISION and request.position > revision:
         raise FutureRevision(
-            f"position: revision {request.position} is still to come", field="position"
+            f"position: revision {request.position} is in the future", field="position"
         )
     # A subscription keeps its first `position` for good, so that counts only until it has others.
     is_at_position = request.start == REVISION and not request.after

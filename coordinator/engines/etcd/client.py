@@ -244,7 +244,7 @@ class EtcdClient:
         # Callers fail early, while the task keeps trying one member after the other.
         await asyncio.wait((connecting,), timeout=self._timeout_s / 2)
         if not connecting.done():
-            raise LogUnreachable("no member of etcd has answered yet")
+            raise LogUnreachable("no etcd member has responded yet")
         if connecting.cancelled():
             raise LogUnreachable("the connection to etcd is closed")
         if error := connecting.exception():
@@ -272,7 +272,7 @@ class EtcdClient:
                 problems[f"{address}: {_describe(error)}"] = self._is_refusal(error)
             self._addresses.rotate(-1)
         kind = LogRefused if all(problems.values()) else LogUnreachable
-        raise kind(f"no member of etcd is usable: {'; '.join(problems)}")
+        raise kind(f"no etcd member is usable: {'; '.join(problems)}")
 
     async def _connect_to(self, address: Address) -> GrpcConnection:
         """Connect to a member, log in, and check its role and release."""
@@ -308,7 +308,7 @@ class EtcdClient:
             if self._context is None:
                 raise LogRefused(str(error)) from error
             # The files may be in the middle of being replaced.
-            logger.warning("%s; keeping the certificates loaded before", error)
+            logger.warning("%s; keeping the previous certificates", error)
         return self._context
 
     async def _log_in(self, connection: GrpcConnection) -> None:
@@ -336,8 +336,8 @@ class EtcdClient:
         except (OSError, ValueError) as error:
             # The file may be in the middle of being replaced.
             self._warn_once(
-                f"COORDINATOR_ETCD_PASSWORD_FILE {path}: {_describe(error)}; keeping the password "
-                "read before"
+                f"COORDINATOR_ETCD_PASSWORD_FILE {path}: {_describe(error)}; keeping the previous "
+                "password"
             )
             return
         if password != self._password:
@@ -414,5 +414,5 @@ def _describe(error: Exception) -> str:
     if isinstance(error, ssl.SSLError) and error.reason in _NO_TLS:
         return "it does not speak TLS; should its URL be http?"
     if isinstance(error, ssl.SSLError):
-        return f"TLS fails: {str(error.reason or error).replace('_', ' ').lower()}"
+        return f"TLS failed: {str(error.reason or error).replace('_', ' ').lower()}"
     return str(getattr(error, "strerror", None) or error).removeprefix("etcd: ")

@@ -309,7 +309,7 @@ class GrpcConnection(asyncio.Protocol):
         self.error = self.error or error
         why = f"the connection broke: {error}" if error else "the server closed the connection"
         if not self._has_settings:
-            why += " before it said anything; should its URL be https?"
+            why += " before it sent anything; should its URL be https?"
         self._end(CallFailed(Code.UNAVAILABLE, why))
 
     def data_received(self, data: bytes) -> None:

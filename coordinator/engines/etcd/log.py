@@ -118,7 +118,7 @@ class EtcdLog:
             await self._client.call("KV/Txn", transaction)
             answer = await self._client.call("KV/Range", {"key": about})
         if not answer.kvs:
-            raise LogRewound("etcd lacks what was just written")
+            raise LogRewound("etcd does not have the data that was just written")
         facts = msgspec.json.decode(answer.kvs[0].value, type=ClusterFacts)
         if facts.format > FORMAT:
             raise LogRefused("the log in etcd was created by a newer release of Coordinator")
@@ -175,7 +175,7 @@ class EtcdLog:
             raise _rewound(max(reached, seen), position)
         # Within the window, the batch is too recent to have been trimmed.
         if last and not has_last and position < reached + WINDOW:
-            raise LogRewound(f"the log in etcd lacks the batch that it had at position {reached}")
+            raise LogRewound(f"the log in etcd no longer has the batch at position {reached}")
         return Appended(position, is_new=False)
 
     async def end(self) -> int:
@@ -317,7 +317,7 @@ class EtcdLog:
                 "KV/Range", {"key": self._keys.about, "revision": self._created_revision}
             )
             self._warn_of_size(
-                f"etcd has {size >> 20} MiB, and nobody has compacted it since this log began: "
+                f"etcd has {size >> 20} MiB, and has not been compacted since this log began: "
                 "start etcd with --auto-compaction-retention=5m"
             )
 

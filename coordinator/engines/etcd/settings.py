@@ -62,7 +62,7 @@ class EtcdSettings:
         if not _PREFIX.fullmatch(self.prefix):
             yield f"--etcd-prefix {self.prefix}: must be ASCII without spaces, ending with a slash"
         if bool(self.cert_file) != bool(self.key_file):
-            yield "--etcd-cert and --etcd-key: one needs the other"
+            yield "--etcd-cert and --etcd-key must be set together"
         if self.user and not self.password:
             yield f"--etcd-user {self.user}: needs a password in COORDINATOR_ETCD_PASSWORD"
         if self.password and not self.user:
@@ -100,10 +100,10 @@ def _describe(error: Exception) -> str:
     """Describe what is wrong with a file."""
     if isinstance(error, ssl.SSLError):
         reason = str(error.reason or "").replace("_", " ").lower()
-        return f"can't be used: {reason or 'it is not PEM'}"
+        return f"cannot be used: {reason or 'it is not PEM'}"
     return str(getattr(error, "strerror", None) or error)
 
 
 def _no_passphrase() -> str:
     """Keep OpenSSL from prompting for a passphrase."""
-    raise ValueError("the key is encrypted; it must be without a passphrase")
+    raise ValueError("the key is encrypted; remove its passphrase")

@@ -34,7 +34,7 @@ def open_log(config: Config) -> PostgresLog:
     except ModuleNotFoundError as error:
         if error.name != "asyncpg":
             raise
-        raise LogRefused("the driver for PostgreSQL is missing: pip install asyncpg") from None
+        raise LogRefused("the PostgreSQL driver is missing: pip install asyncpg") from None
     read_password = None
     if config.postgres_password_file:
 

@@ -51,4 +51,4 @@ def _tls_version(name: str) -> ssl.TLSVersion:
     try:
         return ssl.TLSVersion[name.replace(".", "_")]
     except KeyError:
-        raise ValueError(f"{name} is no version of TLS: write TLSv1.2 or TLSv1.3") from None
+        raise ValueError(f"{name} is not a TLS version: use TLSv1.2 or TLSv1.3") from None

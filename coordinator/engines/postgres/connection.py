@@ -120,7 +120,7 @@ class PostgresConnection:
                     timeout.reschedule(now() + seconds)
                 return await self._call(self._connection, start)
         except TimeoutError:
-            text = f"{self._server.name} has not answered for {seconds:g} s"
+            text = f"{self._server.name} has not responded for {seconds:g} s"
             raise LogUnreachable(text) from None
         except LogError:
             raise
@@ -186,6 +186,6 @@ class PostgresConnection:
                 self.disconnect()
                 raise LogUnreachable(f"{self._server.name} is a standby now") from error
             raise LogFull(
-                f"{self._server.name} takes no changes, as default_transaction_read_only is on: "
-                "hosting services set that when the disk is nearly full"
+                f"{self._server.name} rejects writes because default_transaction_read_only is on; "
+                "hosting services set this when the disk is nearly full"
             ) from error

@@ -107,8 +107,8 @@ class PostgresLog:
         if row["names"] and not (row["has_layout"] and len(row["names"]) == len(TABLES)):
             raise LogRefused(
                 f"{self._server.name}: the schema {self._schema} has the table "
-                f"{' and '.join(row['names'])}, but no complete log of Coordinator: choose a "
-                "schema of its own with --postgres-schema"
+                f"{' and '.join(row['names'])}, but no complete Coordinator log: choose a "
+                "dedicated schema with --postgres-schema"
             )
         return bool(row["names"])
 
@@ -124,7 +124,7 @@ class PostgresLog:
                 raise
             if not await self._has_tables():
                 raise LogRefused(
-                    f"{error}: choose a schema of its own with --postgres-schema"
+                    f"{error}: choose a dedicated schema with --postgres-schema"
                 ) from error
 
     async def close(self) -> None:
@@ -223,7 +223,7 @@ class PostgresLog:
         ]
         if batches:
             if batches[-1].position - after != len(batches):
-                raise LogRefused(f"{self._server.name}: somebody has removed rows of the log")
+                raise LogRefused(f"{self._server.name}: rows were deleted from the log")
             self._advance(batches[-1])
         return batches, first["log_end"]
 
@@ -276,8 +276,8 @@ class PostgresLog:
 
     def _rewound(self, position: int) -> LogRewound:
         return LogRewound(
-            f"{self._server.name} lacks batch {position} of the log, which it had: it was "
-            "restored, or a standby without the last changes has taken over"
+            f"{self._server.name} no longer has batch {position} of the log: it was restored, or "
+            "it failed over to a standby without the latest changes"
         )
 
     def _advance(self, batch: LoggedBatch) -> None:

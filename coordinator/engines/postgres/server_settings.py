@@ -50,8 +50,8 @@ def refusals(settings: ServerSettings) -> list[str]:
         reasons.append("fsync is off, so acknowledged writes are lost in a crash: turn it on")
     if settings.isolation not in ("read committed", "read uncommitted"):
         reasons.append(
-            f"transactions are '{settings.isolation}' by default: for the user of Coordinator, "
-            "ALTER ROLE … SET default_transaction_isolation = 'read committed'"
+            f"transactions are '{settings.isolation}' by default: for Coordinator's database "
+            "user, run ALTER ROLE … SET default_transaction_isolation = 'read committed'"
         )
     return reasons
 
@@ -63,8 +63,8 @@ def warnings(settings: ServerSettings) -> list[str]:
         texts.append("full_page_writes is off: unless the disk writes whole pages, a crash of the "
                      "machine can damage the tables")  # fmt: skip
     if settings.standbys and not settings.synchronous_standbys:
-        texts.append("no standby is synchronous: a failover can lose the last acknowledged writes. "
-                     "synchronous_standby_names prevents it")  # fmt: skip
+        texts.append("no standby is synchronous: a failover can lose the last acknowledged "
+                     "writes. Set synchronous_standby_names to prevent this")  # fmt: skip
     if settings.synchronous_standbys and settings.synchronous_commit == "local":
         texts.append("synchronous_commit is 'local' for this user: a failover can lose the last "
                      "acknowledged writes, though there are synchronous standbys")  # fmt: skip

@@ -251,7 +251,7 @@ async def _begin_cluster(
     if identity.member_id not in ids:
         raise DirectoryForeign(
             f"the data directory belongs to member {identity.member_id:016x}, which is not among "
-            "the first members of the cluster; point this member to its own directory"
+            "the initial members of the cluster; point this member to its own directory"
         )
     metadata = first_snapshot(ids, contents)
     if metadata.conf_state.voters != ids:
@@ -291,7 +291,8 @@ async def _rejoin_peers(
     if not config.initial_cluster or config.initial_cluster_state == "new":
         raise CannotJoin(
             f"member {identity.member_id:016x} has not caught up with its cluster yet: start it "
-            "with --initial-cluster-state existing and --initial-cluster, as the first time"
+            "with --initial-cluster-state existing and --initial-cluster, as you did the first "
+            "time"
         )
     cluster = parse_initial_cluster(config)
     assert inquire is not None, "nobody can be asked without a network"

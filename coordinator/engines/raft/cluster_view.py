@@ -162,7 +162,7 @@ class RaftClusterView(ClusterView):
         except CannotListenForPeers as error:
             if not may_run_without_peers(self._host.config, self._booted.peers):
                 raise
-            _log.warning("serving alone, as no other member can connect: %s", error)
+            _log.warning("serving alone because no other member can connect: %s", error)
             await self._network.start(self._peers, listens=False)
         if self._booted.is_only_voter:
             self._raw.campaign()

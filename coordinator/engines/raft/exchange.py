@@ -216,7 +216,7 @@ class Peers:
         if hello.life and machine.life and hello.life != machine.life:
             return f"{OTHER_CLUSTER}: the same backup was restored again, with the same token"
         if member == self.identity.member_id:
-            return f"member {member:016x} is this one: two must not have the same id"
+            return f"member {member:016x} has the same id as this member: member ids must be unique"
         if member in machine.removed:
             return f"{REMOVED}: member {member:016x} was removed from the cluster"
         record = machine.members.get(member)

@@ -230,7 +230,9 @@ class Forwarding:
         try:
             envelope = self._replica.machine.codec.decode(forward.command)
         except UnknownCommand:
-            placed(0, 0, UnknownOperation("the leader runs a program too old for this command"))
+            placed(
+                0, 0, UnknownOperation("the leader runs a release that is too old for this command")
+            )
             return
         if not envelope.client and self._is_duplicate(member, call):
             return

@@ -294,7 +294,7 @@ class Membership:
             if voter not in (raw.id, raw.lead) and voter in progress and self._is_linked(voter)
         ]
         if not candidates:
-            raise Unavailable("no other voter can be reached: there is nobody to take over")
+            raise Unavailable("no other voter is reachable, so leadership cannot be transferred")
         return -max(candidates)[1]
 
     def observe(self) -> None:

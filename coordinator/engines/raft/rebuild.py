@@ -121,7 +121,7 @@ class Rebuild:
             "the state of this member differs from the majority's since entry "
             f"{self._reported_index}: it is being rebuilt"
         )
-        _log.error("%s, and refuses all requests until then", text)
+        _log.error("%s, and rejects all requests until then", text)
         refusal = Unavailable(f"{text}; ask another member")
         self._on_diverged(refusal)
         return refusal
@@ -131,7 +131,7 @@ class Rebuild:
         self._is_out_of_service, self._reported_index = False, 0
         self._raw.bar(barred=False)
         self._on_diverged(None)
-        _log.warning("rebuilt: the state of this member is that of the majority again")
+        _log.warning("rebuilt: this member's state matches the majority's again")
 
     def _request_state(self, now_ms: int) -> None:
         """Request the state from a member of the majority, rotating through them."""
@@ -141,7 +141,7 @@ class Rebuild:
         member = sound[self._attempts % len(sound)]
         self._due_ms = now_ms + min(PAUSE_MS[0] << min(self._attempts, 16), PAUSE_MS[1])
         self._attempts += 1
-        _log.warning("asking member %016x for its state, to be rebuilt from it", member)
+        _log.warning("requesting the state of member %016x to rebuild this member", member)
         self._outbox.want_state(member, StateWanted(self._machine.index))
 
     def take(self, member: int, wanted: StateWanted) -> None:

@@ -146,7 +146,7 @@ async def boot_replica(
                 cached = await _load(cache, directory, domains)
                 opened.push_async_callback(cached.store.close)
         except LogUnreachable as error:
-            _log.warning("%s; serving the cached state until the log answers", error)
+            _log.warning("%s; serving the cached state until the log is reachable", error)
             is_connected = False
         except LogError as error:
             raise unusable(error) from None
@@ -202,7 +202,7 @@ async def _load(
             raise
         if store is not None:
             await store.close()
-        _log.warning("the state in %s %s; taking it from the shared log", cache.path, problem)
+        _log.warning("the state in %s %s; loading it from the shared log", cache.path, problem)
         await asyncio.to_thread(cache.forget_state)
 
 
@@ -244,5 +244,5 @@ async def fetch_snapshot(
             return None
         installer = directory.new_installer()
         if await streams.load(log, newest, installer, retry):
-            _log.info("took the state at batch %d from the shared log", newest.position)
+            _log.info("loaded the state at batch %d from the shared log", newest.position)
             return installer

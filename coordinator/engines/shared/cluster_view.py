@@ -60,8 +60,8 @@ class NoTransfer:
             return
         done(
             Conflict(
-                "there is no leader to move: every replica of a shared log takes changes. When the "
-                "replica on duty stops, another one takes over automatically"
+                "there is no leader to move: every replica of a shared log accepts writes. When "
+                "the replica on duty stops, another one takes over automatically"
             )
         )
 
@@ -277,7 +277,7 @@ class SharedClusterView(ClusterView):
         self._booted.has_diverged = True
         self._host.on_diverged(Unavailable(f"{problem}; it is stopping"))
         self._host.on_failure(
-            LogUnusable(f"{problem}: start it again, and it takes the state from the shared log")
+            LogUnusable(f"{problem}: restart it to reload the state from the shared log")
         )
 
     def _stop_duplicate(self) -> None:
@@ -285,8 +285,8 @@ class SharedClusterView(ClusterView):
         self._booted.has_duplicate_id = True
         self._host.on_failure(
             LogUnusable(
-                f"another replica runs with a copy of {self._booted.cache.path}: start this one "
-                "again, and it gets an id of its own"
+                f"another replica runs with a copy of {self._booted.cache.path}: restart this "
+                "replica to give it a new id"
             )
         )
 
@@ -299,9 +299,9 @@ class SharedClusterView(ClusterView):
         )
         if installer is None:
             raise LogUnusable(
-                "the shared log lacks what this replica has to read next, and no snapshot there "
-                "holds it: somebody else has removed a part of the log. Restore a backup into an "
-                "empty one"
+                "part of the shared log was deleted externally, and neither the log nor a "
+                "snapshot has the entries that this replica needs next. Restore a backup into an "
+                "empty log"
             )
         machine = await load_received(installer, self._host.domains)
         store = await installer.open()

@@ -32,10 +32,11 @@ if TYPE_CHECKING:
 _log = logging.getLogger("coordinator.node.shared_log")
 
 REWOUND: Final = (
-    "{error}. What this replica has read is not in the log any more: its system was put back to an "
-    "earlier state. To continue with that state, start every replica with an empty --data-dir; "
-    "fencing tokens may then be issued again, except after a failover of PostgreSQL. To keep the "
-    "later state, restore a backup into an empty log, with `coordctl snapshot restore`"
+    "{error}. Entries that this replica has read are no longer in the log: the log's storage was "
+    "rolled back to an earlier state. To continue with that state, start every replica with an "
+    "empty --data-dir; fencing tokens may then be issued again, except after a failover of "
+    "PostgreSQL. To keep the later state, restore a backup into an empty log, with `coordctl "
+    "snapshot restore`"
 )
 
 
@@ -53,9 +54,9 @@ def require_cluster(cluster: int, expected: int) -> None:
     """
     if cluster != expected:
         raise LogUnusable(
-            f"the shared log is that of cluster {cluster:016x}, and --data-dir holds the state of "
-            f"cluster {expected:016x}. If the log is the right one, start with an empty "
-            "--data-dir; if its system has lost the log, restore a backup into it first"
+            f"the shared log belongs to cluster {cluster:016x}, but --data-dir holds the state of "
+            f"cluster {expected:016x}. If this is the correct log, start with an empty "
+            "--data-dir; if the original log was lost, restore a backup into it first"
         )
 
 
@@ -154,7 +155,7 @@ class LogDriver:
                     retry.reset()
                     self._host.schedule()
             except LogTrimmed as error:
-                _log.warning("%s: taking the state from the snapshot in the log", error)
+                _log.warning("%s: loading the state from the snapshot in the log", error)
                 await self._catch_up()
             except LogUnreachable as error:
                 self._warnings.warn(error)

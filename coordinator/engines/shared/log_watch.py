@@ -53,7 +53,7 @@ class LogWatch(LeaderState):
     def error(self) -> NoLeader:
         """The error that requests get while the log is silent."""
         return NoLeader(
-            f"{self._system}, which keeps the log, has not answered this replica for "
+            f"{self._system}, which stores the log, has not responded to this replica for "
             f"{self._silent_ms / 1000:.0f} s",
             leaderless_ms=self._silent_ms,
             silent=[],

@@ -64,7 +64,9 @@ async def restore_log(
                 saved, _ = await streams.save(log, name, chunks, retry)
             _require_empty(await retry.call(log.end))  # No replica may have started meanwhile.
             if not await retry.call(lambda: log.publish_snapshot(saved, None)):
-                raise LogUnusable("somebody else has restored a backup into the same log meanwhile")
+                raise LogUnusable(
+                    "another process has restored a backup into the same log in the meantime"
+                )
         finally:
             await store.close()
             await log.close()
@@ -74,6 +76,6 @@ async def restore_log(
 def _require_empty(end: int, snapshot: SnapshotManifest | None = None) -> None:
     if end or snapshot is not None:
         raise LogUnusable(
-            "the shared log holds a cluster already: restore into an empty one, under another name "
-            "or after its data was removed"
+            "the shared log already contains a cluster: restore into an empty log, either under "
+            "another name or after deleting its data"
         )

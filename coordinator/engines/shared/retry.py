@@ -88,5 +88,5 @@ class ThrottledWarnings:
         now = asyncio.get_running_loop().time()
         if now - self._warned_at >= QUIET_SECONDS:
             self._warned_at = now
-            then = "; trying again" if isinstance(error, LogUnreachable) else ""
+            then = "; retrying" if isinstance(error, LogUnreachable) else ""
             _log.warning("the shared log: %s%s", error, then)

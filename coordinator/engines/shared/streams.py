@@ -91,8 +91,8 @@ async def load(
                 await installer.write(chunk)
         if digest.digest() != manifest.sha256 or buffer:
             raise ArchiveDamaged(
-                f"snapshot {manifest.name} in the shared log is not what was written: its "
-                "checksum differs"
+                f"snapshot {manifest.name} in the shared log is corrupt: its checksum does not "
+                "match"
             )
         await installer.finish()
     except BaseException:

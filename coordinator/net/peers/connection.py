@@ -26,7 +26,7 @@ class Ending(Enum):
 
     BY_US = "this member closed it"
     BY_PEER = "the other side closed it"
-    SILENCE = "the other side was silent"
+    SILENCE = "the other side stopped responding"
     VIOLATION = "the other side violated the peer protocol"
     NETWORK = "the network failed"
 

@@ -79,7 +79,7 @@ class IncomingLinks:
         connection.on_frame = deliver
         connection.on_end = lambda: self._ended(connection, hello)
         if former:
-            former[0].abort(detail="a newer link took its place")
+            former[0].abort(detail="a newer link replaced it")
             if former[1].incarnation != hello.incarnation:
                 self._process_died(member, "a new process has connected in its place")
 

@@ -96,6 +96,6 @@ def _bound(family: int, socket_address: Any) -> socket.socket:
 def cannot_listen(address: Address, error: OSError) -> CannotListenForPeers:
     """Make the error that says why an address can't be listened on, and what to do."""
     return CannotListenForPeers(
-        f"cannot listen on {address}: {error.strerror or error}. Stop what uses it, or "
-        "choose another address with --listen-peer-urls"
+        f"cannot listen on {address}: {error.strerror or error}. Stop the process that uses it, "
+        "or choose another address with --listen-peer-urls"
     )

@@ -84,7 +84,7 @@ class IncomingSnapshots:
             connection.drain(self._limits.handshake_s)
         else:
             if former:
-                former.give_up("a newer snapshot took its place")
+                former.give_up("a newer snapshot replaced it")
             stream = IncomingSnapshot(member, head, self._handler, self._limits, after=former)
             self._streams[member] = stream
             stream.task.add_done_callback(lambda _: self._forget_later(stream))
@@ -181,7 +181,7 @@ class IncomingSnapshot:
         if self.task.done():
             self.on_forget()  # The outcome has been kept for long enough.
         elif self._total is None:  # otherwise all chunks are here, and no sender is needed
-            self.give_up("the sender did not come back")
+            self.give_up("the sender did not reconnect")
 
     def _interrupted(self, connection: PeerConnection) -> None:
         self._connection = None

@@ -32,7 +32,7 @@ def rejection_reason(port: TlsPort, material: Material, presented: bytes | None)
     if not port.ca_file:
         return ""
     if presented is None:
-        return "it has shown no certificate"
+        return "it presented no certificate"
     try:
         certificate = x509.load_der_x509_certificate(presented)
         with warnings.catch_warnings():
@@ -40,7 +40,7 @@ def rejection_reason(port: TlsPort, material: Material, presented: bytes | None)
             warnings.simplefilter("ignore")
             return _refusal(port, material, certificate)
     except ValueError as error:
-        return f"its certificate can't be read: {error}"
+        return f"its certificate cannot be read: {error}"
 
 
 def _refusal(port: TlsPort, material: Material, certificate: x509.Certificate) -> str:

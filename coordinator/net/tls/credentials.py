@@ -102,7 +102,7 @@ class TlsCredentials:
             return material, server_context(self.port), client_context(self.port)
         except (OSError, ValueError) as error:
             files = ", ".join(self.port.flag(file) for file in ("cert", "key"))
-            raise ConfigError([f"{files}: can't be used: {error}"]) from error
+            raise ConfigError([f"{files}: cannot be used: {error}"]) from error
 
     def _reload(self, stamps: tuple[object, ...]) -> None:
         try:
@@ -121,7 +121,7 @@ class TlsCredentials:
         self._warned_s = None
         certificate = self._material.chain[0]
         logger.info(
-            "new certificates for the %s port, of %s, until %s UTC",
+            "loaded new certificates for the %s port, issued to %s and valid until %s UTC",
             self.port.name,
             subject_of(certificate),
             f"{certificate.not_valid_after_utc:%Y-%m-%d %H:%M:%S}",
@@ -150,7 +150,7 @@ class TlsCredentials:
         for crl in material.revocations:
             if crl.next_update_utc and now > crl.next_update_utc:
                 logger.warning(
-                    "%s: is outdated: a new one was due on %s UTC",
+                    "%s is outdated: an update was due on %s UTC",
                     self.port.flag("crl"),
                     f"{crl.next_update_utc:%Y-%m-%d %H:%M:%S}",
                 )

@@ -72,7 +72,7 @@ class CertificateRequest:
             if name.endswith("-key"):
                 raise CannotMake(f"--client {name}: must not end in -key, as key files do")
         if not 1 <= self.days <= self.authority_days <= 36_500:
-            raise CannotMake("--days: from 1 to --ca-days, which is at most 36500")
+            raise CannotMake("--days: must be from 1 to --ca-days, which must be at most 36500")
 
 
 class CertificateFolder:
@@ -232,4 +232,4 @@ class CertificateFolder:
         try:
             return (self.path / file).read_bytes()
         except FileNotFoundError:
-            raise CannotMake(f"{self.path / file}: there is no such file") from None
+            raise CannotMake(f"{self.path / file}: no such file") from None

@@ -110,7 +110,7 @@ def read_pair(certificate_pem: bytes, key_pem: bytes) -> Pair:
     except TypeError:
         raise ValueError("the key is encrypted") from None
     if key.public_key() != certificate.public_key():
-        raise ValueError("certificate and key do not belong together")
+        raise ValueError("the certificate and the key do not match")
     return Pair(certificate, key)  # type: ignore[arg-type]  # keys of certificates can sign
 
 

@@ -105,7 +105,7 @@ class TlsListener:
             except OSError as error:
                 if error.errno not in _EXHAUSTED:
                     raise
-                self._warn(f"no connection can be accepted for a moment: {error.strerror}")
+                self._warn(f"temporarily unable to accept connections: {error.strerror}")
                 self._loop.remove_reader(self._listening)
                 self._pause = self._loop.call_later(_PAUSE_SECONDS, self._resume)
                 return

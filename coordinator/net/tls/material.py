@@ -81,7 +81,7 @@ class _MaterialReader:
         try:
             return pem_of(Path(self._port.path(file)).read_bytes())
         except OSError as error:
-            self._report(file, f"can't be read: {error.strerror}")
+            self._report(file, f"cannot be read: {error.strerror}")
             return None
 
     def _certificates(self, file: str) -> list[x509.Certificate]:
@@ -91,7 +91,7 @@ class _MaterialReader:
         try:
             return x509.load_pem_x509_certificates(content)
         except ValueError:
-            self._report(file, "is not a certificate in PEM")
+            self._report(file, "is not a PEM certificate")
             return []
 
     def chain(self) -> list[x509.Certificate]:
@@ -104,7 +104,7 @@ class _MaterialReader:
         try:
             missing = missing_purposes(chain[0], needed) if chain else []
         except ValueError as error:
-            self._report("cert", f"its extensions can't be read: {error}")
+            self._report("cert", f"its extensions cannot be read: {error}")
         else:
             if missing:
                 self._report("cert", f"its extended key usage lacks {' and '.join(missing)}")
@@ -120,7 +120,7 @@ class _MaterialReader:
         except TypeError:
             self._report("key", "is encrypted; remove its passphrase")
         except (ValueError, UnsupportedAlgorithm):
-            self._report("key", "is not a private key in PEM")
+            self._report("key", "is not a PEM private key")
         else:
             match = [
                 place
@@ -131,7 +131,8 @@ class _MaterialReader:
                 self._report(
                     "cert",
                     "is in the wrong order: the certificate of this member is number "
-                    f"{match[0] + 1} of {len(chain)} and must be the first, then its issuer's",
+                    f"{match[0] + 1} of {len(chain)} and must be the first, followed by its "
+                    "issuer's",
                 )
             elif chain and not match:
                 self._report("key", f"is not the key of {self._port.flag('cert')}")
@@ -157,7 +158,7 @@ class _MaterialReader:
             else:
                 crls = [x509.load_der_x509_crl(content)]
         except ValueError:
-            self._report("crl", "is not a list of revoked certificates in PEM or DER")
+            self._report("crl", "is not a certificate revocation list in PEM or DER format")
             return []
         for crl in crls:
             # The issuer may be an intermediate authority that is not in our files.

@@ -45,9 +45,9 @@ def provide(port: TlsPort, hosts: Sequence[str], years: int) -> None:
         write_private(key, pair.key_pem)
         write_private(cert, pair.certificate_pem)
     except OSError as error:
-        raise ConfigError([f"{port.flag('cert')}: can't be written: {error.strerror}"]) from error
+        raise ConfigError([f"{port.flag('cert')}: cannot be written: {error.strerror}"]) from error
     logger.warning(
-        "made a self-signed certificate for the %s port: %s. It encrypts connections, but "
+        "created a self-signed certificate for the %s port: %s. It encrypts connections, but "
         "proves no identity",
         port.name,
         cert,

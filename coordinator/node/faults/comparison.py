@@ -134,8 +134,8 @@ class Comparison:
         if self.tie is None or type(body) in _ALLOWED_IN_TIE:
             return None
         return Unavailable(
-            f"the states of the members differ {self.tie}, and none has a majority: an operator "
-            "has to say which one is right before anything is written"
+            f"the states of the members differ {self.tie}, and none has a majority: writes are "
+            "stopped until an operator chooses the correct state"
         )
 
     # ------------------------------------------------------------ exchanging chains

@@ -55,12 +55,12 @@ class DiskStall:
         self._now_ms = now_ms
         if is_full and self._is_leader() and now_ms - self._full_handed_over_ms > self._limit_ms:
             self._full_handed_over_ms = now_ms
-            _log.warning("the disk is full: another member should lead")
+            _log.warning("the disk is full: trying to transfer leadership")
             self._transfer_leadership()
         if oldest is None or oldest is not self._oldest_write:
             self._oldest_write = oldest
             self._oldest_since_ms = now_ms
         elif now_ms - self._oldest_since_ms > self._limit_ms and self._is_leader():
             self._oldest_since_ms = now_ms  # If the transfer fails, retry after the same time.
-            _log.warning("a write to the log takes too long: another member should lead")
+            _log.warning("a log write is taking too long: trying to transfer leadership")
             self._transfer_leadership()

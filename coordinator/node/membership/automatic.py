@@ -144,11 +144,11 @@ async def create_or_join(config: Config, environment: Environment, inquire: Inqu
                     for each in silent
                     for url in each
                 )
-                obstacle = f"not all initial members answer: {reasons}"
+                obstacle = f"not all initial members respond: {reasons}"
             elif empty and empty.contacts:
                 obstacle = (
-                    "no initial member has data, but a member of an existing cluster dials this "
-                    "one or did so earlier: restore a backup, or stop that cluster's members and "
+                    "no initial member has data, but a member of an existing cluster has "
+                    "connected to this one: restore a backup, or stop that cluster's members and "
                     "restart this one to create an empty cluster"
                 )
             elif empty is None or any(answer.cluster for answer in answers.values()):
@@ -178,7 +178,7 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
     """
     descriptions = [answer for answer in answers.values() if answer.members]
     if len({answer.cluster for answer in descriptions}) > 1:
-        return "the members that answer belong to different clusters"
+        return "the members that respond belong to different clusters"
     records = [
         (member, answer)
         for answer in descriptions
@@ -205,7 +205,7 @@ def join_if_safe(own: Sequence[str], answers: Mapping[str, PeerDescription]) -> 
             "member add"
         )
     if len({member.member for member, _ in unused}) > 1:
-        return "the members that answer disagree about this member's id"
+        return "the members that respond disagree about this member's id"
     record, answer = unused[0]
     silent = [
         ",".join(member.peer_urls)

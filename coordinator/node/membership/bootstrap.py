@@ -173,8 +173,8 @@ def warn_of_changed_flags(config: Config, member: Member | None) -> None:
     urls = sorted(own_peer_urls(config))
     if member is not None and member.peer_urls and member.peer_urls != urls:
         _log.warning(
-            "this member is known to the others at %s, not at %s as the flags say; coordctl "
-            "member update changes that",
+            "the other members know this member at %s, but the flags specify %s; change it with "
+            "coordctl member update",
             ",".join(member.peer_urls),
             ",".join(urls),
         )
@@ -230,7 +230,7 @@ async def join(
     own = cluster.names_to_urls[name]
     other_urls = cluster.other_urls(name)
     if not other_urls:
-        raise CannotJoin("--initial-cluster names no other member: there is nobody to join")
+        raise CannotJoin("--initial-cluster lists no other member, so there is no cluster to join")
     problem, wrong_answers = "", 0
     for round_number in range(tries_max):
         if round_number:
@@ -294,7 +294,7 @@ async def rejoin(
             problem = (
                 f"the data directory belongs to member {identity.member_id:016x} of cluster "
                 f"{identity.cluster_id:016x}, which cluster {answer.cluster:016x} does not know: "
-                "begin with an empty data directory"
+                "start with an empty data directory"
             )
         if wrong_answers == WRONG_ANSWERS_MAX:
             break

@@ -212,10 +212,10 @@ async def _ask(
             async with asyncio.timeout(REQUEST_SECONDS):
                 status, answer = await _request(endpoint, method, target, body, tls)
         except TimeoutError:
-            reasons.append(f"{endpoint} does not answer within {REQUEST_SECONDS:.0f} s")
+            reasons.append(f"{endpoint} did not respond within {REQUEST_SECONDS:.0f} s")
             continue
         except (OSError, ValueError, EOFError, http.client.HTTPException) as error:
-            reasons.append(f"{endpoint} can't be queried: {error}")
+            reasons.append(f"{endpoint} cannot be queried: {error}")
             continue
         if status == 200:
             try:
@@ -223,10 +223,10 @@ async def _ask(
                 if state.complete:
                     state.cluster(discovery.token)
             except (msgspec.ValidationError, ValueError) as error:
-                reasons.append(f"{endpoint} does not answer with a discovery token: {error}")
+                reasons.append(f"{endpoint} did not return a discovery token: {error}")
                 continue
             return state
-        reason = _reason(answer) or f"it answers {status}"
+        reason = _reason(answer) or f"it responded with status {status}"
         if status in (400, 404, 409, 410) and _reason(answer):
             raise DiscoveryRefused([f"discovery at {endpoint}: {reason}"])
         reasons.append(f"{endpoint}: {reason}")

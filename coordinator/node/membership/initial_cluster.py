@@ -47,7 +47,7 @@ class InitialCluster:
                 continue
             name, equals, url = part.partition("=")
             if not equals or not name.strip():
-                raise ValueError(f"{part!r} is not written as NAME=URL")
+                raise ValueError(f"{part!r} does not have the form NAME=URL")
             urls_by_name.setdefault(name.strip(), []).append(peer_url(url.strip()))
         return cls.of(urls_by_name, token)
 
@@ -104,7 +104,7 @@ def peer_url(text: str) -> str:
     try:
         return str(parse_url(text))
     except ValueError as error:
-        raise ValueError(f"{text!r}: a peer URL is {error}") from None
+        raise ValueError(f"{text!r}: invalid peer URL: {error}") from None
 
 
 def member_id(peer_urls: Iterable[str], token: str) -> int:

@@ -91,13 +91,15 @@ class Resolver:
                     async with asyncio.timeout(self._attempt_s):
                         answer = await _ask(server, query)
                 except TimeoutError:
-                    reason = f"{where} does not answer"
+                    reason = f"{where} does not respond"
                     continue
                 except (OSError, EOFError, ValueError, DNSException) as error:
                     reason = f"{where}: {error}"
                     continue
                 if _is_referral(answer):
-                    reason = f"{where} neither knows the name nor looks it up"
+                    reason = (
+                        f"{where} is not authoritative for the name and does not offer recursion"
+                    )
                     continue
                 if answer.rcode() in (rcode.NOERROR, rcode.NXDOMAIN):
                     return _records_of(answer)
@@ -110,7 +112,7 @@ def _query_for(name: str) -> Message:
     from dns.message import make_query
 
     if not name.isascii():
-        raise InvalidDomainName(f"{name!r}: a domain name is ASCII")
+        raise InvalidDomainName(f"{name!r}: a domain name must be ASCII")
     if name.removesuffix("."):  # dnspython would take an empty name for the root.
         with contextlib.suppress(DNSException):
             return make_query(name, "SRV")

@@ -85,13 +85,13 @@ async def _member_urls(config: Config, resolver: Resolver, *, accepts_partial: b
             raise failures[0]
         if urls:
             for failure in failures:
-                _log.warning("%s; going on with the records of the other names", failure)
+                _log.warning("%s; continuing with the records of the other names", failure)
             return sorted(dict.fromkeys(urls))
     if failures:
         raise failures[0]
     missing = ", ".join(queried)
     raise ConfigError(
-        [f"--discovery-srv {config.discovery_srv}: there are no SRV records of {missing}"]
+        [f"--discovery-srv {config.discovery_srv}: there are no SRV records for {missing}"]
     )
 
 

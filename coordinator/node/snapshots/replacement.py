@@ -67,7 +67,7 @@ class Replacement:
         await self._stop_readers()
         await self._persistence.release()
         if not await booted.directory.finish_install(snapshot.index):
-            raise StateDamaged("the received snapshot has disappeared before it was installed")
+            raise StateDamaged("the received snapshot disappeared before it was installed")
         store = await booted.directory.open_state()
         try:
             if store.durable_index != snapshot.index:

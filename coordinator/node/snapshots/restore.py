@@ -281,7 +281,7 @@ async def force_new_cluster(
             if machine.conf_state.voters == (identity.member_id,) and not (
                 machine.conf_state.learners or _has_conf_change(contents, machine.index)
             ):
-                _log.info("--force-new-cluster: the member is alone already")
+                _log.info("--force-new-cluster: this is already the only member")
                 return False
             _replay(machine, contents)
             own = machine.members.get(identity.member_id)
@@ -298,7 +298,7 @@ async def force_new_cluster(
             await store.close()
         await _begin_log(log, machine)
     _log.warning(
-        "this member is the only one of the new cluster %016x now; %d sessions have ended",
+        "this member is now the only member of the new cluster %016x; %d sessions have ended",
         identity.cluster_id,
         ended,
     )

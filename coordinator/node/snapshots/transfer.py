@@ -160,7 +160,7 @@ class SnapshotSender:
         except (TransportError, StorageError, TimeoutError) as error:
             _log.warning("the snapshot to member %016x was not delivered: %s", member, error)
             return False
-        _log.info("member %016x has taken the snapshot", member)
+        _log.info("member %016x has received the snapshot", member)
         return True
 
     async def _pin_until_caught_up(self, member: int) -> None:
@@ -310,7 +310,7 @@ class _PendingSnapshot:
 
     def _require_current(self) -> None:
         if self._is_closed or self._receiver._current is not self:
-            raise StorageError("the snapshot was given up for another one")
+            raise StorageError("the snapshot was abandoned for another one")
 
     def _require_newer(self) -> None:
         """Refuse a snapshot that is not newer than the applied state; the log has the rest."""
@@ -319,7 +319,7 @@ class _PendingSnapshot:
         if header is not None:
             index = header.fact("applied_index")
             if not isinstance(index, int) or index <= self._receiver._applied_index():
-                raise StorageError(f"the state at index {index} is here already")
+                raise StorageError(f"the state at index {index} is already present")
 
     async def finish(self) -> None:
         """Complete the snapshot; return once it is installed or found unnecessary.

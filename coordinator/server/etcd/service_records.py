@@ -137,7 +137,7 @@ class ServiceRecords:
             elif isinstance(op, Put | Delete):
                 self._check_change(op)
             elif zones := self._zones_in(op.key, op.range_end):
-                raise _refusal(zones[0], "can't be read in a transaction: use a plain range read")
+                raise _refusal(zones[0], "cannot be read in a transaction: use a plain range read")
 
     async def _read(self, connection: Connection, id: int, op: Range) -> None:
         """Answer a range with its stored keys and its records, at one revision.

@@ -109,15 +109,15 @@ def _check(connection: WebSocketConnection, hello: Hello) -> None:
     node = connection.node
     connection.slot.check_reserved(connection.caller)
     if hello.version < 1:
-        raise invalid("version", "counts from 1")
+        raise invalid("version", "must be at least 1")
     if hello.client < 0:
-        raise invalid("client", "ids are positive")
+        raise invalid("client", "ids must be positive")
     if len(hello.agent) > 256:
         raise invalid("agent", "at most 256 characters")
     if hello.cluster and hello.cluster != node.cluster_id:
         raise ClusterMismatch(
-            f"this member belongs to cluster {node.cluster_id:016x}, "
-            f"the client to {hello.cluster:016x}",
+            f"this member belongs to cluster {node.cluster_id:016x}, but the client belongs to "
+            f"{hello.cluster:016x}",
             cluster=f"{node.cluster_id:016x}",
         )
 

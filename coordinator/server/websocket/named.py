@@ -89,7 +89,7 @@ def _check_text(request: dict[str, Any]) -> None:
         elif isinstance(value, list):
             waiting += [((*path, index), inner) for index, inner in enumerate(value)]
         elif isinstance(value, str) and _has_surrogate(value):
-            raise invalid_field(path[1:] or path, "has half of a surrogate pair", "message")
+            raise invalid_field(path[1:] or path, "contains an unpaired surrogate", "message")
 
 
 def _integer(request: dict[str, Any], name: str, least: int = 0) -> int:
@@ -101,7 +101,7 @@ def _integer(request: dict[str, Any], name: str, least: int = 0) -> int:
 
 def _id_of(request: Any) -> int:
     if not isinstance(request, dict):
-        raise invalid("message", 'a request is an object, such as {"id": 1, "op": "ping"}')
+        raise invalid("message", 'a request must be an object, such as {"id": 1, "op": "ping"}')
     return _integer(request, "id", 1)
 
 
@@ -172,7 +172,10 @@ class NamedCodec:
     def _body(self, request: dict[str, Any]) -> Struct:
         for field in request:
             if field not in ENVELOPE:
-                rule = f"a request has only {', '.join(ENVELOPE)}; other fields belong in params"
+                rule = (
+                    f"a request may contain only {', '.join(ENVELOPE)}; other fields belong in "
+                    "params"
+                )
                 raise invalid_field((field,), rule, "message")
         name, params = request.get("op"), request.get("params")
         if not isinstance(name, str):

@@ -84,9 +84,9 @@ class Parts:
     def _refuse(self, connection: WebSocketConnection, item: bytes) -> bool:
         """Replace an item that is too large for an old client by an error."""
         error = Internal(
-            f"the answer has {len(item)} bytes, a message to this client at most "
-            f"{MESSAGE_BYTES_MAX}: ask for less with limit, keys_only, a shorter range or without "
-            "prev_kv, or use a newer client. A change that was asked for has been made",
+            f"the response is {len(item)} bytes, but a message to this client is limited to "
+            f"{MESSAGE_BYTES_MAX}: request less with limit, keys_only, a shorter range or without "
+            "prev_kv, or use a newer client. Any requested change has been applied",
             limit=MESSAGE_BYTES_MAX,
         )
         decoded = _decode(item)

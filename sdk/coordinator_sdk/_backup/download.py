@@ -91,7 +91,7 @@ class Download:
             with opened(target, self._is_stopped.is_set) as sink:
                 return self._transfer(sink)
         except GivenUp:
-            raise ConnectFailed("the backup was cancelled") from None
+            raise ConnectFailed("the backup was canceled") from None
 
     def _transfer(self, file: BackupSink) -> SnapshotInfo:
         try:
@@ -105,7 +105,7 @@ class Download:
         finally:
             self._connection.close()
         if digest != response.headers["coordinator-snapshot-sha256"]:
-            raise ClientError("the backup is not what was sent: its checksum differs")
+            raise ClientError("the backup was corrupted in transit: its checksum does not match")
         return SnapshotInfo(size, digest, int(response.headers["coordinator-snapshot-revision"]))
 
     def _connect(self) -> socket.socket:
@@ -154,7 +154,7 @@ class Download:
             if not chunk:
                 break
             if self._is_stopped.is_set():
-                raise ConnectFailed("the backup was cancelled")
+                raise ConnectFailed("the backup was canceled")
             file.write(chunk)
             received += len(chunk)
             tail += chunk
@@ -163,9 +163,9 @@ class Download:
             if self._progress is not None:
                 self._progress(received, size)
         if received != size:
-            raise ConnectFailed(f"the backup broke off after {received} of {size} bytes")
+            raise ConnectFailed(f"the backup was interrupted after {received} of {size} bytes")
         if digest.digest() != tail:
-            raise ClientError("the backup is damaged: its checksum differs")
+            raise ClientError("the backup is damaged: its checksum does not match")
         return tail.hex()
 
 

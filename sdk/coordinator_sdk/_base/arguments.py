@@ -42,7 +42,7 @@ def to_bytes(value: Bytes, name: str) -> bytes:
         try:
             return value.encode()
         except UnicodeEncodeError as error:
-            raise InvalidRequest(f"{name}: is not Unicode text: {error}", field=name) from None
+            raise InvalidRequest(f"{name}: not valid Unicode text: {error}", field=name) from None
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
     raise InvalidRequest(f"{name}: expected str or bytes, got {type(value).__name__}", field=name)
@@ -224,7 +224,9 @@ def check_seconds(value: Any, name: str) -> float:
     """
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds > 0:
-        raise InvalidRequest(f"{name}: must be positive seconds, got {value!r}", field=name)
+        raise InvalidRequest(
+            f"{name}: must be a positive number of seconds, got {value!r}", field=name
+        )
     return seconds
 
 

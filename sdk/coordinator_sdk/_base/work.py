@@ -44,7 +44,7 @@ class Work:
         self._function = function
         if is_async and not may_be_async(function):
             raise _invalid_work(
-                f"{self.name} is not asynchronous, and would stop the event loop: define it with "
+                f"{self.name} is not asynchronous, and would block the event loop: define it with "
                 f"`async def`, or pass `lambda: asyncio.to_thread({self.name.split('.')[-1]})`"
             )
         self._is_async = is_async
@@ -167,7 +167,7 @@ def check_function(function: object, *, is_async: bool) -> None:
         raise InvalidRequest(f"function: expected a function, got {function!r}", field="function")
     if is_async and not may_be_async(function):
         raise InvalidRequest(
-            f"function: {function!r} is not asynchronous, and would stop the event loop: define "
+            f"function: {function!r} is not asynchronous, and would block the event loop: define "
             "it with `async def`",
             field="function",
         )
@@ -186,7 +186,7 @@ def check_workers(workers: int) -> None:
     """
     check_non_negative_int(workers, "workers")
     if workers < 1:
-        raise InvalidRequest("workers: at least 1", field="workers")
+        raise InvalidRequest("workers: must be at least 1", field="workers")
 
 
 def error_text(error: BaseException) -> str:

@@ -194,7 +194,7 @@ class Background:
             ClientClosed: The client has been closed, or the interpreter is shutting down.
         """
         if sys.is_finalizing():
-            raise ClientClosed("the interpreter is shutting down: nothing can be sent any more")
+            raise ClientClosed("the interpreter is shutting down: no more requests can be sent")
         job = Job(work, undo, must_finish)
         if threading.current_thread() is self.thread:
             if not must_finish:

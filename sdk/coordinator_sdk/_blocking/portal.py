@@ -100,7 +100,7 @@ class Portal:
     def _start_thread(self, client: Client) -> None:
         """Start the client's thread, or clean up; a forked child connects if its parent had."""
         if sys.is_finalizing():
-            raise ClientClosed("the interpreter is shutting down: nothing can be sent any more")
+            raise ClientClosed("the interpreter is shutting down: no more requests can be sent")
         background = Background()
         try:
             background.on_collected(self, partial(background.end, _closer_of(client)))

@@ -120,7 +120,7 @@ class DocumentKeys(NamedTuple):
         try:
             version.value = msgspec.json.decode(text_of(document.value), type=dict[str, Any])
         except DECODE_ERRORS:
-            version.error = "is no JSON object"
+            version.error = "is not a JSON object"
         # A change key that is older than the document is left over from a deleted one.
         if change_record is not None and change_record.mod_revision >= document.create_revision:
             change = _Change()

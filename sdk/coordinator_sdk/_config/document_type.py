@@ -63,7 +63,7 @@ class DocumentType(Generic[T]):
             self._decode = msgspec.json.Decoder(model, dec_hook=_from_text).decode
         except (TypeError, NameError) as error:
             raise InvalidRequest(
-                f"{field}: {self.name} can't be decoded from JSON: {error}", field=field
+                f"{field}: {self.name} cannot be decoded from JSON: {error}", field=field
             ) from None
         if _reads_objects(self._decode):
             return
@@ -103,7 +103,7 @@ class DocumentType(Generic[T]):
                 json.dumps(value, allow_nan=False, default=lambda _: None)
             document = msgspec.json.decode(self._encode(value))
         except Exception as error:
-            problems = f"can't be encoded as JSON ({type(error).__name__})"
+            problems = f"cannot be encoded as JSON ({type(error).__name__})"
         else:
             problems = self._difference(value, document)
             if not problems:
@@ -129,7 +129,7 @@ class DocumentType(Generic[T]):
         lost = self.differing_fields(read_back, value)
         if not lost:
             return ""
-        return f"{', '.join(lost)}: can't be read back; it may be hidden, or of the wrong type"
+        return f"{', '.join(lost)}: cannot be read back; it may be hidden, or of the wrong type"
 
 
 def _is_text(kind: Any) -> bool:
@@ -144,7 +144,7 @@ def _from_text(kind: Any, value: object) -> object:
 
 def _to_text(value: object) -> str:
     if not _is_text(type(value)):
-        raise TypeError(f"{type(value).__name__} is not known")
+        raise TypeError(f"{type(value).__name__} is not supported")
     return str(value)
 
 

@@ -243,7 +243,7 @@ class ClusterConnection(LoopBound):
             header, items = MSGPACK.decode_frame(data)
         except DECODE_ERRORS as error:
             if self._socket is not None:
-                self._socket.abort(ConnectionLost(f"the server sent garbage: {error}"))
+                self._socket.abort(ConnectionLost(f"the server sent invalid data: {error}"))
             return
         try:
             self.conversation.receive(header, items, at)
@@ -353,7 +353,7 @@ class ClusterConnection(LoopBound):
                 self._pinged_at = at
                 conversation.submit(PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, limit))
         elif at - self._pinged_at > limit / 2 and self._socket is not None:
-            self._socket.abort(ConnectionLost(f"{self.endpoint.url} does not answer any more"))
+            self._socket.abort(ConnectionLost(f"{self.endpoint.url} has stopped responding"))
 
     def _leave_if_stuck(self, at: float) -> None:
         """Move to another member, if there is one, when this one can't reach the cluster."""
@@ -365,7 +365,7 @@ class ClusterConnection(LoopBound):
             return
         if is_stuck and len(self._rotation.all) > 1 and self._socket is not None:
             url = self.endpoint.url
-            self._socket.abort(ConnectionLost(f"{url} gets no answer from the cluster"))
+            self._socket.abort(ConnectionLost(f"{url} cannot reach the rest of the cluster"))
 
     # ------------------------------------------------------------- connections
 
@@ -539,7 +539,7 @@ class ClusterConnection(LoopBound):
         except BaseException as error:
             socket.abort(ConnectionLost("the connection was not established"))
             if isinstance(error, TimeoutError):
-                raise TimeoutError(f"{endpoint.url} did not answer within {limit:g} s") from None
+                raise TimeoutError(f"{endpoint.url} did not respond within {limit:g} s") from None
             raise
         self._on_greeted(result)
 

@@ -219,7 +219,7 @@ class Conversation:
                 try:
                     value = call.decode(item.result)
                 except DECODE_ERRORS as error:
-                    sink.set_exception(Internal(f"an answer cannot be read: {error}"))
+                    sink.set_exception(Internal(f"cannot decode a response: {error}"))
                     continue
                 if stream is None:
                     sink.set_result(value)
@@ -262,7 +262,7 @@ class Conversation:
                     stream.deliver_decoded(shared)
             except DECODE_ERRORS as error:
                 self.close(stream)
-                stream.set_exception(Internal(f"a stream item cannot be read: {error}"))
+                stream.set_exception(Internal(f"cannot decode a stream item: {error}"))
             if stream.closed or stream.error is not None:
                 streams.pop(id, None)
             elif stream.owed * 2 >= stream.credit and (due := stream.credit_due()):
@@ -492,8 +492,8 @@ class Conversation:
         """
         if self.cluster and result.cluster and result.cluster != self.cluster:
             raise ClusterMismatch(
-                f"the endpoint belongs to cluster {result.cluster:016x}, "
-                f"this client to {self.cluster:016x}"
+                f"the endpoint belongs to cluster {result.cluster:016x}, but this client belongs "
+                f"to {self.cluster:016x}"
             )
         self.cluster = result.cluster
         self.is_registered, self.is_forgotten = not result.leaderless_ms, False
@@ -644,9 +644,9 @@ def _reassembled(data: bytes) -> Item:
     try:
         item = _decode_item(data)
     except DECODE_ERRORS as error:
-        raise ConnectionLost(f"the server sent garbage: {error}") from None
+        raise ConnectionLost(f"the server sent invalid data: {error}") from None
     if isinstance(item, Part):
-        raise ConnectionLost("the server sent garbage: parts inside parts")
+        raise ConnectionLost("the server sent invalid data: nested message parts")
     return item
 
 

@@ -71,7 +71,7 @@ def parse_endpoint(url: str) -> Endpoint:
         host = None
     if not host or parts.path not in ("", "/") or parts.query or parts.fragment:
         shown = mask_url(url)
-        raise ValueError(f"not an endpoint: {shown!r}; a valid one looks like {DEFAULT_ENDPOINT}")
+        raise ValueError(f"invalid endpoint {shown!r}; expected a URL such as {DEFAULT_ENDPOINT}")
     scheme = "https" if secure else "http"
     endpoint = Endpoint("", host, port or DEFAULT_PORT, secure)
     return Endpoint(f"{scheme}://{endpoint.authority}", endpoint.host, endpoint.port, secure)

@@ -136,7 +136,7 @@ class Journal:
             try:
                 telemetry.note(event)
             except Exception:
-                _log.exception("telemetry has failed")
+                _log.exception("telemetry failed")
         if self._on_event is not None:
             self._schedule_callback(event)
 
@@ -165,7 +165,7 @@ class Journal:
             try:
                 await call_function(call, "coordinator-on-event")
             except Exception:
-                _log.exception("on_event has failed")
+                _log.exception("on_event failed")
 
 
 def _is_telemetry_list(telemetry: Any) -> bool:
@@ -213,7 +213,7 @@ class Outage:
         self._since = self._since or at
         if is_refusal:
             text = _text_of(error)
-            self._refusals[url] = text if url in text else f"{url} refuses this client: {text}"
+            self._refusals[url] = text if url in text else f"{url} rejects this client: {text}"
         if self.is_awaited:
             return
         self._report_loss()

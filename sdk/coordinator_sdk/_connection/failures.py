@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from .calls import PendingCall
 
 FORGOTTEN = (
-    "the connection broke before the answer came, and the cluster does not know "
-    "this client any more: the change may have been applied"
+    "the connection broke before the response arrived, and the cluster no longer tracks this "
+    "client: the change may have been applied"
 )
 
 
@@ -61,8 +61,8 @@ def unknown_if_in_doubt(call: PendingCall, error: CoordinatorError) -> Coordinat
     if call.mode != CHANGE or not call.in_doubt or not isinstance(error, NotApplied):
         return error
     return OutcomeUnknown(
-        "no answer came to the first try, so the change may have been applied; "
-        f"asking again was refused: {error}",
+        "the first attempt got no response, so the change may have been applied; the retry was "
+        f"rejected: {error}",
         refusal=error.code,
     )
 
@@ -82,7 +82,9 @@ def timeout_error(
         return no_leader or call.refusal
     if not call.id:
         why = f": {last_error}" if last_error else ""
-        return no_leader or ConnectFailed(f"no endpoint took the request within {limit:g} s{why}")
+        return no_leader or ConnectFailed(
+            f"no endpoint accepted the request within {limit:g} s{why}"
+        )
     if call.mode == CHANGE:
         return OutcomeUnknown(f"no answer within {limit:g} s: the change may have been applied")
     return no_leader or ConnectionLost(f"no answer within {limit:g} s")
@@ -103,7 +105,7 @@ def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> 
     if answers:
         refusals = "; ".join(f"{url} answers: {error}" for url, error in answers.items())
         return ConnectFailed(
-            f"no coordinator can serve at the moment: {refusals}", endpoints=[*urls]
+            f"no coordinator can serve requests at the moment: {refusals}", endpoints=[*urls]
         )
     last_error = next(reversed([*last_errors.values()]), None)
     why = f" ({str(last_error) or type(last_error).__name__})" if last_error is not None else ""
@@ -111,7 +113,7 @@ def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> 
         return ConnectFailed(f"{', '.join(urls)} refused this client{why}", endpoints=[*urls])
     advice = "start one with `make run` or `coordinator serve`"
     if isinstance(last_error, ConnectionLost) and last_error.details.get("is_stranger"):
-        why, advice = f", but another program does{why}", "check that the port is right"
+        why, advice = f", but another program does{why}", "check that the port is correct"
     if [*urls] == [DEFAULT_ENDPOINT]:
         advice += "; if it runs elsewhere, set COORDINATOR_ENDPOINTS, or the URL in the program"
     return ConnectFailed(

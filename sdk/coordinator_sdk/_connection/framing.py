@@ -46,14 +46,15 @@ def frame(
         try:
             payload = MSGPACK.encode_requests(floor, taken, clock_ms)
         except (ValueError, OverflowError, TypeError, RecursionError) as error:
-            problem = InvalidRequest(f"{_name_of(batch[0][1])}: can't be encoded: {error}")
+            problem = InvalidRequest(f"{_name_of(batch[0][1])}: cannot be encoded: {error}")
             fitting = count // 2
         else:
             size = len(payload)
             if size <= bytes_max + (ENVELOPE_BYTES if count == 1 else 0):
                 break
             problem = RequestTooLarge(
-                f"{_name_of(batch[0][1])}: the request has {size} bytes, the limit is {bytes_max}",
+                f"{_name_of(batch[0][1])}: the request is {size} bytes, but the limit is "
+                f"{bytes_max}",
                 limit=bytes_max,
             )
             fitting = min(count // 2, count * bytes_max // size)

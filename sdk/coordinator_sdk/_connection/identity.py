@@ -39,10 +39,14 @@ GRACE_SECONDS = 3.0
 _ADVICE: dict[type[Any], str] = {
     type(None): "authentication is on: pass auth=Password(...), Token(...) or ApiKey(...)",
     Password: "check the user and the password in auth=Password(...)",
-    Token: "the token of auth=Token(...) is wrong, or has expired: pass a fresh one, or a function "
-    "that returns fresh ones",
-    ApiKey: "the key of auth=ApiKey(...) is wrong, revoked or expired: make another one with "
-    "`coordctl api-key create`",
+    Token: (
+        "the token in auth=Token(...) is invalid or has expired: pass a new token, or a function "
+        "that returns one"
+    ),
+    ApiKey: (
+        "the key in auth=ApiKey(...) is invalid, revoked or expired: create a new one with "
+        "`coordctl api-key create`"
+    ),
 }
 
 
@@ -245,8 +249,8 @@ async def _fetch_token(auth: Token) -> str:
     except Exception as error:
         # Leave out its message, which may contain secrets.
         raise ConnectFailed(
-            f"the function of auth=Token(...) failed with {type(error).__name__}"
+            f"the function in auth=Token(...) failed with {type(error).__name__}"
         ) from error
     if not isinstance(text, str) or not text.strip():
-        raise Unauthenticated("the function of auth=Token(...) returned no token", reply="")
+        raise Unauthenticated("the function in auth=Token(...) returned no token", reply="")
     return text.strip()

@@ -108,8 +108,7 @@ class LoopBound:
             self._begin()
         elif self.runs_elsewhere():
             raise ClientClosed(
-                "the client belongs to another event loop, which is running: "
-                "make a client for each event loop"
+                "the client belongs to another running event loop: create one client per event loop"
             )
         elif self.is_elsewhere():
             assert self.make_successor is not None

@@ -64,7 +64,7 @@ class Renewal:
         """Whether the lease is certainly alive; marks it as lost if its deadline has passed."""
         if self.state != LOST and now >= self.deadline:
             silence = f"no renewal was acknowledged within the TTL of {self.ttl:g} s"
-            self.lose(f"its renewal was refused: {self.refusal}" if self.refusal else silence)
+            self.lose(f"its renewal was rejected: {self.refusal}" if self.refusal else silence)
         return self.state != LOST
 
     def _set_state(self, state: str) -> None:
@@ -140,7 +140,7 @@ class LeaseRenewals:
             if renewal is None:
                 continue
             if ttl_ms <= 0:
-                self._drop(renewal, "it has expired or was ended")
+                self._drop(renewal, "it has expired or was revoked")
                 continue
             renewal.ttl, renewal.refusal = ttl_ms / 1000, ""
             deadline = sent_at + renewal.ttl - margin(renewal.ttl)

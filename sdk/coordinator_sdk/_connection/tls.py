@@ -75,7 +75,7 @@ class Trust:
                 except OSError as error:
                     why = error.strerror or type(error).__name__
                     raise InvalidRequest(
-                        f"tls.{name}: {os.fspath(path)!r} can't be read: {why}",
+                        f"tls.{name}: {os.fspath(path)!r} cannot be read: {why}",
                         field=f"tls.{name}",
                     ) from None
                 stamps.append((status.st_mtime_ns, status.st_size, status.st_ino))
@@ -88,7 +88,7 @@ class Trust:
                 dialling_context(tls.ca)
         except (ssl.SSLError, OSError):
             raise InvalidRequest(
-                f"tls.ca: {os.fspath(tls.ca or '')!r} holds no certificate in PEM", field="tls.ca"
+                f"tls.ca: {os.fspath(tls.ca or '')!r} contains no PEM certificate", field="tls.ca"
             ) from None
         try:
             return tls.context()
@@ -110,12 +110,12 @@ def _unusable(tls: TLS, reason: str) -> InvalidRequest:
     elif reason == "KEY_VALUES_MISMATCH":
         name, path = "cert", tls.cert
         why = (
-            "does not belong to the private key; where the file holds several certificates, the "
+            "does not match the private key; if the file contains several certificates, the "
             "client's own must be the first"
         )
     else:
         name, path = "cert", tls.cert
-        why = "holds no certificate with its key in PEM"
+        why = "does not contain a PEM certificate and its key"
     return InvalidRequest(f"tls.{name}: {os.fspath(path)!r} {why}", field=f"tls.{name}")
 
 
@@ -166,20 +166,20 @@ def _why(error: Exception, endpoint: Endpoint) -> str:
         return "requires a client certificate: pass tls=TLS(cert=..., key=...)"
     if any(word in reason for word in _REFUSES_CERTIFICATE):
         return "does not accept the certificate of this client, given as tls=TLS(cert=...)"
-    return f"can't be reached over TLS: {reason or error}"
+    return f"cannot be reached over TLS: {reason or error}"
 
 
 def _why_not_trusted(error: ssl.SSLCertVerificationError) -> str:
     code = error.verify_code
     if code in _OTHER_NAME:
         return (
-            "shows a certificate for another name: use that name as the host, or pass "
+            "presents a certificate for another name: use that name as the host, or pass "
             "tls=TLS(server_name=...)"
         )
     if code in _UNKNOWN_ISSUER:
         return (
-            "shows a certificate whose issuer this client does not trust: pass the file of its CA "
-            "as tls=TLS(ca=...)"
+            "presents a certificate whose issuer this client does not trust: pass the file of its "
+            "CA as tls=TLS(ca=...)"
         )
-    flaw = _FLAWS.get(code, f"can't be trusted: {error.verify_message}")
-    return f"shows a certificate that {flaw}"
+    flaw = _FLAWS.get(code, f"cannot be trusted: {error.verify_message}")
+    return f"presents a certificate that {flaw}"

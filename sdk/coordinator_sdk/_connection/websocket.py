@@ -198,7 +198,7 @@ class WebSocket(asyncio.Protocol):
         end = self._partial.find(b"\r\n\r\n") + 4
         if end < 4:
             if len(self._partial) > _HEAD_BYTES_MAX:
-                self.abort(ConnectionLost("the server's answer is not HTTP", is_stranger=True))
+                self.abort(ConnectionLost("the server's response is not HTTP", is_stranger=True))
             return
         head, rest = bytes(self._partial[:end]), bytes(self._partial[end:])
         self._core.receive_data(head)
@@ -230,7 +230,7 @@ class WebSocket(asyncio.Protocol):
                 )
         if error is None or isinstance(error, InvalidHandshake | EOFError | ValueError):
             error = ConnectionLost(
-                f"the server does not speak our protocol: {error}", is_stranger=True
+                f"the server does not speak the Coordinator protocol: {error}", is_stranger=True
             )
         self.abort(error)
 

@@ -273,7 +273,7 @@ class Grant(Held, WarnsIfUnused):
                 self._health.start(self._on_health_change)
         except TimeoutError:
             self._is_unanswered = True
-            raise self._timeout_error(timeout, "no answer came") from None
+            raise self._timeout_error(timeout, "the cluster did not respond") from None
         finally:
             if self._state == _WAITING:
                 self._state = FREE
@@ -296,7 +296,8 @@ class Grant(Held, WarnsIfUnused):
                     await asyncio.sleep(check.every if left is None else min(check.every, left))
         except TimeoutError:
             raise AcquireTimeout(
-                f"{self._full_name} was not requested, as its health check fails: {reason}",
+                f"{self._full_name} was not requested because its health check is failing: "
+                f"{reason}",
                 name=self.name,
             ) from None
         finally:
@@ -333,8 +334,8 @@ class Grant(Held, WarnsIfUnused):
             self._holds = guards[-HOLDS_MAX:]
         if self._state != FREE:
             raise WouldDeadlock(
-                f"{self._full_name} is in use by this object ({self._state}): "
-                "make one object for each task",
+                f"{self._full_name} is already in use by this object ({self._state}): create one "
+                "object per task",
                 name=self.name,
             )
 
@@ -358,8 +359,8 @@ class Grant(Held, WarnsIfUnused):
         """Build the error for a caller that would wait for ``holder``, which it holds itself."""
         name = next(name for name in self._names if name in holder._names)
         return WouldDeadlock(
-            f"{self._noun} {name!r} is held by an enclosing block: "
-            f"waiting for it would never end{self._advice(holder)}",
+            f"{self._noun} {name!r} is held by an enclosing block, so waiting for it would "
+            f"deadlock{self._advice(holder)}",
             name=name,
         )
 
@@ -469,7 +470,7 @@ class Grant(Held, WarnsIfUnused):
         if self._outcome is not None and not self._outcome.done():
             self._outcome.set_exception(error)
         elif isinstance(error, NotFound):
-            self._lose_soon("the cluster does not know the grant any more")
+            self._lose_soon("the grant no longer exists in the cluster")
 
     def _lose_soon(self, reason: str) -> None:
         """Lose the grant; if `_acquire` has yet to wake up and mark it as held, let it do so."""
@@ -523,7 +524,7 @@ class Grant(Held, WarnsIfUnused):
         self.lost.set()
         # A lost session reports all its losses together.
         if self._session.state != LOST and self._title:
-            text = f"{self._title} was taken away: {reason}"
+            text = f"{self._title} was revoked: {reason}"
             self._link.journal.report("taken_away", text, lost=[self._title], reason=reason)
         if self._task is not None:
             if self._task is asyncio.current_task():  # the body itself noticed the loss
@@ -581,8 +582,8 @@ class Grant(Held, WarnsIfUnused):
         """
         if not await self._release(wait=wait):
             raise OutcomeUnknown(
-                f"{self._full_name}: no answer within {LEAVE_SECONDS:g} s; it is given "
-                "back as soon as the cluster can be reached, or ends with its session",
+                f"{self._full_name}: no response within {LEAVE_SECONDS:g} s; it will be released "
+                "as soon as the cluster is reachable, or when its session expires",
                 name=self.name,
             )
 

@@ -283,7 +283,7 @@ class BatchPool:
         """Build the error of a refused call; without the cluster's advice, assume no free units."""
         debt = sum(each.units for each in takewhile(lambda each: not each.answer, self._waiting))
         return AcquireTimeout(
-            f"limit {self._name!r}: {units} units were not free within {timeout:g} s",
+            f"limit {self._name!r}: {units} units were not available within {timeout:g} s",
             name=self._name,
             retry_after=retry_after or (debt + units) / self._pace.per_second,
         )

@@ -128,15 +128,16 @@ class GroupMember(Grant):
             super().check()
         if self._is_at_barrier:
             raise WouldDeadlock(
-                f"this member of group {self.name!r} waits at a barrier already", name=self.name
+                f"this participant in group {self.name!r} is already waiting at a barrier",
+                name=self.name,
             )
         self._is_at_barrier = True
         try:
             await self._pass_barrier(name, deadline_after(timeout))
         except TimeoutError:
             raise AcquireTimeout(
-                f"barrier {name!r} of group {self.name!r}: not all {self.size} members arrived "
-                f"within {timeout:g} s; `coordctl group show` lists the missing ones",
+                f"barrier {name!r} of group {self.name!r}: not all {self.size} participants "
+                f"arrived within {timeout:g} s; `coordctl group show` lists the missing ones",
                 name=self.name,
             ) from None
         finally:
@@ -230,8 +231,8 @@ class GroupMember(Grant):
 
     def _incomplete_error(self, timeout: float | None) -> AcquireTimeout:
         return AcquireTimeout(
-            f"group {self.name!r} did not have {self._wanted_size or 'any'} members within "
-            f"{timeout:g} s; `coordctl group show` lists the current members",
+            f"group {self.name!r} did not have {self._wanted_size or 'any'} participants within "
+            f"{timeout:g} s; `coordctl group show` lists the current participants",
             name=self.name,
         )
 
@@ -247,8 +248,9 @@ class GroupMember(Grant):
             and previous.barrier != name
         ):
             raise Conflict(
-                f"this member has arrived at barrier {previous.barrier!r} of group {self.name!r} "
-                f"and has not waited for the others: wait there before barrier {name!r}",
+                f"this participant has arrived at barrier {previous.barrier!r} of group "
+                f"{self.name!r} and has not waited for the others: wait there before barrier "
+                f"{name!r}",
                 name=self.name,
                 barrier=previous.barrier,
             )
@@ -299,8 +301,8 @@ class GroupMember(Grant):
 
     def _changed_error(self) -> GenerationChanged:
         return GenerationChanged(
-            f"the members of group {self.name!r} have changed since generation {self.generation}: "
-            "call `regroup` to continue with the current ones",
+            f"the participants in group {self.name!r} have changed since generation "
+            f"{self.generation}: call `regroup` to continue with the current ones",
             name=self.name,
         )
 

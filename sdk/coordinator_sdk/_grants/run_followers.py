@@ -76,7 +76,9 @@ class RunFollowers:
                 self._end(run)
             else:
                 name = run.request.name
-                _log.debug("job %r is not followed; its session still is: %s", name, error)
+                _log.debug(
+                    "cannot watch job %r, but its session is still monitored: %s", name, error
+                )
 
         stream = self._streams[run] = CallbackStream(run.request, on_state, on_error)
         self.link.open(stream, NO_TIMEOUT)

@@ -93,7 +93,7 @@ class _Route:
         """Pick an instance that has not been tried yet."""
         if len(self._tried) >= TRIES_MAX:
             raise self._unreachable(
-                f"{TRIES_MAX} instances were tried, and none accepts a connection"
+                f"{TRIES_MAX} instances were tried, and none accepted a connection"
             )
         try:
             return self._picker._pick_again(self._tried)

@@ -34,7 +34,7 @@ class DeclaredConfig(Generic[T]):
         """
         if self._live is None:
             raise ClientClosed(
-                f"config {self._name!r} is read while its application is not running"
+                f"config {self._name!r} cannot be read while its application is not running"
             )
         return self._live
 

@@ -29,7 +29,7 @@ class DeclaredTransport(httpx.AsyncBaseTransport):
             ClientClosed: The application is not running.
         """
         if self._current is None:
-            raise ClientClosed("a transport is used while its application is not running")
+            raise ClientClosed("a transport cannot be used while its application is not running")
         return await self._current.handle_async_request(request)
 
     @asynccontextmanager

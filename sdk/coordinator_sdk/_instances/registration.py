@@ -345,7 +345,7 @@ class Registration(WarnsIfUnused):
                 if self._sent != self._own_report():
                     await self._send_report()
         except CoordinatorError as error:
-            self._warn_if_denied("can't report its status", error)
+            self._warn_if_denied("cannot report its status", error)
             return isinstance(error, ClientClosed)
         return True
 
@@ -448,7 +448,7 @@ class Registration(WarnsIfUnused):
         if self._session is not None:
             self._session.detach(self)
         self.gone.set()
-        text = f"{self._label} is not registered any more: {reason}"
+        text = f"{self._label} is no longer registered: {reason}"
         self._report("registration_gone", text, reason=reason)
 
     # ------------------------------------------------------------- registering
@@ -476,7 +476,7 @@ class Registration(WarnsIfUnused):
                 if self.state == LOST:
                     self._set_gone(REPLACED, str(error))
             except CoordinatorError as error:
-                self._warn_if_denied("can't register again", error)
+                self._warn_if_denied("cannot register again", error)
                 attempt += 1
                 await asyncio.sleep(self._link.policy.pause(attempt, random.random))
             else:
@@ -537,7 +537,7 @@ class Registration(WarnsIfUnused):
         needed = PROBE_OPTIONS if self._body.probe_options else PROBING
         if self._body.probe and hello is not None and needed not in hello.features:
             raise UpgradeNeeded(  # It would ignore the probe.
-                f"member {hello.member_name} has to be upgraded to probe {self.service}",
+                f"member {hello.member_name} must be upgraded to probe {self.service}",
                 members=[hello.member_name],
             )
         renews = self._renews
@@ -669,7 +669,7 @@ class Registration(WarnsIfUnused):
             return
         else:
             if self.state == REGISTERED and session is self._session:
-                self._set_gone(REMOVED, "somebody has removed it")
+                self._set_gone(REMOVED, "it was deregistered by another client")
 
     def __await__(self) -> Generator[Any, None, Self]:
         return self._start().__await__()

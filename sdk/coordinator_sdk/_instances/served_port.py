@@ -124,8 +124,8 @@ class SharedRegistration(Registration):
         reason = f"{instance.address}:{instance.port} has registered the same id"
         self._report(
             "registration_gone",
-            f"{self._label} at {body.address}:{body.port} is not listed any more: "
-            f"{reason}. Each port needs an `instance` of its own",
+            f"{self._label} at {body.address}:{body.port} is no longer listed: {reason}. Each "
+            "port needs its own `instance`",
             reason=reason,
         )
 
@@ -240,7 +240,9 @@ class ServedPort:
             async with asyncio.timeout(seconds):
                 await self.registration.leave()
         except (TimeoutError, CoordinatorError) as error:
-            _log.warning("%s stops without being drained: %s", self, str(error) or "no answer")
+            _log.warning(
+                "%s is stopping without being drained: %s", self, str(error) or "no answer"
+            )
             return
         await asyncio.sleep(seconds)
 
@@ -276,7 +278,7 @@ class ServedPort:
         if accepts is None:  # A busy process is not a closed port; that is for a health check.
             return
         if not accepts and not self._failures.get(_PORT):
-            _log.warning("%s is out of traffic: its port has closed", self)
+            _log.warning("%s no longer receives traffic: its port has closed", self)
         self._failures[_PORT] = "" if accepts else f"port {port} accepts no connections"
 
     async def _report_failures(self, registration: SharedRegistration) -> None:
@@ -291,7 +293,7 @@ class ServedPort:
         try:
             await registration._describe(fields)
         except (InvalidRequest, PermissionDenied) as error:
-            _log.error("%s keeps its former description: %s", self, error)
+            _log.error("%s keeps its previous registration details: %s", self, error)
         except CoordinatorError:
             return  # The next round tries again.
         if self._description is fields:

@@ -87,7 +87,7 @@ class Reader(WarnsIfUnused, Generic[T]):
         """Return a future for the stream's next update; the caller must then reset ``wake``."""
         stream = self._stream
         if stream.wake is not None:
-            raise ClientClosed("the iterator is being read by another task already")
+            raise ClientClosed("another task is already reading this iterator")
         waiter: asyncio.Future[None] = self._link.create_future()
         stream.wake = MethodType(_wake, waiter)  # Cheaper than a partial, which is three objects.
         return waiter

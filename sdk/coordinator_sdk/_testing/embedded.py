@@ -225,8 +225,8 @@ class EmbeddedCoordinator:
             release: str = importlib.import_module("coordinator").__version__
             if release.split(".")[:2] != __version__.split(".")[:2]:
                 raise ConnectFailed(
-                    f"the server that is installed here, {release}, does not fit the SDK, "
-                    f"{__version__}: install both from the same source"
+                    f"the installed server, {release}, does not match the SDK, {__version__}: "
+                    "install both from the same source"
                 )
             server = importlib.import_module("coordinator.testing")
         except ModuleNotFoundError as error:

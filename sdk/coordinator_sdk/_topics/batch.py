@@ -104,7 +104,9 @@ class ReceivedBatch:
                 message._time_out(str(time_limit_error(self.consumer._time_limit or 0)))
             elif message._expires_at <= moment:
                 within = f"ack_within={self.ack_within:g} s"
-                message._time_out(f"it took longer than {within}; long work calls `extend`")
+                message._time_out(
+                    f"it took longer than {within}; call `extend` during long-running work"
+                )
             else:
                 earliest = min(earliest, message._limit_at, message._expires_at)
         if self.messages:

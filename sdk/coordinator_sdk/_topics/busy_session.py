@@ -78,4 +78,4 @@ class BusySession:
             self._is_denied, self._opening = True, None
             self.close()
         except CoordinatorError as error:  # The next check tries again.
-            _log.debug("no session shows the requests of this process yet: %s", error)
+            _log.debug("the requests of this process are not yet visible in a session: %s", error)

@@ -560,8 +560,8 @@ class Consumer(WarnsIfUnused):
         if gaps and now() >= self._gaps_logged_at + GAPS_LOGGED_EVERY:
             self._gaps_logged_at = now()
             _log.warning(
-                "consumer group %r: retention or the limit on dead letters removed messages of "
-                "topic %r that nobody had handled, before sequence %d; see `Consumer.gaps`",
+                "consumer group %r: retention or the dead letter limit removed unhandled messages "
+                "from topic %r before sequence %d; see `Consumer.gaps`",
                 self.group,
                 gaps[0].topic,
                 gaps[0].first_sequence,
@@ -571,7 +571,9 @@ class Consumer(WarnsIfUnused):
         """Pause before the next fetch, because the cluster is overloaded."""
         self._backoffs += 1
         if self._backoffs == 1:
-            _log.warning("consumer group %r: no messages for now: %s", self.group, error)
+            _log.warning(
+                "consumer group %r: cannot fetch messages at the moment: %s", self.group, error
+            )
         self._is_busy = True
         pause = self._link.policy.pause(self._backoffs, random.random)
         self._link.loop.call_later(pause, self._end_backoff)

@@ -69,7 +69,7 @@ def to_draft(
     if delay_ms and at_ms:
         raise InvalidRequest("delay: not allowed with `at`", field="delay")
     if delay_ms > DELAY_MS_MAX:
-        raise InvalidRequest("delay: at most 366 days", field="delay")
+        raise InvalidRequest("delay: must be at most 366 days", field="delay")
     if (delay_ms or at_ms) and expected_sequence is not None:
         raise InvalidRequest(
             "expected_sequence: not allowed with `delay` or `at`", field="expected_sequence"
@@ -116,5 +116,5 @@ def to_drafts(messages: Iterable[Any]) -> list[MessageDraft]:
                 field="messages",
             )
     if not 1 <= len(drafts) <= PUBLISHED_MAX:
-        raise InvalidRequest(f"messages: from 1 to {PUBLISHED_MAX} of them", field="messages")
+        raise InvalidRequest(f"messages: expected 1 to {PUBLISHED_MAX} messages", field="messages")
     return drafts

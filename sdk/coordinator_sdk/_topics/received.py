@@ -60,7 +60,7 @@ def check_reason(reason: str) -> None:
     if not isinstance(reason, str):
         raise InvalidRequest(f"reason: expected text, got {reason!r}", field="reason")
     if len(to_bytes(reason, "reason")) > REASON_BYTES_MAX:
-        raise InvalidRequest(f"reason: at most {REASON_BYTES_MAX} bytes", field="reason")
+        raise InvalidRequest(f"reason: must be at most {REASON_BYTES_MAX} bytes", field="reason")
 
 
 class ReceivedMessage:
@@ -235,7 +235,7 @@ class ReceivedMessage:
         """
         delay_ms = 0 if delay is None else to_milliseconds(delay, "delay")
         if delay_ms > DELAY_MS_MAX:
-            raise InvalidRequest("delay: at most 31 days", field="delay")
+            raise InvalidRequest("delay: must be at most 31 days", field="delay")
         at_once = delay is not None and not delay_ms
         await self._give_back(GivenBack(self._number, reason, delay_ms), at_once=at_once)
 
@@ -284,7 +284,7 @@ class ReceivedMessage:
         if self._is_lost:
             raise self._lost_error()
         if self._is_settled:
-            raise NotHeld(f"{self._title} is settled already", topic=self.topic)
+            raise NotHeld(f"{self._title} is already settled", topic=self.topic)
 
     # ------------------------------------------------------------- without a body
 
@@ -441,7 +441,7 @@ class ReceivedMessage:
 
     def _lost_error(self) -> MessageLost:
         return MessageLost(
-            f"{self._title} went back to its consumer group: {self._reason_lost}",
+            f"{self._title} was returned to its consumer group: {self._reason_lost}",
             topic=self.topic,
             sequence=self.sequence,
             reason=self._reason_lost,

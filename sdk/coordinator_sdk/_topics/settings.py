@@ -54,7 +54,7 @@ def consumer_options(
     check_non_negative_int(prefetch, "prefetch")
     check_non_negative_int(prefetch_bytes, "prefetch_bytes")
     if not prefetch_bytes:
-        raise InvalidRequest("prefetch_bytes: at least 1", field="prefetch_bytes")
+        raise InvalidRequest("prefetch_bytes: must be at least 1", field="prefetch_bytes")
     limit = None if time_limit is None else check_seconds(time_limit, "time_limit")
     return ConsumerOptions(limit, prefetch, prefetch_bytes)
 
@@ -100,13 +100,13 @@ def group_settings(
     if not isinstance(group, str) or not group:
         raise InvalidRequest(f"group: expected a name, got {group!r}", field="group")
     if ack_within_ms is not None and not ACK_WITHIN_MS[0] <= ack_within_ms <= ACK_WITHIN_MS[1]:
-        raise InvalidRequest("ack_within: from 1 second to a day", field="ack_within")
+        raise InvalidRequest("ack_within: must be from 1 second to 1 day", field="ack_within")
     if tries is not None:
         check_non_negative_int(tries, "tries")
         if not TRIES[0] <= tries <= TRIES[1]:
-            raise InvalidRequest(f"tries: from {TRIES[0]} to {TRIES[1]}", field="tries")
+            raise InvalidRequest(f"tries: must be from {TRIES[0]} to {TRIES[1]}", field="tries")
     if pattern == "":
-        raise InvalidRequest("pattern: expected the name or pattern of topics", field="pattern")
+        raise InvalidRequest("pattern: expected a topic name or pattern", field="pattern")
     settings = ConsumerGroupSet(
         namespace, group, pattern or "", start, ack_within_ms, tries, ordered_by
     )
@@ -123,7 +123,7 @@ def _backoff_ms(value: Duration | None, name: str) -> int | None:
         return None
     milliseconds = to_milliseconds(value, name)
     if milliseconds > BACKOFF_MS_MAX:
-        raise InvalidRequest(f"{name}: at most 31 days", field=name)
+        raise InvalidRequest(f"{name}: must be at most 31 days", field=name)
     return milliseconds
 
 

@@ -60,7 +60,7 @@ class Candidacy(threading.Thread):
                 return
             except CoordinatorError as error:
                 if type(error) is not reported:
-                    beat.logger.warning("beat: Can't stand for election yet: %s", error)
+                    beat.logger.warning("beat: Cannot join the election yet: %s", error)
                     reported = type(error)
                 time.sleep(AGAIN_SECONDS)
 

@@ -120,8 +120,8 @@ class Fences:
             if token is None:  # this transaction can't see it
                 raise
             raise GuardFailed(
-                f"{guard.kind} {lock!r}: token {guard.token} is out of date, "
-                f"somebody has written with {token}",
+                f"{guard.kind} {lock!r}: token {guard.token} is stale; another holder has written "
+                f"with token {token}",
                 name=lock,
             ) from None
 

@@ -90,7 +90,7 @@ class _Delivery:
         try:
             await self._message.ack()
         except CoordinatorError as error:
-            _log.warning("task %s was done, and may be done again: %s", self.task_id, error)
+            _log.warning("task %s completed, but may run again: %s", self.task_id, error)
         self._is_acknowledged = True
         if self._callback is None or self._callback.done():
             self._finished.set()

@@ -147,7 +147,7 @@ def test_a_token_must_be_signed_by_the_key_it_names() -> None:
         ({"alg": "RS256", "kid": known["HS256"].kid}, rsa_key()),
         ({"alg": "ES256", "kid": known["RS256"].kid}, ec_key()),
     ):
-        with pytest.raises(CredentialRefused, match="another algorithm"):
+        with pytest.raises(CredentialRefused, match="an algorithm that does not match"):
             verify(token(header, claims, key), issuer(*known.values()), NOW)
 
 

@@ -86,15 +86,19 @@ async def test_unambiguous_slashes_need_no_quoting(member: Running) -> None:
 @pytest.mark.parametrize(
     ("method", "target", "words"),
     [
-        ("PUT", "kv/stock?cas=1", "cas: no query parameter of this route; there is lease, prev_kv"),
+        (
+            "PUT",
+            "kv/stock?cas=1",
+            "cas: unknown query parameter for this route; it accepts lease, prev_kv",
+        ),
         ("GET", "kv/stock?revison=2", "did you mean 'revision'?"),
         ("GET", "kv?prefx=a", "did you mean 'prefix'?"),
         ("GET", "services/web/instances?tag=stable", "did you mean 'tags'?"),
         ("GET", "topics/a/subscribe?strat=earliest", "did you mean 'start'?"),
         ("GET", "watch?key=a&revision=1", "did you mean 'start_revision'?"),
         ("POST", "locks/a/acquire?owner=me", "it belongs in the body"),
-        ("GET", "cluster/status?x", "there is none"),
-        ("GET", "maintenance/snapshot?revision=3", "there is none"),
+        ("GET", "cluster/status?x", "it accepts none"),
+        ("GET", "maintenance/snapshot?revision=3", "it accepts none"),
         ("GET", "ws?token=x", ""),
     ],
 )

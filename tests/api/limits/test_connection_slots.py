@@ -104,7 +104,7 @@ def test_root_gets_in_beyond_the_cap() -> None:
     late = admit(slots)
     late.check_move(Caller())  # To log in.
     for caller in (USER, Caller()):
-        with pytest.raises(Exhausted, match="reserved for root; --max-connections"):
+        with pytest.raises(Exhausted, match="reserved for root; raise it with --max-connections"):
             late.check_reserved(caller)
     with pytest.raises(Exhausted, match="reserved for root"):
         late.take(USER)

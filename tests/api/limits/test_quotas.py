@@ -52,7 +52,9 @@ def test_one_user_leaves_room_for_others() -> None:
         one.check(LEFT)
     other.check(RIGHT)
     other.hold(1)
-    with pytest.raises(Exhausted, match=r"at most 4 of all clients; --max-streams changes"):
+    with pytest.raises(
+        Exhausted, match=r"limit of 4 for all clients is reached; raise it with --max-streams"
+    ):
         other.check(RIGHT)
     near = Caller(origin="127.0.0.1:1")
     QuotaUse(member_quotas, member_quotas.streams, near).check(near)  # From the reserve.

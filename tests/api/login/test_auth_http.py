@@ -103,7 +103,7 @@ async def test_enabling_auth_fails_while_no_user_can_log_in(member: Running) -> 
     assert granted.status == 200
     refused = await member.ask("POST", "/v1/auth/enable")
     assert refused.status == 409
-    assert "nobody could log in as root" in refused.error["message"]
+    assert "root has no way to log in" in refused.error["message"]
     assert (await member.ask("GET", "/v1/auth/status")).json["enabled"] is False
 
 

@@ -386,7 +386,7 @@ async def test_background_work_names_a_revoked_permission(
         )
         await house.ask("DELETE", "/v1/users/web/roles/web")
         is_healthy = False
-        await until(lambda: "can't report its status" in caplog.text and not session.alive)
+        await until(lambda: "cannot report its status" in caplog.text and not session.alive)
         assert "needs service:" in caplog.text
         assert "session:open" in session.reason
 

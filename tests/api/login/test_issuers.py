@@ -79,12 +79,12 @@ async def test_no_issuer_names_another_ones_users(
     assert await member.user(east, "root") == "east:root"
     for issuer, subject, claims, reason in (
         (west, "east:ana", {}, "belongs to the issuer east"),
-        (west, "root", {}, "can't be for root"),
+        (west, "root", {}, "cannot be for root"),
         (east, "bob", {}, "belongs to a local user"),
         (east, "ana\x1b[2J", {}, "control characters"),
         (east, "ana", {"iss": west.name}, "signature is wrong"),
         (west, "ana", {"iss": east.name}, "signature is wrong"),
-        (east, "ana", {"aud": [east.name]}, "not known"),
+        (east, "ana", {"aud": [east.name]}, "unknown"),
     ):
         with pytest.raises(CredentialRefused, match=reason):
             await member.user(issuer, subject, **claims)
@@ -130,7 +130,7 @@ async def test_keys_are_fetched_with_a_rotating_token_and_a_ca(
         east.key = east.name
         old = east.token(iat=NOW, exp=NOW + 3600)
         east.key = "second"
-        with pytest.raises(CredentialRefused, match="not known"):
+        with pytest.raises(CredentialRefused, match="unknown"):
             member.credentials.verify(old)
         member.credentials.close()
     assert "planted" not in caplog.text
@@ -184,7 +184,7 @@ GOOD = {"issuer": "https://id", "audience": "us", "jwks-url": "https://id/keys"}
         ({"a": GOOD | {"audience": ["us"]}}, "must be a string"),
         ({"a": GOOD | {"user-prefix": ""}}, "user-prefix is not one of"),
         ({"a": GOOD | {"jwks-url": ""}}, "either jwks-file or jwks-url"),
-        ({"a": GOOD | {"jwks-url": "http://id/keys"}}, "https, or http on this machine"),
+        ({"a": GOOD | {"jwks-url": "http://id/keys"}}, "must use https, unless the host is"),
         ({"a": GOOD | {"token-file": "planted"}}, "token-file: no such file"),
         ({"a": GOOD, "b": GOOD}, "choose another audience"),
         ({"sso": GOOD}, "--oidc-user-prefix sso: would name"),

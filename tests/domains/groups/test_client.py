@@ -72,7 +72,7 @@ async def test_a_lost_member_aborts_the_barrier(client: Client) -> None:
                 await task
         with pytest.raises(GenerationChanged):
             first.check()
-        with pytest.raises(AcquireTimeout, match="did not have 3 members within 0.01 s"):
+        with pytest.raises(AcquireTimeout, match="did not have 3 participants within 0.01 s"):
             await first.regroup(timeout=0.01)
         await third.lost.wait()
         assert third.reason_lost == "it hangs"
@@ -172,13 +172,13 @@ async def test_a_barrier_wait_can_be_resumed_after_a_timeout(client: Client) -> 
     """After a timeout the same call resumes waiting; another name or a second task is rejected."""
     async with AsyncExitStack() as stack:
         first, second = await joined(stack, client, "again", 2)
-        with pytest.raises(AcquireTimeout, match="not all 2 members arrived within 0.05 s"):
+        with pytest.raises(AcquireTimeout, match="not all 2 participants arrived within 0.05 s"):
             await first.barrier("a", timeout=0.05)
         with pytest.raises(Conflict, match="wait at barrier 'a', not at 'b'"):
             await second.barrier("b")
         waiting = asyncio.create_task(first.barrier("a"))
         await asyncio.sleep(0)
-        with pytest.raises(WouldDeadlock, match="waits at a barrier already"):
+        with pytest.raises(WouldDeadlock, match="already waiting at a barrier"):
             await first.barrier("a")
         await second.barrier("a")
         await waiting
@@ -241,7 +241,7 @@ async def test_a_barrier_survives_a_broken_connection(
 async def test_a_join_that_times_out_leaves_the_group(client: Client) -> None:
     """A member that stops waiting for the others leaves nothing; invalid sizes are rejected by
     name."""
-    with pytest.raises(AcquireTimeout, match="did not have 2 members within 0.1 s"):
+    with pytest.raises(AcquireTimeout, match="did not have 2 participants within 0.1 s"):
         async with client.groups.join("few", size=2, timeout=0.1):
             raise AssertionError("never begins")
     while await client.groups.list("few"):  # noqa: ASYNC110 - it leaves in the background

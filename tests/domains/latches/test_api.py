@@ -79,7 +79,7 @@ async def test_waiters_are_released_by_the_last_arrival(client: Client) -> None:
     assert (await latch.arrive()).arrived == 1
     assert (await latch.arrive()).arrived == 1
     await latch.arrive("b")
-    with pytest.raises(AcquireTimeout, match="not all 3 have arrived within 0.01 s"):
+    with pytest.raises(AcquireTimeout, match="not all 3 parties arrived within 0.01 s"):
         await latch.wait(timeout=0.01)
     with pytest.raises(LimitDiffers):
         await client.groups.latch("warm", 4).wait()
@@ -117,7 +117,7 @@ def test_coordctl_and_the_sync_client_support_latches(server: CoordinatorProcess
             ctl.ok("latch", "wait", "ready", "db,web")
             assert ctl.ok("latch", "ls", "ready").split()[-4:] == ["ready", "2", "2", "open"]
             assert ctl.ok("latch", "reset", "ready") == "ready: closed again\n"
-            assert ctl.ok("latch", "reset", "ready") == "ready: nobody had arrived\n"
+            assert ctl.ok("latch", "reset", "ready") == "ready: no party had arrived\n"
             assert client.latches.list("ready") == []
     finally:
         ctl.end()

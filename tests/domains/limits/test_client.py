@@ -41,7 +41,9 @@ async def test_units_used_beyond_the_estimate_are_charged(client: Client) -> Non
     budget = client.limits.rate("exceeded", 10, per=DAY)
     async with budget.take(2) as used:
         used.actual(6)
-    with pytest.raises(AcquireTimeout, match="limit 'exceeded': 5 units were not free within 0 s"):
+    with pytest.raises(
+        AcquireTimeout, match="limit 'exceeded': 5 units were not available within 0 s"
+    ):
         async with budget.take(5, timeout=0):
             pass
     async with budget.take(4):

@@ -221,7 +221,7 @@ async def test_others_wait_for_a_reentrant_lock(client: Client) -> None:
     async with client.locks.lock("mine", reentrant=True) as lock:
         other = client.locks.lock("mine", reentrant=True)
         assert not await asyncio.create_task(other.try_acquire())
-        with pytest.raises(WouldDeadlock, match="make one object for each task"):
+        with pytest.raises(WouldDeadlock, match="create one object per task"):
             await asyncio.create_task(lock.acquire())
         with pytest.raises(WouldDeadlock, match="create both with `reentrant=True`"):
             await client.locks.lock("mine").acquire()
@@ -277,9 +277,9 @@ async def test_a_lost_lock_is_not_reentered(client: Client) -> None:
     await client.locks.force_release("once", "stuck")
     await lock.lost.wait()
     await asyncio.create_task(lock.acquire())
-    with pytest.raises(WouldDeadlock, match="make one object for each task"):
+    with pytest.raises(WouldDeadlock, match="create one object per task"):
         await lock.acquire()
-    with pytest.raises(WouldDeadlock, match="make one object for each task"):
+    with pytest.raises(WouldDeadlock, match="create one object per task"):
         await lock.try_acquire()
 
 
@@ -353,7 +353,7 @@ async def test_an_impossible_set_is_rejected_locally(client: Client) -> None:
     async with client.locks.all("a", "b"):
         for lock in (client.locks.lock("b", reentrant=True), client.locks.all("c", "b")):
             with pytest.raises(
-                WouldDeadlock, match="lock 'b' is held by an enclosing block.*take it once"
+                WouldDeadlock, match="lock 'b' is held by an enclosing block.*acquire it only once"
             ):
                 await lock.acquire()
     async with client.locks.lock("b"):

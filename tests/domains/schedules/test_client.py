@@ -232,7 +232,7 @@ async def test_an_invalid_schedule_is_rejected(server: CoordinatorProcess):
     async with early:
         with pytest.raises(InvalidRequest, match="every: '61 . . . .': bad minute"):
             await early.schedules.ready()
-        with pytest.raises(InvalidRequest, match="has a function already"):
+        with pytest.raises(InvalidRequest, match="already has a function"):
             early.schedules.every(NIGHTLY, "wrong")(wrong)
         with pytest.raises(InvalidRequest, match="is not asynchronous"):
             early.schedules.every(NIGHTLY, "plain")(lambda_like)
@@ -359,7 +359,7 @@ async def test_an_offer_that_lapses_is_not_reported_as_a_lost_run(
         assert (await ended(second, "lapses")).state == DONE
         await poll(have_both_joined)
     assert "not confirmed" in offers[0].reason_lost
-    assert [text for text in caplog.messages if "was lost" in text or "taken away" in text] == []
+    assert [text for text in caplog.messages if "was lost" in text or "was revoked" in text] == []
 
 
 async def test_a_distant_worker_asks_for_time_to_confirm(

@@ -122,7 +122,7 @@ def test_versions_compare_numerically(text, version, accepted):
 )
 def test_a_malformed_version_filter_is_rejected(text):
     """A comparison without a version, or without a known operator, is an error."""
-    with pytest.raises(ValueError, match="no comparison"):
+    with pytest.raises(ValueError, match="not a comparison"):
         model.version_filter(text)
 
 

@@ -112,11 +112,11 @@ async def test_only_changes_of_a_probe_result_are_reported(member: Running, clie
         ({"address": "127.0.0.200"}, "127.0.0.200 is in none of the --probe-networks 127.0.0.0/25"),
         ({"address": "http://legacy/"}, "address: 'http://legacy/' can't be probed"),
         ({"port": 0}, "port: "),
-        ({"probe": Http("healthz")}, "probe.target: a path that begins with /"),
-        ({"probe": Http("/a b")}, "probe.target: a path"),
-        ({"probe": Http("/\r\nhost: a")}, "probe.target: no control characters"),
+        ({"probe": Http("healthz")}, "probe.target: must be a path that begins with /"),
+        ({"probe": Http("/a b")}, "probe.target: must be a path"),
+        ({"probe": Http("/\r\nhost: a")}, "probe.target: must not contain control characters"),
         ({"probe": Http("/" + "a" * 200)}, "probe.target: at most 120"),
-        ({"probe": Grpc("a/b")}, "probe.target: the name of a gRPC service"),
+        ({"probe": Grpc("a/b")}, "probe.target: must be the name of a gRPC service"),
         ({"probe": Tcp(every=1e6)}, "probe.every: "),
         ({"probe": Tcp(every=0)}, "probe.every: "),
         ({"probe": Tcp(failures=0)}, "probe.failures: "),
@@ -152,7 +152,7 @@ async def test_nothing_is_probed_unless_an_operator_allows_it(
             with pytest.MonkeyPatch.context() as patch:  # as another member would take it
                 patch.setattr(api, "networks_of", lambda names: Networks(["127.0.0.0/8"]))
                 await client.services.register("legacy", **place)
-            await until(lambda: "leads without --probe-networks" in caplog.text)
+            await until(lambda: "leader runs without --probe-networks" in caplog.text)
 
 
 @pytest.mark.parametrize(("feature", "probe"), [(PROBING, Tcp()), (PROBE_OPTIONS, Https())])
@@ -164,7 +164,7 @@ async def test_an_older_member_is_not_asked_to_probe(
     hello = client._link.hello
     assert hello is not None
     monkeypatch.setattr(hello, "features", [f for f in hello.features if f != feature])
-    with pytest.raises(UpgradeNeeded, match="has to be upgraded to probe older"):
+    with pytest.raises(UpgradeNeeded, match="must be upgraded to probe older"):
         await client.services.register("older", address="127.0.0.1", port=80, probe=probe)
     assert await client.services.discover("older", statuses=["*"]) == []
 

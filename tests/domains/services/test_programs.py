@@ -82,7 +82,7 @@ async def test_a_registration_notices_its_successor(
     new = await register(other, 81)
     await old.gone.wait()
     assert old.state == "replaced"
-    assert "orders/node-1 is not registered any more: another process" in caplog.text
+    assert "orders/node-1 is no longer registered: another process" in caplog.text
     assert old.session is not None
     old.session._renewal.lose("test")
     assert old.state == "replaced"
@@ -134,7 +134,10 @@ async def test_a_registration_notices_its_removal(client: Client, other: Client)
     body = ServiceDeregister("default", "orders", "node-1")
     await other._link.call(body)
     await registration.gone.wait()
-    assert (registration.state, registration.reason_gone) == ("removed", "somebody has removed it")
+    assert (registration.state, registration.reason_gone) == (
+        "removed",
+        "deregistered by another client",
+    )
 
 
 async def test_a_recovered_process_does_not_displace_its_successor(

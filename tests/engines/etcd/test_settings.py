@@ -17,7 +17,7 @@ GOOD = EtcdSettings(("http://127.0.0.1:2379",), "/coordinator/")
     ("change", "problem"),
     [
         ({"endpoints": ()}, "--etcd-endpoints: at least one"),
-        ({"endpoints": ("db:2379",)}, "--etcd-endpoints db:2379: written as http://HOST:PORT"),
+        ({"endpoints": ("db:2379",)}, "--etcd-endpoints db:2379: expected http://HOST:PORT"),
         ({"ca_file": __file__}, "--etcd-endpoints http://127.0.0.1:2379: https is needed"),
         ({"prefix": "/coordinator"}, "--etcd-prefix /coordinator: "),
         ({"prefix": ""}, "--etcd-prefix : "),
@@ -42,7 +42,7 @@ def test_certificate_files_are_validated(tmp_path: Path):
     )
     assert good.problems() == []
     assert dataclasses.replace(good, key_file="").problems() == [
-        "--etcd-cert and --etcd-key: one needs the other"
+        "--etcd-cert and --etcd-key must be set together"
     ]
     assert dataclasses.replace(good, ca_file="gone.pem").problems() == [
         "--etcd-cacert gone.pem: no such file"

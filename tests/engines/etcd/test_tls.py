@@ -79,7 +79,7 @@ async def test_mutual_tls_needs_the_authority_and_a_certificate(
         other = Authority(tmp_path / "other")
         for wrong, reason in (
             (replace(settings, ca_file=str(other.ca)), "its certificate is not trusted"),
-            (replace(settings, cert_file="", key_file=""), "TLS fails: .*certificate"),
+            (replace(settings, cert_file="", key_file=""), "TLS failed: .*certificate"),
         ):
             log = EtcdLog(wrong)
             with pytest.raises(LogRefused, match=reason):

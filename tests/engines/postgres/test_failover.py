@@ -88,7 +88,7 @@ async def test_a_standby_without_the_last_commits_is_recognised(folder: Path) ->
         pair.primary.stop()
         await asyncio.to_thread(pair.standby.start)
         await pair.promote()
-        with pytest.raises(LogRewound, match="lacks batch 5"):
+        with pytest.raises(LogRewound, match="no longer has batch 5"):
             await append_all(writer, "more", 1)
         assert [batch.name for batch in await read_all(other)] == ["kept.0", "kept.1", "kept.2"]
 

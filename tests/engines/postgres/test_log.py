@@ -146,11 +146,11 @@ async def test_a_rolled_back_database_is_detected(
     await fresh.open()
     assert (await fresh.append("another", 2, b"y")).position == 3
     for call in (log.append("4", 3, b"x"), log.end(), read(log, 2, 3), anext(log.follow(3))):
-        with pytest.raises(LogRewound, match="lacks batch 3"):
+        with pytest.raises(LogRewound, match="no longer has batch 3"):
             await call
     assert await fresh.end() == 3
     await other.open()
-    with pytest.raises(LogRewound, match="lacks batch 7"):
+    with pytest.raises(LogRewound, match="no longer has batch 7"):
         await anext(other.follow(7))
 
 

@@ -97,7 +97,7 @@ async def test_a_rolled_back_database_stops_the_replica(
     async with put_back(postgres):
         await client.kv.put("lost", b"2")
     assert replica.wait_until_ended(30) == 1
-    assert "was put back to an earlier state" in replica.output()
+    assert "was rolled back to an earlier state" in replica.output()
     replica.wipe()
     replica.start()
     assert await value_of(client, "kept") == b"1"

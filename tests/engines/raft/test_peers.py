@@ -334,7 +334,7 @@ def test_foreign_and_removed_members_are_refused():
     assert one.peers.admit(one.hello(cluster=6)).startswith("other cluster")
     assert one.peers.admit(one.hello(directory=3)).startswith(OTHER_DIRECTORY)
     assert one.peers.admit(one.hello(member=9)).startswith(REMOVED)
-    assert "two must not have the same id" in one.peers.admit(one.hello(member=1))
+    assert "member ids must be unique" in one.peers.admit(one.hello(member=1))
 
 
 @pytest.mark.parametrize("reason", ["this is member 2, not 3", ""])

@@ -143,7 +143,7 @@ async def test_an_unreachable_log_refuses_writes_and_allows_stale_reads(
         log.is_cut = True
         monkeypatch.setattr(log_watch, "SILENT_MS", 50)
         await until(lambda: node.cluster.leader_watch.is_leaderless, interval=0.001)
-        with pytest.raises(NoLeader, match="has not answered"):
+        with pytest.raises(NoLeader, match="has not responded"):
             await put(node, b"key", b"2")
         answers: list[object] = []
         node.read(answers.append, serializable=True)
@@ -179,7 +179,7 @@ async def test_a_copied_data_directory_becomes_a_separate_replica(tmp_path: Path
         await put(a, b"key", b"1")
     shutil.copytree(tmp_path / "a", tmp_path / "b")
     async with replica(tmp_path / "a", MemoryLog(system), name="a") as a:
-        with pytest.raises(LogUnusable, match="start this one again"):  # noqa: PT012
+        with pytest.raises(LogUnusable, match="restart this replica"):  # noqa: PT012
             async with replica(tmp_path / "b", MemoryLog(system), name="b") as copy:
                 await asyncio.wait_for(copy.stopped.wait(), 20)  # Unless it did so at its start.
                 assert copy.failure is not None

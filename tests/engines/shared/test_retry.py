@@ -15,6 +15,6 @@ async def test_warnings_are_throttled_and_mention_retries(caplog: pytest.LogCapt
     complaints.warn(LogUnreachable("nobody answers"))
     ThrottledWarnings().warn(LogFull("no space"))
     assert [record.getMessage() for record in caplog.records] == [
-        "the shared log: nobody answers; trying again",
+        "the shared log: nobody answers; retrying",
         "the shared log: no space",
     ]

@@ -454,16 +454,16 @@ def test_a_rolled_back_log_is_refused():
     last = cluster.system.end
     other = LoggedBatch(last, "other", 0, encode_batch(BatchContents(9, 0)))
     cluster.system.batches[last] = other
-    with pytest.raises(LogRewound, match="put back"):
+    with pytest.raises(LogRewound, match="rolled back"):
         replica.follow()
     replica.save()
     replica.start()
-    with pytest.raises(LogRewound, match="put back"):
+    with pytest.raises(LogRewound, match="rolled back"):
         replica.follow()
     cluster.system.end = last - 1
     replica.replica.read(lambda error: None)
     replica.turn()
-    with pytest.raises(LogRewound, match="put back"):
+    with pytest.raises(LogRewound, match="rolled back"):
         replica.ask()
 
 

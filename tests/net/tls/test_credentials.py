@@ -79,16 +79,16 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
         "--cert-file",
         "is in the wrong order: the certificate of this member is number 2 of 2",
     ),
-    (lambda a: a.port("client", (a.file, "gone.key")), "--key-file gone.key", "can't be read"),
+    (lambda a: a.port("client", (a.file, "gone.key")), "--key-file gone.key", "cannot be read"),
     (
         lambda a: a.port("peer", (a.issue("one")[1], a.issue("one")[1])),
         "--peer-cert-file",
-        "is not a certificate in PEM",
+        "is not a PEM certificate",
     ),
     (
         lambda a: a.port("client", (a.issue("one")[0], a.file)),
         "--key-file",
-        "is not a private key in PEM",
+        "is not a PEM private key",
     ),
     (
         lambda a: a.port("client", (a.issue("one")[0], encrypted(a, a.issue("one", file="x")[1]))),
@@ -111,7 +111,7 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
     (
         lambda a: a.port("client", a.issue("one"), ca_file=a.issue("one")[1]),
         "--trusted-ca-file",
-        "is not a certificate in PEM",
+        "is not a PEM certificate",
     ),
     (
         lambda a: a.port("peer", a.issue("one", [SERVER])),
@@ -126,7 +126,7 @@ WRONG: list[tuple[Callable[[Authority], TlsPort], str, str]] = [
     (
         lambda a: a.port("client", a.issue("one"), crl_file=a.file),
         "--client-crl-file",
-        "is not a list of revoked certificates",
+        "is not a certificate revocation list",
     ),
     (
         lambda a: a.port(
@@ -152,7 +152,7 @@ def test_unusable_files_are_rejected(
 
 
 def test_an_unreadable_file_is_named(tmp_path: Path) -> None:
-    """The error names a path that can't be read as a file."""
+    """The error names a path that cannot be read as a file."""
     authority = Authority(tmp_path)
     files = authority.issue("one")
     Path(files[1]).unlink()

@@ -124,7 +124,7 @@ def test_further_clients_get_certificates(
     """Further clients get certificates of the same authority, with their names."""
     folder = str(tmp_path)
     assert main(["certs", "client", "alice", "--dir", folder]) == 1
-    assert "ca.pem: there is no such file" in capsys.readouterr().err
+    assert "ca.pem: no such file" in capsys.readouterr().err
     assert main(["certs", "--dir", folder, "--client", "root"]) == 0
     capsys.readouterr()
     assert main(["certs", "client", "alice", "bob", "--dir", folder, "-w", "json"]) == 0
@@ -186,12 +186,12 @@ def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
         (["--client", "../alice"], "--client ../alice: is reserved, or not usable"),
         (["--client", "peer"], "peer: is reserved"),
         (["--client", "my-key"], "must not end in -key"),
-        (["--days", "5000"], "--days: from 1"),
+        (["--days", "5000"], "--days: must be from 1"),
         (["make"], "is not one of create"),
         (["renew", "x"], "takes no arguments"),
         (["client"], "needs the name"),
         (["renew"], "no certificates to renew"),
-        (["new-ca"], "there is no such file"),
+        (["new-ca"], "no such file"),
     ],
 )
 def test_invalid_arguments_are_rejected(

@@ -100,7 +100,7 @@ def test_configured_files_take_precedence_over_auto_tls(tmp_path: Path) -> None:
 def test_an_unwritable_data_directory_is_reported(tmp_path: Path) -> None:
     """If the directory is missing or not writable, the error names the flag and the file."""
     config = replace(settings(tmp_path), data_dir=str(tmp_path / "no" / "where"))
-    with pytest.raises(ConfigError, match="--auto-tls .*cert.pem: can't be written: No such file"):
+    with pytest.raises(ConfigError, match="--auto-tls .*cert.pem: cannot be written: No such file"):
         client_credentials(config)
 
 
@@ -148,11 +148,14 @@ def test_files_are_named_by_etcds_flags(tmp_path: Path) -> None:
         ({"peer-client-cert-auth": "true"}, "needs --peer-trusted-ca-file"),
         (
             {"peer-cert-allowed-cn": "x", "peer-cert-allowed-hostname": "y"},
-            "only one of them",
+            "are mutually exclusive",
         ),
         ({"self-signed-cert-validity": "0"}, "from 1 to 100"),
-        ({"listen-peer-urls": "https://10.0.0.1:1", "peer-auto-tls": "true"}, "could pass for"),
-        ({"listen-client-urls": "https://10.0.0.1:1", "auto-tls": "true"}, "without proving"),
+        ({"listen-peer-urls": "https://10.0.0.1:1", "peer-auto-tls": "true"}, "could impersonate"),
+        (
+            {"listen-client-urls": "https://10.0.0.1:1", "auto-tls": "true"},
+            "without authenticating",
+        ),
     ],
 )
 def test_contradictory_tls_settings_are_rejected(flags: dict[str, str], rule: str) -> None:

@@ -123,8 +123,8 @@ async def test_a_single_member_has_unique_ids(tmp_path: Path):
 
 WRONG = [
     ({"name": "d"}, "couldn't find local name 'd' in the initial cluster configuration"),
-    ({"initial_cluster": "a"}, "'a' is not written as NAME=URL"),
-    ({"initial_cluster": "a=x"}, "a peer URL is written as"),
+    ({"initial_cluster": "a"}, "'a' does not have the form NAME=URL"),
+    ({"initial_cluster": "a=x"}, "invalid peer URL: expected"),
     (
         {"initial_advertise_peer_urls": (URLS["b"],)},
         "--initial-cluster has a=http://127.0.0.1:11 but missing from --initial-advertise-peer",
@@ -295,7 +295,7 @@ async def test_joining_requires_another_member():
     """A member cannot join a cluster that lists only itself."""
     alone = InitialCluster.parse(f"c={URLS['c']}", "t")
     inquire, _ = answering(MEMBERS)
-    with pytest.raises(CannotJoin, match="nobody to join"):
+    with pytest.raises(CannotJoin, match="no cluster to join"):
         await join(alone, "c", inquire)
 
 

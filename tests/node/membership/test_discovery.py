@@ -183,7 +183,7 @@ async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptu
     assert cluster.names_to_urls == {"m1": (url(1),)}
     told = [record.getMessage() for record in caplog.records]
     assert len(told) == 5
-    assert all("http://127.0.0.1:1 can't be queried" in line for line in told)
+    assert all("http://127.0.0.1:1 cannot be queried" in line for line in told)
     assert f"{server}: the cluster has no leader; retrying" in told[1]
 
 
@@ -241,11 +241,11 @@ def test_a_malformed_discovery_url_is_refused(text: str):
     [
         ({"discovery": "u", "initial_cluster": "a=u"}, "only one of them"),
         ({"discovery": "u", "discovery_srv": "d"}, "--discovery and --discovery-srv"),
-        ({"discovery_token": "t"}, "one needs the other"),
-        ({"discovery_endpoints": ("http://h:1",)}, "one needs the other"),
+        ({"discovery_token": "t"}, "must be set together"),
+        ({"discovery_endpoints": ("http://h:1",)}, "must be set together"),
         ({"discovery_token": "t", "discovery_endpoints": ("h",)}, "--discovery-endpoints h"),
         ({"discovery_srv_name": "n"}, "needs --discovery-srv"),
-        ({"discovery": "u", "initial_cluster_state": "existing"}, "is for a new cluster"),
+        ({"discovery": "u", "initial_cluster_state": "existing"}, "applies only to a new cluster"),
     ],
 )
 def test_contradicting_discovery_flags_are_refused(flags: dict, text: str):

@@ -29,7 +29,7 @@ from tests.node.membership.booting import URLS, config
 
 CLUSTER, SURVIVOR = 5, 77
 EMPTY = PeerDescription(FORMAT, 0, 0, [])
-KNOWS_A_CLUSTER = "a member of an existing cluster dials"
+KNOWS_A_CLUSTER = "a member of an existing cluster has connected"
 
 
 class Waiting:

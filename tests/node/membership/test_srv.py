@@ -127,7 +127,7 @@ async def test_a_member_must_be_in_the_list_once():
 async def test_missing_records_are_reported_with_the_queried_names():
     """When there are no records at all, the error lists every name that was queried."""
     async with name_server({}) as server:
-        with pytest.raises(ConfigError, match=f"no SRV records of {SECURE}, {PLAIN}, _etcd-"):
+        with pytest.raises(ConfigError, match=f"no SRV records for {SECURE}, {PLAIN}, _etcd-"):
             await discover_srv(settings(), Resolver([server.address]))
         with pytest.raises(ConfigError, match="not a domain name"):
             await discover_srv(Config(discovery_srv="a..b"), Resolver([server.address]))
@@ -160,7 +160,7 @@ async def test_one_answering_server_is_enough():
         with pytest.raises(DnsFailed, match="answers REFUSED"):
             await Resolver([broken.address]).srv(PLAIN)
         broken.is_silent = True
-        with pytest.raises(DnsFailed, match="does not answer"):
+        with pytest.raises(DnsFailed, match="does not respond"):
             await Resolver([broken.address], attempt_s=0.01).srv(PLAIN)
 
 

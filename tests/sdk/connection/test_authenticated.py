@@ -133,7 +133,7 @@ async def test_a_function_may_supply_the_tokens(patient: CoordinatorProcess) -> 
     kept = await fresh()
     async with Client(patient.url, auth=Token(kept)) as client:
         assert (await client.auth.whoami()).user == "bot"
-        with pytest.raises(Unauthenticated, match="has expired: pass a fresh one"):
+        with pytest.raises(Unauthenticated, match="has expired: pass a new token"):
             await ends(client, "bot/k")
 
 
@@ -178,9 +178,9 @@ async def test_api_keys_expire_and_are_revoked(server: CoordinatorProcess, root:
                     await root.auth.revoke_key(made.key)
                 with pytest.raises((PermissionDenied, Unauthenticated)):
                     await anext(watch)
-            with pytest.raises(Unauthenticated, match="wrong, revoked or expired"):
+            with pytest.raises(Unauthenticated, match="invalid, revoked or expired"):
                 await client.kv.get("key/k")
-        with pytest.raises(Unauthenticated, match="wrong, revoked or expired"):
+        with pytest.raises(Unauthenticated, match="invalid, revoked or expired"):
             await Client(server.url, auth=ApiKey(made.secret)).connect()
 
 

@@ -293,7 +293,7 @@ async def test_another_program_on_the_port_is_reported() -> None:
     async with other:
         port = other.sockets[0].getsockname()[1]
         said = await refusal("404 not here", f"http://127.0.0.1:{port}")
-        assert re.search("another program .*404 not here.* port is right", said)
+        assert re.search("another program .*404 not here.* port is correct", said)
 
 
 def test_only_the_default_endpoint_gets_the_environment_hint() -> None:

@@ -235,8 +235,8 @@ async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
     ("credential", "advice"),
     [
         (Password("ada", SECRET + "!"), r"check the user and the password in auth=Password"),
-        (Token(SECRET), r"wrong, or has expired: pass a fresh one"),
-        (ApiKey(SECRET), r"wrong, revoked or expired: make another one with `coordctl api-key"),
+        (Token(SECRET), r"invalid or has expired: pass a new token"),
+        (ApiKey(SECRET), r"invalid, revoked or expired: create a new one with `coordctl api-key"),
         (None, r"authentication is on: pass auth=Password"),
     ],
     ids=lambda value: type(value).__name__ if not isinstance(value, str) else "",

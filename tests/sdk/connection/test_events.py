@@ -122,9 +122,7 @@ async def test_on_event_receives_events_in_order(
         other = await client.locks.lock("daily").acquire()
         await client.locks.force_release("daily", "it is stuck")
         await other.lost.wait()
-        assert (
-            await told.until("taken_away")
-        ).message == "lock 'daily' was taken away: it is stuck"
+        assert (await told.until("taken_away")).message == "lock 'daily' was revoked: it is stuck"
         assert (again.facts["service"], again.facts["instance"]) == ("web", "one")
     assert told.kinds == [
         "connected",

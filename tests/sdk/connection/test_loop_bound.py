@@ -161,7 +161,7 @@ async def test_a_client_of_another_running_loop_is_refused(coordinator: Coordina
         thread = threading.Thread(target=asyncio.run, args=(elsewhere(),))
         thread.start()
         await asyncio.to_thread(thread.join, 10)
-        assert "another event loop" in str(errors[0])
+        assert "another running event loop" in str(errors[0])
         assert client.closed
 
 

@@ -58,7 +58,7 @@ async def test_an_expired_certificate_is_named(authority: Authority) -> None:
     """An expired certificate is distinguished from an untrusted one."""
     async with fake_server(context=authority.context("localhost", days=-1)) as server:
         told = await fails(f"https://localhost:{server.port}", TLS(ca=authority.ca))
-        assert told.endswith("shows a certificate that has expired")
+        assert told.endswith("presents a certificate that has expired")
 
 
 async def test_an_untrusted_endpoint_is_reported_once(
@@ -77,7 +77,7 @@ async def test_an_untrusted_endpoint_is_reported_once(
                 await until(lambda: not client.connected)
                 await client.kv.put("a")
     warnings = [record.getMessage() for record in caplog.records if record.levelname == "WARNING"]
-    assert warnings == [f"{urls[0]} shows a certificate that has expired"]
+    assert warnings == [f"{urls[0]} presents a certificate that has expired"]
 
 
 async def test_a_server_may_require_a_client_certificate(authority: Authority) -> None:
@@ -96,7 +96,7 @@ async def test_a_server_may_require_a_client_certificate(authority: Authority) -
         ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "requires a client certificate"),
         ("TLSV1_ALERT_UNKNOWN_CA", "does not accept the certificate of this client"),
         ("WRONG_VERSION_NUMBER", "does not speak TLS: use http://localhost:1"),
-        ("SOMETHING_ELSE", "can't be reached over TLS: SOMETHING_ELSE"),
+        ("SOMETHING_ELSE", "cannot be reached over TLS: SOMETHING_ELSE"),
     ],
 )
 def test_openssl_alerts_are_explained(reason: str, text: str) -> None:
@@ -122,11 +122,11 @@ async def test_plain_text_to_tls_is_explained(authority: Authority) -> None:
 
 @pytest.mark.parametrize("missing", ["ca", "cert", "key"])
 async def test_a_file_that_is_missing_is_named(authority: Authority, missing: str) -> None:
-    """A file that can't be read fails connect() by name."""
+    """A file that cannot be read fails connect() by name."""
     cert, key = authority.issue("client")
     files: dict[str, Any] = {"ca": authority.ca, "cert": cert, "key": key}
     files[missing] = authority.folder / "none"
-    with pytest.raises(InvalidRequest, match="none' can't be read: No such file") as caught:
+    with pytest.raises(InvalidRequest, match="none' cannot be read: No such file") as caught:
         await Client("https://localhost:1", tls=TLS(**files)).connect()
     assert caught.value.details == {"field": f"tls.{missing}"}
 
@@ -138,9 +138,9 @@ async def test_a_file_that_is_wrong_is_named(authority: Authority) -> None:
     for path in (cert, key, other_key, authority.ca):
         os.utime(path, (1, 1))
     for tls, text in (
-        (TLS(ca=key), "tls.ca: .* holds no certificate in PEM"),
-        (TLS(cert=cert, key=cert), "tls.cert: .* holds no certificate with its key"),
-        (TLS(cert=cert, key=other_key), "tls.cert: .* does not belong to the private key"),
+        (TLS(ca=key), "tls.ca: .* contains no PEM certificate"),
+        (TLS(cert=cert, key=cert), "tls.cert: .* does not contain a PEM certificate and its key"),
+        (TLS(cert=cert, key=other_key), "tls.cert: .* does not match the private key"),
     ):
         with pytest.raises(InvalidRequest, match=text):
             await Client("https://localhost:1", tls=tls).connect()
@@ -179,7 +179,7 @@ async def test_a_client_may_start_during_a_certificate_renewal(authority: Author
         connecting = asyncio.ensure_future(client.connect())
         while client._link.conversation.last_error is None:  # noqa: ASYNC110 - nobody tells us
             await asyncio.sleep(0)
-        assert "does not belong to the private key" in str(client._link.conversation.last_error)
+        assert "does not match the private key" in str(client._link.conversation.last_error)
         os.replace(new_key, key)
         await connecting
         await client.close()
@@ -199,7 +199,7 @@ def test_files_may_change_while_they_are_read(
         return make(trust)
 
     monkeypatch.setattr(Trust, "_make_context", replaced_first)
-    with pytest.raises(ConnectFailed, match="does not belong to the private key"):
+    with pytest.raises(ConnectFailed, match="does not match the private key"):
         trust.context(parse_endpoint("https://localhost:1"))
 
 

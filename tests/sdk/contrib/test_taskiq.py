@@ -155,7 +155,7 @@ async def test_acknowledging_a_lost_task_is_reported(caplog: pytest.LogCaptureFi
         await broker._consumer.close(grace=0)
         with caplog.at_level(logging.WARNING, "coordinator_sdk"):
             await message.ack()  # type: ignore[misc]
-        assert "was done, and may be done again" in caplog.text
+        assert "completed, but may run again" in caplog.text
 
 
 async def test_a_full_topic_refuses_tasks_instead_of_dropping_them() -> None:

@@ -96,12 +96,12 @@ def test_a_function_that_returns_before_its_work_is_rejected() -> None:
     for decorate, function in wrong:
         with pytest.raises(InvalidRequest, match="lock 'l': .*not asynchronous"):
             decorate(function)
-    with pytest.raises(InvalidRequest, match="write `async with` into its body"):
+    with pytest.raises(InvalidRequest, match="write `async with` in its body"):
         client.locks.lock("l")(changes)  # type: ignore[arg-type]
     with pytest.raises(InvalidRequest, match="expected a function to decorate, got 'l'"):
         plain.locks.lock("l")("l")  # type: ignore[type-var]
     for function in (later, pages, changes):
-        with pytest.raises(InvalidRequest, match="write `with` into its body"):
+        with pytest.raises(InvalidRequest, match="write `with` in its body"):
             plain.locks.lock("l")(function)
 
 
@@ -128,5 +128,5 @@ def test_the_outermost_decorator_decides_sync_or_async(background: FakeServer) -
         assert client.locks.lock("l")(run)() == 42
         assert asyncio.run(ask()) == 42
         early: Callable[[], Any] = lambda: answer()  # noqa: E731 - nobody can tell what it gives
-        with pytest.raises(InvalidRequest, match="write `with` into its body"):
+        with pytest.raises(InvalidRequest, match="write `with` in its body"):
             client.locks.lock("l")(early)()

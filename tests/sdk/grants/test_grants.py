@@ -485,7 +485,7 @@ async def test_try_acquire_without_an_answer_is_an_error(
         await client.locks.lock("l").try_acquire()
     monkeypatch.setattr(grants, "GRACE_SECONDS", 0.01)
     server.mute = True
-    with pytest.raises(ConnectionLost, match="not known whether it is free"):
+    with pytest.raises(ConnectionLost, match="unknown whether the lock is free"):
         await client.locks.lock("other").try_acquire()
 
 
@@ -552,7 +552,7 @@ async def test_an_unconfirmed_release_is_reported_and_retried(
     monkeypatch.setattr(release_retry, "LEAVE_SECONDS", 0.01)
     lock = await client.locks.lock("l", ttl=600).acquire()
     server.before = lambda member, data: server.drop()
-    with pytest.raises(OutcomeUnknown, match="as soon as the cluster can be reached"):
+    with pytest.raises(OutcomeUnknown, match="as soon as the cluster is reachable"):
         await lock.release()
     server.before = lambda member, data: None
     await until(lambda: queue(server) == [])

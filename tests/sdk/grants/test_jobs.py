@@ -266,7 +266,9 @@ async def test_two_functions_do_not_share_a_name(replicas: list[Client]) -> None
     async def another() -> None:
         """Do something else."""
 
-    with pytest.raises(InvalidRequest, match=r"runs .*proper in this program.* name of its own"):
+    with pytest.raises(
+        InvalidRequest, match=r"runs .*proper in this program.* a different job name"
+    ):
         await client.jobs.once("job", another)
 
 
@@ -277,7 +279,7 @@ async def test_an_unstorable_outcome_fails_the_job(replicas: list[Client], outco
     async def work() -> object:
         return outcome
 
-    with pytest.raises(JobFailed, match="has run, but its outcome cannot be kept: .*Return None"):
+    with pytest.raises(JobFailed, match="has run, but its outcome cannot be stored: .*Return None"):
         await replicas[0].jobs.once("job", work)
     job = await replicas[1].jobs.get("job")
     assert job.last is not None

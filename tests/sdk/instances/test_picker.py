@@ -117,9 +117,9 @@ def test_no_instance_explains_why_each_is_unavailable() -> None:
     with pytest.raises(NoInstance) as caught:
         world.picker.pick(["d"])
     assert str(caught.value) == (
-        "no instance of service 'web' takes calls: a at 10.0.0.5:80 is maintenance (new disk); "
-        "b at 10.0.0.5:80 has weight 0; c has registered no address; "
-        "d at 10.0.0.5:80 is to be avoided"
+        "no instance of service 'web' is available: a at 10.0.0.5:80 is maintenance (new disk); "
+        "b at 10.0.0.5:80 has weight 0; c has no registered address; "
+        "d at 10.0.0.5:80 is excluded"
     )
     many = World(*(instance(f"{number:02}", status="draining") for number in range(30)))
     with pytest.raises(NoInstance, match="20 more"):
@@ -214,7 +214,9 @@ def test_calls_can_be_limited_to_tags_and_a_version() -> None:
         version="2",
     )
     assert world.shares(50) == {"a": 1.0}
-    with pytest.raises(NoInstance, match="b at .* lacks the tag 'fast'; c .* not of version '2'"):
+    with pytest.raises(
+        NoInstance, match="b at .* lacks the tag 'fast'; c .* does not have version '2'"
+    ):
         world.picker.pick(["a"])
     with pytest.raises(InvalidRequest, match="tags: expected a list"):
         World(tags="gpu")

@@ -175,10 +175,10 @@ async def test_a_failed_service_lookup_fails_the_request(
         Client(url, connect_timeout=0) as client,
         httpx.AsyncClient(transport=client.services.transport()) as http,
     ):
-        with pytest.raises(httpx.ConnectError, match="'web' can't be looked up"):
+        with pytest.raises(httpx.ConnectError, match="'web' cannot be looked up"):
             await http.get("http://web/")
         monkeypatch.setattr(transports, "SERVICES_MAX", 0)
-        with pytest.raises(Exhausted, match="services at most"):
+        with pytest.raises(Exhausted, match=r"at most \d+ services"):
             await http.get("http://web/")
 
 
@@ -197,7 +197,7 @@ def test_a_name_without_instances_frees_its_slot() -> None:
     typo = caches["wbe"]
     assert transports._forget_one(caches, pickers) is typo
     assert list(caches) == list(pickers) == ["web", "orders"]
-    with pytest.raises(Exhausted, match="services at most"):
+    with pytest.raises(Exhausted, match=r"at most \d+ services"):
         transports._forget_one(caches, pickers)
 
 
@@ -245,7 +245,7 @@ async def test_concurrent_requests_share_one_service_lookup(
         ):
 
             def call(_: int) -> None:
-                with pytest.raises(httpx.ConnectError, match="'api' can't be looked up"):
+                with pytest.raises(httpx.ConnectError, match="'api' cannot be looked up"):
                     http.get("http://api/")
 
             list(threads.map(call, range(5)))

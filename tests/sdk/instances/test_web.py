@@ -477,7 +477,7 @@ async def test_an_application_starts_without_the_cluster(
     async with listening() as port:
         server.pause()
         try:
-            with pytest.raises(ConnectFailed, match="late does not start without the cluster"):
+            with pytest.raises(ConnectFailed, match="late cannot start without the cluster"):
                 async with coordinated(service="late", port=port, required=True)():
                     pass
             app = coordinated(service="late", port=port)
@@ -506,14 +506,14 @@ async def test_startup_waits_for_once_functions_during_an_outage(
     server.pause()
     try:
         stopped = asyncio.create_task(start())
-        await wait_for(lambda: "waits for the cluster" in caplog.text or steps)
+        await wait_for(lambda: "is waiting for the cluster" in caplog.text or steps)
         assert steps == []
         signal.raise_signal(signal.SIGTERM)
         with pytest.raises(ConnectFailed, match="was stopped while it waited"):
             await stopped
         caplog.clear()
         patient = asyncio.create_task(start())
-        await wait_for(lambda: "waits for the cluster" in caplog.text)
+        await wait_for(lambda: "is waiting for the cluster" in caplog.text)
     finally:
         server.resume()
         signal.signal(signal.SIGTERM, former)
@@ -534,7 +534,7 @@ async def test_startup_tasks_outlast_call_timeouts(
         nonlocal tries
         tries += 1
         if tries < 10:
-            raise ConnectFailed("no endpoint took the request within 30 s")
+            raise ConnectFailed("no endpoint accepted the request within 30 s")
         return await shared(sessions, ttl)
 
     async def migrate() -> None:
@@ -613,7 +613,7 @@ async def _work() -> None: ...
         ({"leader_only": [lambda: _work()]}, "leader_only: .* has no unique name"),
         ({"once": [_work, _work]}, "once: .* has no unique name"),
         ({"once": [print]}, "print is not asynchronous"),
-        ({"client": Client()}, "client: expected a function that makes a client"),
+        ({"client": Client()}, "client: expected a function that creates a client"),
     ],
 )
 def test_wrong_arguments_are_named(arguments: dict[str, Any], message: str) -> None:

@@ -100,7 +100,7 @@ async def test_a_document_that_is_not_json_is_reported(client: Client) -> None:
     await client.config.put("checkout", Checkout(9))
     async with client.config.follow("checkout", Checkout) as config:
         await client.kv.put("config/default/checkout", "{")
-        assert (await client.config.get("checkout")).error == "is no JSON object"
+        assert (await client.config.get("checkout")).error == "is not a JSON object"
         while config.error is None:  # noqa: ASYNC110 - the follower has no event for this
             await asyncio.sleep(0)
         assert config.value == Checkout(9)

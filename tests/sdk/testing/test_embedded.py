@@ -204,7 +204,7 @@ def test_a_server_that_cannot_start_says_why(
         assert not second.is_running
 
     monkeypatch.setattr("coordinator.__version__", "0.1.7")
-    with pytest.raises(ConnectFailed, match=r"0\.1\.7, does not fit"):
+    with pytest.raises(ConnectFailed, match=r"0\.1\.7, does not match"):
         EmbeddedCoordinator(tmp_path / "data").start()
 
     def missing(name: str) -> None:

@@ -197,7 +197,7 @@ async def test_a_worker_that_takes_too_long_loses_its_message(workers: list[Clie
         async with await anext(consumer) as message:
             assert message.tries == 1
             await message.extend()
-        with pytest.raises(NotHeld, match="settled already"):
+        with pytest.raises(NotHeld, match="already settled"):
             await message.ack()
 
 
@@ -548,9 +548,9 @@ async def test_a_message_that_fails_harms_no_other(workers: list[Client]) -> Non
 
         async def fail() -> None:
             async with first:
-                with pytest.raises(InvalidRequest, match="^reason: at most 1024 bytes"):
+                with pytest.raises(InvalidRequest, match="^reason: must be at most 1024 bytes"):
                     await first.retry(reason="\N{SNOWMAN}" * 400)
-                with pytest.raises(InvalidRequest, match="^delay: at most 31 days"):
+                with pytest.raises(InvalidRequest, match="^delay: must be at most 31 days"):
                     await first.retry(delay=32 * 86_400)
                 raise ValueError("\N{SNOWMAN}" * 400)
 

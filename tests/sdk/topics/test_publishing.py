@@ -250,7 +250,7 @@ async def test_an_older_member_rejects_newer_publish_options(
 
     monkeypatch.setattr(client.topics._link, "call", refuse)
     for options in ({"id": "a"}, {"delay": 1}, {"expected_sequence": 0}):
-        with pytest.raises(UpgradeNeeded, match="has to be upgraded"):
+        with pytest.raises(UpgradeNeeded, match="must be upgraded"):
             await client.topics.publish("a", "b", **options)
 
 

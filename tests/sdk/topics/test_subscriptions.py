@@ -161,7 +161,7 @@ async def test_a_removal_of_messages_before_since_is_no_gap(
 
 async def test_a_request_says_why_it_cannot_try_once(client: Client) -> None:
     """``timeout=0`` is refused with the reason."""
-    with pytest.raises(InvalidRequest, match="its answer takes time"):
+    with pytest.raises(InvalidRequest, match="a reply takes time"):
         await client.topics.request("a", timeout=0)
 
 

@@ -192,8 +192,8 @@ def test_a_config_file_replaces_all_flags(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("nme: x", "nme is no setting"),
-        ("peer-transport-security: {file: x}", "peer-file is no setting"),
+        ("nme: x", "nme is not a known setting"),
+        ("peer-transport-security: {file: x}", "peer-file is not a known setting"),
         ("- a", "settings are written as NAME: VALUE"),
         ("name: {a: b}", "name: must be a string, number, list or boolean"),
         ("name: [", "while parsing"),

@@ -139,7 +139,7 @@ async def test_dns_record_keys_are_read_only(member: Running, grpc: Grpc, sessio
         with pytest.raises(Refused, match="3: .*registered services and can't be written"):
             await grpc.call(path, **fields)
     for part in ({"success": [read]}, {"compare": [{"key": host, "version": 1}]}):
-        with pytest.raises(Refused, match="3: .*can't be read in a transaction"):
+        with pytest.raises(Refused, match="3: .*cannot be read in a transaction"):
             await grpc.call(TXN, **part)
     await grpc.call(PUT, key=b"/skydns/example/svc", value=b"{}")
     await grpc.call(TXN, success=[{"request_put": {"key": b"/skydns/example/svc0"}}])

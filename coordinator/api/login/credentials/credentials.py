@@ -200,7 +200,9 @@ class Credentials:
             )
         claims = jwt.verify(token, self._issuer(), now_ms / 1000)
         if claims.revision > self._auth().revision + REVISIONS_AHEAD_MAX:
-            raise CredentialRefused("of a cluster that was restored from a backup of this one")
+            raise CredentialRefused(
+                "issued by a cluster that was restored from a backup of this one"
+            )
         # The limit follows from the first token alone, so members agree on it whatever their `ttl`.
         login = claims.login or jwt.LoginClaims(
             digest, claims.began_ms, claims.expires_ms + LOGIN_MS_MAX

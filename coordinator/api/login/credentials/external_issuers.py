@@ -65,7 +65,7 @@ class ExternalIssuer:
         if not self.has(jwt.kid_of(token)):
             self.reloader.reload_for_unknown_key()
             if self.reloader.failure or not self.keys:
-                raise IssuerUnreachable(f"the keys of the issuer {settings.name} can't be read")
+                raise IssuerUnreachable(f"the keys of the issuer {settings.name} cannot be read")
         issuer = jwt.Issuer(settings.issuer, settings.audience, self.keys, settings.user_claim)
         return jwt.verify(token, issuer, now_ms / 1000)
 
@@ -126,7 +126,7 @@ class ExternalIssuers:
         Raises:
             CredentialRefused: The token is not valid.
         """
-        refusal = CredentialRefused("its key, or the pair of its iss and aud, is not known")
+        refusal = CredentialRefused("its key, or its combination of iss and aud, is unknown")
         for issuer in self.named_by(token):
             try:
                 claims = issuer.verify(token, now_ms)
@@ -139,7 +139,7 @@ class ExternalIssuers:
     def _user_of(self, issuer: ExternalIssuer, subject: str) -> str:
         user = issuer.settings.user_prefix + subject
         if user == ROOT:
-            raise CredentialRefused("an external issuer's token can't be for root")
+            raise CredentialRefused("an external issuer's token cannot be for root")
         if _CONTROL.search(user):
             raise CredentialRefused("its user's name has control characters")
         owner, colon, _ = user.partition(":")

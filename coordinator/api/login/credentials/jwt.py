@@ -141,13 +141,13 @@ def _header_of(token: str) -> _TokenHeader:
         raise CredentialRefused(f"longer than {TOKEN_BYTES_MAX} bytes")
     parts = _FORM.fullmatch(token)
     if parts is None:
-        raise CredentialRefused("not of three parts in base64url")
+        raise CredentialRefused("not three base64url parts")
     try:
         header = _header.decode(base64url_decode(parts[1].encode()))
     except (ValueError, RecursionError):
         raise CredentialRefused("its header is malformed") from None
     if header.crit is not None or not header.b64:
-        raise CredentialRefused("its header asks for an extension that is not known")
+        raise CredentialRefused("its header requires an unknown extension")
     if header.typ.lower().removeprefix("application/") not in _KNOWN_TYPES or header.cty:
         raise CredentialRefused("its header names an unsupported type")
     if not 0 < len(header.kid) <= KID_CHARACTERS_MAX:
@@ -166,9 +166,9 @@ def verify(token: str, issuer: Issuer, now_seconds: float) -> Claims:
     header = _header_of(token)
     key = issuer.keys.get(header.kid)
     if key is None:
-        raise CredentialRefused("signed with a key that is not known")
+        raise CredentialRefused("signed with an unknown key")
     if header.alg != key.algorithm:
-        raise CredentialRefused("signed with another algorithm than its key is for")
+        raise CredentialRefused("signed with an algorithm that does not match its key")
     try:
         payload = jws.verify(token, key.verifying, [key.algorithm])
     except Exception as error:
@@ -258,7 +258,7 @@ def issue(
     from jose import jws
 
     if key.signing is None:
-        raise InvalidKey("the key only verifies")
+        raise InvalidKey("the key can only verify signatures")
     # The issue time is rounded down and the expiry up, which must not exceed the longest lifetime.
     expires = min(math.ceil(now_seconds + life_seconds), int(now_seconds) + LIFE_SECONDS_MAX)
     if login is not None:

@@ -118,7 +118,9 @@ class KeyRing:
         """
         name = choose_secret(self._secrets(), self._clock_ms())
         if not name:
-            raise Unavailable("the members share no secret to sign tokens with yet; try again")
+            raise Unavailable(
+                "the members do not have a shared token signing secret yet; try again"
+            )
         return name
 
     # ------------------------------------------------------------ sharing a secret

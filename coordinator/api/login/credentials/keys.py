@@ -46,7 +46,7 @@ def secret_key(secret: bytes, kid: str = "") -> TokenKey:
     if len(secret) < SECRET_BYTES_MIN:
         raise InvalidKey(f"a secret for HS256 must have at least {SECRET_BYTES_MIN} bytes")
     if _is_asymmetric(secret):
-        raise InvalidKey("an asymmetric key or a certificate can't be a secret for HS256")
+        raise InvalidKey("an asymmetric key or a certificate cannot be a secret for HS256")
     name = kid or _unpadded(hmac.digest(secret, b"kid", "sha256")[:12])
     key = _construct(secret, "HS256")
     return TokenKey(name, "HS256", key, key)
@@ -91,7 +91,7 @@ def from_jwk(fields: Mapping[str, Any]) -> TokenKey:
     """
     algorithm = {"RSA": "RS256", "EC": "ES256"}.get(str(fields.get("kty")), "")
     if not algorithm or fields.get("alg", algorithm) != algorithm:
-        raise InvalidKey("keys are for RS256 or ES256")
+        raise InvalidKey("only RS256 and ES256 keys are supported")
     if fields.get("use", "sig") != "sig":
         raise InvalidKey("it is not for signatures")
     kid = fields.get("kid")

@@ -162,7 +162,7 @@ class Passwords:
 
     async def _run(self, work: Callable[..., ResultT], *arguments: object) -> ResultT:
         if self._waiting >= WAITING_MAX:
-            raise Exhausted("too many logins at a time; try again later", limit="logins")
+            raise Exhausted("too many concurrent logins; try again later", limit="logins")
         if self._threads is None:
             self._threads = ThreadPoolExecutor(THREADS, "passwords")
         self._waiting += 1

@@ -56,7 +56,7 @@ async def _return_unused(wait: Wait, take: MessageTake, taken: MessagesTaken) ->
 
 WAITING_TAKE: Final = WaitingRoute(
     "Wait for messages, and take them",
-    "Answers as soon as there are messages or gaps, or with an empty batch after `timeout_ms`. "
+    "Responds as soon as there are messages or gaps, or with an empty batch after `timeout_ms`. "
     "Keep the session alive meanwhile.",
     _serve,
 )

@@ -145,10 +145,13 @@ class Requests:
         size = REQUEST_BYTES + len(request.payload)
         size += sum(len(name) + len(value) for name, value in request.headers.items())
         if self._bytes + size > OPEN_BYTES_MAX:
-            raise Exhausted("too many requests wait for answers here", limit="open_requests")
+            raise Exhausted(
+                "too many requests are waiting for replies on this member", limit="open_requests"
+            )
         if self._bytes_of[caller.name] + size > CALLER_BYTES_MAX:
             raise Exhausted(
-                "too many of your requests wait for answers", limit="open_requests_per_caller"
+                "too many of your requests are waiting for replies",
+                limit="open_requests_per_caller",
             )
         number, seconds = self._draw(), request.timeout_ms / 1000
         timer = self._call_later(seconds, self._time_out, number)
@@ -271,7 +274,7 @@ class Requests:
         """Fail a request whose server has gone without answering."""
         question = self._open.get(number)
         if question is not None:
-            text = f"the server of {question.request.topic!r} went away without answering"
+            text = f"the server of {question.request.topic!r} disconnected without replying"
             self._end(number, "abandoned", OutcomeUnknown(f"{text}; it may have been handled"))
 
     def lost(self, member: int) -> None:
@@ -285,7 +288,7 @@ class Requests:
             request = question.request
             if question.at:
                 self._ask_last(question.at, request, SILENT_SECONDS)
-            text = f"no answer in {request.topic!r} within {request.timeout_ms / 1000:g} s"
+            text = f"no reply on {request.topic!r} within {request.timeout_ms / 1000:g} s"
             self._end(number, "timeout", AnswerTimeout(f"{text}; it may still be handled"))
 
     def _end(self, number: int, outcome: str, answer: TopicAnswer | CoordinatorError) -> None:

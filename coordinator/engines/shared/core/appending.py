@@ -148,4 +148,4 @@ class BatchAppender:
 
 def no_space() -> NoSpace:
     """Return the error for a write to a full log."""
-    return NoSpace("the system that keeps the log has no space left", limit="log")
+    return NoSpace("the system that stores the log is out of space", limit="log")

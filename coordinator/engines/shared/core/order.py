@@ -272,7 +272,7 @@ class SharedOrder:
             return
         if logged.position > validator.next_position:
             raise LogUnreachable(
-                f"batch {logged.position} came, and batch {validator.next_position} is missing"
+                f"received batch {logged.position}, but batch {validator.next_position} is missing"
             )
         batch = decode_batch(logged.data)
         if not validator.is_ready:

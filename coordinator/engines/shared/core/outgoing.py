@@ -379,12 +379,12 @@ class BatchMaker:
 
 
 def _unreachable() -> Unavailable:
-    return Unavailable("the log can't be reached at the moment; try again")
+    return Unavailable("the log cannot be reached at the moment; try again")
 
 
 def _too_large(size: int) -> RequestTooLarge:
     return RequestTooLarge(
-        f"the change takes {size} bytes; the log of this cluster takes up to {COMMAND_BYTES_MAX}",
+        f"the change is {size} bytes, but this cluster's log accepts at most {COMMAND_BYTES_MAX}",
         field="request",
         limit=COMMAND_BYTES_MAX,
     )

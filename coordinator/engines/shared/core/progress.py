@@ -72,8 +72,8 @@ class EndQuery:
             return False
         if answer < query.read:
             raise LogRewound(
-                f"the log ends at batch {answer}, and this replica has read batch {query.read}: "
-                "its system was put back to an earlier state"
+                f"the log ends at batch {answer}, but this replica has read batch {query.read}: "
+                "the log's storage was rolled back to an earlier state"
             )
         self._end = answer
         return True

@@ -114,8 +114,8 @@ class BatchValidator:
         if logged.position == place.position and logged.name != place.name:
             raise LogRewound(
                 f"this is not the log that the replica has read: batch {place.position} was "
-                f"{place.name!r} and is {logged.name!r} now; its system was put back to an "
-                "earlier state"
+                f"{place.name!r} and is {logged.name!r} now; the log's storage was rolled back to "
+                "an earlier state"
             )
 
     def judge(self, logged: LoggedBatch, batch: BatchContents) -> BatchVerdict:
