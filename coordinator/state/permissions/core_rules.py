@@ -402,7 +402,7 @@ def _hide_events(requester: Requester, op: Any, result: monitoring.ClusterEvents
 _ABOUT_READABLE = "`cluster:read`, or read access to the objects concerned (filtered)"
 _SYSTEM = "; `cluster:admin` for system keys"
 _LEASE_USE = "`lease:use` or write access to any key"
-_SHARED = "lease ownership or lease access"
+_SHARED = "lease access"
 _ADMIN = allowed("auth:admin", on="")
 _ADMIN_OR_ROOT = "`auth:admin` (the `root` role for changes involving `root` or `backup:save`)"
 _ABOUT_USER = Rule(_ADMIN_OR_ROOT, _may_change_user)
@@ -433,7 +433,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     kv.Progress: OPEN,
     kv.LeaseGrant: Rule(_LEASE_USE, _may_use_leases),
     kv.LeaseRevoke: Rule(
-        f"{_LEASE_USE}, plus {_SHARED} and write access to its keys (or session ownership)",
+        f"{_LEASE_USE}, plus {_SHARED} and write access to its keys; for a session, ownership",
         _may_revoke,
     ),
     kv.LeaseKeepAlive: Rule(
