@@ -131,9 +131,9 @@ def test_doctor_distinguishes_a_slow_disk_from_a_slow_quorum() -> None:
     quick = MemberReport(
         "a", status=standing(1, 1), commit_seconds=2.0, metrics=syncs(990, 995, 999, 1000)
     )
-    assert found(quick)["a disk"].found == "1000 syncs, 2.0 ms on average, 99 % within 1 ms"
+    assert found(quick)["a disk"].found == "1000 syncs, 2.0 ms on average, 99% within 1 ms"
     assert found(quick)["a disk"].level == "ok"
-    assert "its disk is fast" in found(quick)["a commit"].advice
+    assert "This disk is fast" in found(quick)["a commit"].advice
     slow = MemberReport(
         "a", status=standing(1, 1), commit_seconds=2.0, metrics=syncs(0, 980, 995, 1000)
     )

@@ -32,6 +32,7 @@ class EventLog:
         self._events: dict[int, ClusterEvent] = {}
         self._latest: dict[_Key, dict[str, int]] = {}
         """The ids of the events into which repetitions are merged, by subject."""
+        self._began_ms: dict[int, int] = {}
         self._last_id = 0
 
     def note(
@@ -42,6 +43,7 @@ class EventLog:
         domain: str = "",
         namespace: str = "",
         revision: int = 0,
+        began_ms: int = 0,
     ) -> None:
         """Record an event.
 
@@ -51,6 +53,7 @@ class EventLog:
             domain: The domain that it is about; empty for the cluster itself.
             namespace: The namespace of the affected object.
             revision: At which revision, if it has one.
+            began_ms: When the problem that it is about began, if that was earlier.
         """
         key = happening.kind, domain, namespace, happening.name
         latest = self._latest[key] = {
@@ -61,12 +64,13 @@ class EventLog:
         subject, what = happening.subject, happening.what
         if subject not in latest and len(latest) >= SUBJECTS_MAX and happening.of_others:
             subject, what = OTHERS, happening.of_others
-        count, first_ms = 1, time_ms
+        count, first_ms, began_ms = 1, time_ms, began_ms or time_ms
         if (earlier := self._events.get(latest.get(subject, 0))) is not None:
             count, first_ms = earlier.count + 1, earlier.first_ms
+            began_ms = min(began_ms, self._began_ms.pop(earlier.id))
             del self._events[earlier.id]
         self._last_id = id = self._last_id + 1
-        latest[subject] = id
+        latest[subject], self._began_ms[id] = id, began_ms
         self._events[id] = ClusterEvent(
             id=id,
             time_ms=time_ms,
@@ -83,6 +87,10 @@ class EventLog:
         )
         self._trim(time_ms)
 
+    def began_ms(self, event: ClusterEvent) -> int:
+        """Return the earliest time that an event of this log reveals something about."""
+        return self._began_ms[event.id]
+
     def after(self, id: int, now_ms: int) -> list[ClusterEvent]:
         """Return the events with a higher id, the oldest first."""
         self._trim(now_ms)
@@ -98,7 +106,7 @@ class EventLog:
             oldest = next(iter(self._events.values()))
             if len(self._events) <= EVENTS_MAX and now_ms - oldest.time_ms <= KEPT_MS:
                 return
-            del self._events[oldest.id]
+            del self._events[oldest.id], self._began_ms[oldest.id]
             key = oldest.kind, oldest.domain, oldest.namespace, oldest.name
             latest = self._latest.get(key, {})
             if latest.get(oldest.subject) == oldest.id:

@@ -129,7 +129,7 @@ class Monitor:
     def is_readable(self, requester: Requester, item: ClusterFinding | ClusterEvent) -> bool:
         """Apply a domain's own rule, if it has one, to a finding or an event."""
         may_read = self._readers.get(item.domain)
-        since_ms = item.since_ms if isinstance(item, ClusterFinding) else item.first_ms
+        since_ms = item.since_ms if isinstance(item, ClusterFinding) else self.events.began_ms(item)
         return may_read is None or may_read(requester, item.namespace, item.name, since_ms)
 
     # ------------------------------------------------------------- checks
@@ -213,7 +213,13 @@ class Monitor:
         self, finding: ClusterFinding, wall_ms: int, kind: str, level: str, what: str
     ) -> None:
         happening = EventDescription(kind, level, self._name(finding), what)
-        self.events.note(wall_ms, happening, domain=finding.domain, namespace=finding.namespace)
+        self.events.note(
+            wall_ms,
+            happening,
+            domain=finding.domain,
+            namespace=finding.namespace,
+            began_ms=finding.since_ms,
+        )
 
     # ------------------------------------------------------------- events
 

@@ -244,7 +244,7 @@ class ServiceScan(ObjectScan):
             f"{because(failures.reason)}",
             "Check the instance's log and what its health check depends on. To take it out of "
             "service meanwhile, run",
-            coordctl("service maintenance", *service, instance),
+            coordctl("service maintenance", *service, instance, flags=("--reason", "flapping")),
         )
 
     def _is_flapping(self, service: Name, instance: str, failures: _Failures) -> bool:

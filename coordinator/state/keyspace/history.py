@@ -188,6 +188,11 @@ class TimeIndex:
         position = bisect_right(self._clocks, clock_ms)
         return self._revisions[position - 1] if position else 0
 
+    def first_after(self, clock_ms: int) -> int:
+        """The earliest revision known to have happened after ``clock_ms``; 0 if none is known."""
+        position = bisect_right(self._clocks, clock_ms)
+        return self._revisions[position] if position < len(self._revisions) else 0
+
     def clock_of(self, revision: int) -> int:
         """When ``revision`` happened, at most a second too early; 0 if unknown."""
         position = bisect_right(self._revisions, revision)

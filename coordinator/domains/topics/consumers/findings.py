@@ -273,15 +273,18 @@ class ConsumerScan(ObjectScan):
     def _behind(
         self, place: Name, group: ConsumerGroupRecord, load: _Load, seen: _Observations
     ) -> ClusterFinding | None:
+        acknowledged_ms = self._acknowledgements.last_ms(*place, group.created_revision)
+        is_idle = seen.idle_since_ms and self.now_ms - acknowledged_ms >= STALLED_MS
         sizes = [size for _, size in seen.sizes]
         if self.has_finding(GROWING, *place):
             is_growing = len(sizes) > INTERVALS and sizes[-1] > sizes[-3]
+        elif is_idle or (seen.overdue and seen.overdue.since_ms > acknowledged_ms):
+            return None  # It is about to be reported as a stall, which says more.
         else:
             is_growing = (
                 len(sizes) > INTERVALS
                 and sizes == sorted(set(sizes))
                 and sizes[-1] >= BACKLOG_MIN
-                and not (seen.overdue or seen.idle_since_ms)  # About to be reported as a stall.
                 and seen.sizes[0][0] >= self.observed_since_ms
             )
         if not is_growing and self.now_ms - load.waiting_ms <= BACKLOG_AGE_MS:
@@ -292,8 +295,6 @@ class ConsumerScan(ObjectScan):
                 f"is growing: it has gained {counted(max(1, load.messages - earlier), 'message')} "
                 f"in {span(self.now_ms - since_ms)}"
             )
-        elif seen.idle_since_ms and not self.has_finding(GROWING, *place):
-            return None
         else:
             since_ms, trend = load.waiting_ms, "is old"
         return self.finding(
@@ -321,10 +322,9 @@ class ConsumerScan(ObjectScan):
         letter = records.decode_dead_head(newest[0].value) if newest else None
         if letter is None or self.now_ms - letter.died_ms >= RECENT_MS:
             return None
-        revision = self.node.keyspace.times.revision_at(self.now_ms - RECENT_MS)
-        start = min(
-            records.key("dead", *place, group.created_revision, revision + 1), newest[0].key
-        )
+        revision = self.node.keyspace.times.first_after(self.now_ms - RECENT_MS)
+        recent = records.key("dead", *place, group.created_revision, revision)
+        start = min(recent, newest[0].key) if revision else newest[0].key
         first = records.decode_dead_head(view.scan(start, end, limit=1)[0].value)
         found = f"Consumer group {_named(place)} has "
         found += counted(view.count(start, end), "new dead letter")
