@@ -1,21 +1,22 @@
 """Each way of installing that the README names gives a server with dashboard and manual."""
 
 import re
+import subprocess
 import sys
 import urllib.request
+import zipfile
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
+from coordinator_sdk.testing import free_port
 from tests.deploy.installed import copy_checkout, run, serving
 from tests.docs.blocks import blocks
 from tests.shape.source import ROOT
+from tools.hatch_build import SKIP_DASHBOARD
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
-
-ADDRESS = "git+<this repository>"
-"""What the README has in the place of an address."""
 
 
 @pytest.fixture(scope="module")
@@ -82,13 +83,34 @@ def test_install_from_the_repository(
 ) -> None:
     """The README's command installs from git, without a checkout, and the quick start runs."""
     page = (ROOT / "README.md").read_text(encoding="utf-8")
-    (command,) = set(re.findall(rf"\b({tool} (?:tool )?install {re.escape(ADDRESS)})", page))
+    (command,) = set(re.findall(rf"\b({tool} (?:tool )?install) \.[ `]", page))
     monkeypatch.setenv("UV_TOOL_DIR", str(tmp_path / "uv"))
     monkeypatch.setenv("UV_TOOL_BIN_DIR", str(tmp_path / "bin"))
     monkeypatch.setenv("PIPX_HOME", str(tmp_path / "home"))
     monkeypatch.setenv("PIPX_BIN_DIR", str(tmp_path / "bin"))
-    words = command.replace(ADDRESS, address).split(" ")
-    check(WAYS[tool](tmp_path, words), tmp_path)
+    check(WAYS[tool](tmp_path, [*command.split(), address]), tmp_path)
+
+
+def test_a_dashboard_that_cannot_be_built_fails_the_install(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Without a registry pip fails and shows why, unless the user has opted out."""
+    copy_checkout(tmp_path)
+    (tmp_path / "tools/manual/__main__.py").write_text("")  # Other tests build the manual.
+    monkeypatch.setenv("npm_config_registry", f"http://127.0.0.1:{free_port()}")
+    monkeypatch.setenv("npm_config_cache", str(tmp_path / "npm"))
+    monkeypatch.setenv("npm_config_fetch_retry_mintimeout", "1")
+    command = (sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", ".")
+    failed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    assert failed.returncode != 0
+    for part in ("The dashboard could not be built", "ECONNREFUSED", f"{SKIP_DASHBOARD}=1"):
+        assert part in failed.stderr
+    monkeypatch.setenv(SKIP_DASHBOARD, "1")
+    run(*command, cwd=tmp_path)
+    (wheel,) = tmp_path.glob("*.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        assert "coordinator/app.py" in archive.namelist()
+        assert not [name for name in archive.namelist() if "/_dashboards/web/" in name]
 
 
 def test_install_from_a_source_archive(tmp_path: Path) -> None:
@@ -99,11 +121,11 @@ def test_install_from_a_source_archive(tmp_path: Path) -> None:
     check(in_venv(tmp_path, ["pip", "install", str(archive)]), tmp_path)
 
 
-def test_the_client_alone_is_small(address: str, tmp_path: Path) -> None:
+def test_the_client_alone_is_small(tmp_path: Path) -> None:
     """The README's command for the client installs it with two more packages, and no server."""
     page = (ROOT / "README.md").read_text(encoding="utf-8")
-    (end,) = set(re.findall(rf'pip install "{re.escape(ADDRESS)}(#[^"]+)"', page))
-    programs = in_venv(tmp_path, ["pip", "install", address + end])
+    (folder,) = re.findall(r"pip install (\./\w+)", page)
+    programs = in_venv(tmp_path, ["pip", "install", str(ROOT / folder)])
     listed = run(programs / "pip", "list", "--format=freeze", cwd=tmp_path)
     names = set(re.findall(r"^([\w-]+)", listed, re.MULTILINE))
     assert names - {"pip", "setuptools"} == {"coordinator-sdk", "msgspec", "websockets"}

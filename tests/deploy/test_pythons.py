@@ -12,7 +12,7 @@ from tests.deploy import pythons
 from tests.deploy.installed import copy_checkout, run, serving
 from tests.deploy.quick_start import QUICK_START
 from tests.shape.source import ROOT
-from tools.hatch_build import BUILDER
+from tools.hatch_build import BUILDER, SKIP_DASHBOARD
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -37,7 +37,17 @@ def wheels(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
     copy_checkout(copy)
     (copy / BUILDER).unlink()
     for folder in (copy / "sdk", copy):
-        command = (sys.executable, "-m", "build", "--no-isolation", "--wheel", "--outdir", out)
+        command = (
+            "env",
+            f"{SKIP_DASHBOARD}=1",
+            sys.executable,
+            "-m",
+            "build",
+            "--no-isolation",
+            "--wheel",
+            "--outdir",
+            out,
+        )
         run(*command, folder, cwd=out)
     return sorted(out.glob("*.whl"))
 
