@@ -26,19 +26,19 @@ def test_a_binary_key_is_shown_edited_and_restored(tab: Tab, client: Client) -> 
 
     tab.content.get_by_role("button", name="Edit…").click()
     dialog.get_by_label("Value").fill("80ff00")
-    dialog.get_by_role("button", name="Write").click()
+    dialog.get_by_role("button", name="Save").click()
     expect(tab.fact("value")).to_contain_text("80 ff 00")
     assert client.kv.range(key).kvs[0].value == b"\x80\xff\x00"
 
     tab.content.get_by_role("button", name="Compare").click()
     expect(tab.fact("diff")).to_contain_text("fe 01")
     tab.content.get_by_role("button", name="Restore…").click()
-    dialog.get_by_role("button", name="Write").click()
+    dialog.get_by_role("button", name="Save").click()
     expect(dialog).to_have_count(0)
     assert client.kv.range(key).kvs[0].value == b"\xfe\x01"
 
     client.kv.delete(key)
-    tab.shows("There is no such key")
+    tab.shows("This key does not exist")
 
 
 def test_binary_and_text_messages_are_shown(tab: Tab, client: Client) -> None:

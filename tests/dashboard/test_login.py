@@ -81,10 +81,10 @@ def test_the_login_is_accessible(browser: Browser, guarded: ClusterProcess, them
         assert tab.violations() == []
         log_in(tab, "viewer", VIEWER_PASSWORD)
         tab.is_live()
-        tab.shows("You may see these keys")
+        tab.shows("You can read these keys")
         assert tab.violations() == []
         tab.go("access")
-        tab.shows("You are not allowed to see this")
+        tab.shows("You do not have permission to view this")
         assert tab.violations() == []
 
 
@@ -121,19 +121,23 @@ def test_a_viewer_sees_no_dead_buttons(tab: Tab) -> None:
         "locks": "nightly",
         "services": "orders",
         "elections": "scheduler",
-        "operations": "Members",
+        "cluster": "Members",
     }.items():
         tab.go(panel)
         tab.shows(text)
+        expect(tab.content.locator("button.danger")).to_have_count(0)
+    for panel, name in (("locks", "nightly"), ("elections", "scheduler")):
+        tab.go(panel, name)
+        expect(tab.fact("token")).to_be_visible()
         expect(tab.content.locator("button.danger")).to_have_count(0)
     tab.go("services", "orders")
     tab.shows("10.0.0.1")
     expect(tab.content.get_by_role("button", name="Drain")).to_have_count(0)
     tab.go("topics", "reminders")
     expect(tab.fact("tail")).to_contain_text("pay order 41")
-    tab.lacks("Still to come")
+    tab.lacks("Delayed messages")
     tab.go("access")
-    tab.shows("You are not allowed to see this")
+    tab.shows("You do not have permission to view this")
 
 
 def test_a_denied_watch_falls_back_to_slow_polling(tab: Tab) -> None:
@@ -184,7 +188,7 @@ def test_a_revoked_permission_clears_the_page(tab: Tab, guarded: ClusterProcess)
         tab.is_live()
         tab.shows("10.0.0.1")
         root.auth.revoke_role("brief", "viewing")
-        tab.shows("You are not allowed to see this")
+        tab.shows("You do not have permission to view this")
 
 
 def test_a_login_is_renewed_while_the_page_is_open(browser: Browser) -> None:
@@ -241,13 +245,13 @@ def test_an_insecure_open_member_shows_a_warning(browser: Browser) -> None:
         tab_of(browser, server.url, bypass_csp=True) as tab,
     ):
         tab.open()
-        banner = tab.page.get_by_role("region", name="Unguarded")
+        banner = tab.page.get_by_role("region", name="Security warning")
         expect(banner).to_be_visible()
         expect(tab.page.get_by_role("heading", level=1)).to_be_visible()  # The page comes later.
         assert tab.violations() == []
-        expect(banner).to_contain_text("Everybody may do everything here")
+        expect(banner).to_contain_text("Anyone who can reach this member has full access")
         expect(banner).to_contain_text("coordctl auth init")
-        banner.get_by_role("link", name="turn authentication on").click()
+        banner.get_by_role("link", name="enable authentication").click()
         tab.page.get_by_role("button", name="Turn on…").click()
         dialog = tab.page.get_by_role("dialog")
         dialog.get_by_label("Password for root").fill(ROOT_PASSWORD)
@@ -278,15 +282,15 @@ def test_a_user_changes_their_own_password(tab: Tab, guarded: ClusterProcess) ->
         root.auth.grant_role("changer", "viewing")
     tab.page.goto(f"{tab.url}/#/locks")
     log_in(tab, "changer", "first")
-    tab.page.get_by_role("button", name="My password").click()
+    tab.page.get_by_role("button", name="Change password…").click()
     dialog = tab.page.get_by_role("dialog", name="Change your password")
     dialog.get_by_label("New password").fill("second")
-    dialog.get_by_label("Repeat it").fill("second")
+    dialog.get_by_label("Confirm password").fill("second")
     for current in ("wrong", "first"):
         dialog.get_by_label("Current password").fill(current)
-        dialog.get_by_role("button", name="Change the password").click()
+        dialog.get_by_role("button", name="Change password").click()
         if current == "wrong":
-            expect(dialog.get_by_role("alert")).to_contain_text("is wrong")
+            expect(dialog.get_by_role("alert")).to_contain_text("is incorrect")
     expect(dialog).to_be_hidden()
     tab.page.reload()
     tab.shows("nightly")
@@ -315,8 +319,8 @@ def test_the_overview_of_a_team_has_no_empty_cards(tab: Tab, guarded: ClusterPro
         root.auth.grant_role("cashier", "pay-read")
     tab.page.goto(f"{tab.url}/?namespace=pay")
     log_in(tab, "cashier", VIEWER_PASSWORD)
-    tab.shows("need the permission cluster:read", "No instance is registered")
-    for title in ("Raft log", "Stored", "Throughput"):
+    tab.shows("require the cluster:read permission", "No services are registered")
+    for title in ("Other contents", "Cluster traffic"):
         expect(tab.content).not_to_contain_text(title)
 
 
@@ -328,13 +332,13 @@ def test_a_key_permission_is_granted_and_revoked(tab: Tab, guarded: ClusterProce
         tab.page.goto(f"{tab.url}/#/access/role/editing")
         log_in(tab, "root", ROOT_PASSWORD)
         tab.shows("read keys", "0xfe*")
-        tab.content.get_by_role("button", name="Take away").click()
+        tab.content.get_by_role("button", name="Revoke").click()
         tab.lacks("0xfe*")
-        tab.content.get_by_role("button", name="Give a right…").click()
+        tab.content.get_by_role("button", name="Grant permission…").click()
         dialog = tab.page.get_by_role("dialog")
         dialog.get_by_label("Access").select_option(label="read and write")
         dialog.get_by_label("Key", exact=True).fill("grün/")
-        dialog.get_by_role("button", name="Give").click()
+        dialog.get_by_role("button", name="Grant").click()
         tab.shows("read and write keys", "grün/*")
 
 
@@ -344,6 +348,7 @@ def test_a_login_works_without_the_member_that_served_the_page(browser: Browser)
         member = cluster.followers()[0]
         with tab_of(browser, member.url) as tab:
             tab.open("topics")
+            expect(tab.page.locator("html")).to_have_attribute("data-complete", "true")
             member.kill()
             with Client(cluster.leader().url) as client:
                 client.topics.publish("kept", b"1")

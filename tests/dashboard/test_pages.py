@@ -27,6 +27,11 @@ PLACES: list[tuple[str, ...]] = [
     ("keys", "hex", "ff00"),
     ("topics", "orders.created"),
     ("schedules", "reports"),
+    ("locks", "nightly"),
+    ("semaphores", "gpu"),
+    ("jobs", "schema-7"),
+    ("latches", "warm"),
+    ("config", "checkout"),
 ]
 THEMES = ("light", "dark")
 
@@ -52,7 +57,7 @@ def test_pages_are_accessible(
         tab.open("locks", query=f"?rev={contents.revision}")
         settled(tab)
         found["the past"] = tab.violations()
-        tab.open("locks")
+        tab.open("locks", "nightly")
         tab.page.get_by_role("button", name="Release…").first.click()
         found["a dialog"] = tab.violations()
         tab.page.keyboard.press("Escape")
@@ -84,7 +89,7 @@ CUT_OFF = """() => [...document.querySelectorAll("main *")].flatMap((element) =>
   const isCut = element.scrollWidth > element.clientWidth + 1 && /hidden|clip/.test(overflowX);
   if (isCut && !element.matches(".cut, .lines, .lines > *")) return [`cut: ${text}`];
   const isSpilt = element.scrollWidth > element.clientWidth + 1 && overflowX === "visible";
-  if (isSpilt && element.parentElement.matches(".line")) return [`overlaps: ${text}`];
+  if (isSpilt && element.parentElement.matches(".line, td")) return [`overlaps: ${text}`];
   const isLong = element.scrollHeight > element.clientHeight + 1 && /auto|scroll/.test(overflowY);
   const says = element.parentElement.querySelector(".below") || element.matches("pre, [tabindex]");
   return isLong && !says ? [`scrolls and does not say so: ${text}`] : [];
@@ -132,7 +137,7 @@ def test_a_topic_page_shows_stored_then_live_messages(tab: Tab, client: Client) 
 
 
 def test_a_consumer_group_shows_its_backlog(tab: Tab, client: Client) -> None:
-    """The card of a consumer group shows how many messages nobody has taken yet."""
+    """A consumer group's page shows how many messages no consumer has taken yet."""
     client.topics.publish("behind.0", b"x")
     with client.topics.consume("behind.*", group="slow") as consumer:
         next(iter(consumer)).reject("no")
@@ -143,8 +148,8 @@ def test_a_consumer_group_shows_its_backlog(tab: Tab, client: Client) -> None:
     expect(tab.fact("dead")).to_have_text("1")
 
 
-def test_a_group_is_operated_from_its_card(tab: Tab, client: Client) -> None:
-    """The card retries all dead letters at once, changes the group, and removes it by its name."""
+def test_a_consumer_group_is_operated_from_its_page(tab: Tab, client: Client) -> None:
+    """The page retries all dead letters at once, changes the group, and deletes it by its name."""
     for number in range(2):
         client.topics.publish("operated", str(number))
     with client.topics.consume("operated", group="operated", hold=True) as consumer:
@@ -153,21 +158,20 @@ def test_a_group_is_operated_from_its_card(tab: Tab, client: Client) -> None:
     tab.open()
     expect(tab.fact("consumers")).to_have_text(str(len(client.consumers.list())))
     tab.open("consumers", "operated")
-    tab.content.get_by_text("Dead letters", exact=True).last.click()
-    tab.content.get_by_role("button", name="Try all again").click()
+    tab.content.get_by_role("button", name="Retry all").click()
     expect(tab.fact("waiting")).to_have_text("2")
     tab.content.get_by_role("button", name="Settings…").click()
-    dialog = tab.page.get_by_role("dialog", name="Settings of operated")
-    dialog.get_by_label("Tries for each message").fill("2")
+    dialog = tab.page.get_by_role("dialog", name="Settings for operated")
+    dialog.get_by_label("Maximum attempts per message").fill("2")
     dialog.get_by_role("checkbox").uncheck()
-    dialog.get_by_role("button", name="Change settings").click()
+    dialog.get_by_role("button", name="Save settings").click()
     expect(dialog).to_have_count(0)
     group = client.consumers.get("operated")
     assert (group.tries, group.hold, group.ack_within_ms) == (2, False, 30_000)
-    tab.content.get_by_role("button", name="Remove…").click()
-    dialog = tab.page.get_by_role("dialog", name="Remove operated?")
+    tab.content.get_by_role("button", name="Delete…").click()
+    dialog = tab.page.get_by_role("dialog", name="Delete operated?")
     dialog.get_by_role("textbox").fill("operated")
-    dialog.get_by_role("button", name="Remove group").click()
+    dialog.get_by_role("button", name="Delete consumer group").click()
     expect(dialog).to_have_count(0)
     assert "operated" not in [one.name for one in client.consumers.list()]
 
@@ -177,24 +181,24 @@ def test_a_planned_message_can_be_cancelled(tab: Tab, client: Client) -> None:
     client.topics.publish("reminders", b"sent")
     tab.open("topics", "reminders")
     expect(tab.fact("tail").get_by_role("listitem")).to_have_count(1)
-    planned = tab.fact("planned").get_by_role("listitem")
+    planned = tab.fact("planned").locator("tbody tr")
     expect(planned).to_have_count(0)
     client.topics.publish("reminders", b"second", id="a", delay=7200)
     client.topics.publish("reminders", b"first" + b"!" * 2000, id="b", delay=3600)
     expect(planned).to_have_count(2)
     expect(planned.first).to_contain_text(re.compile(r"in (1 h|59 m).*first!+….*2\.0 KiB.*b"))
-    planned.first.get_by_role("button", name="Take back").click()
-    dialog = tab.page.get_by_role("dialog", name="Take back message b?")
-    expect(dialog.get_by_role("button", name="Take back")).to_be_disabled()
+    planned.first.get_by_role("button", name="Cancel…").click()
+    dialog = tab.page.get_by_role("dialog", name="Cancel message b?")
+    expect(dialog.get_by_role("button", name="Cancel message")).to_be_disabled()
     dialog.get_by_role("textbox").fill("b")
-    dialog.get_by_role("button", name="Take back").click()
+    dialog.get_by_role("button", name="Cancel message").click()
     expect(dialog).to_have_count(0)
     expect(planned).to_have_count(1)
     assert [message.id for message in client.topics.planned("reminders")] == ["a"]
     client.topics.cancel("reminders", "a")
     expect(tab.fact("planned")).to_have_count(0)
     tab.content.get_by_label("Message", exact=True).fill("third")
-    tab.content.get_by_label("Not before").fill("2090-01-31T12:00:00")
+    tab.content.get_by_label("Delay until").fill("2090-01-31T12:00:00")
     tab.content.get_by_role("button", name="Publish to reminders").click()
     expect(planned).to_contain_text("third")
     client.topics.cancel("reminders", client.topics.planned("reminders")[0].id)
@@ -206,8 +210,9 @@ def test_planned_messages_are_paginated(tab: Tab, client: Client) -> None:
     for start in range(0, len(drafts), 250):
         client.topics.publish_many(drafts[start : start + 250])
     tab.open("topics", "planned")
-    planned = tab.fact("planned").get_by_role("listitem")
+    planned = tab.fact("planned").locator("tbody tr")
     expect(planned.first).to_contain_text("m000")
+    expect(tab.fact("partial")).to_contain_text("Sorting applies only to the 500 loaded rows")
     tab.content.get_by_role("button", name="Next").click()
     expect(planned).to_have_count(1)
     expect(planned).to_contain_text("m500")
@@ -224,7 +229,7 @@ def test_a_change_shows_before_the_next_poll(tab: Tab, client: Client) -> None:
     clock = tab.page.clock
     clock.install()
     tab.open("topics")
-    row = tab.content.get_by_role("link", name="counted")
+    row = tab.content.get_by_role("row", name="counted")
     expect(row).to_contain_text("1 – 1")
     clock.pause_at(tab.page.evaluate("Date.now() + 3000"))
     client.topics.publish("counted", b"2")
@@ -327,17 +332,17 @@ def test_every_page_has_an_empty_state(browser: Browser, cluster: ClusterProcess
     with tab_of(browser, cluster.urls[0]) as tab:
         tab.open(query="?namespace=nobody-is-here")
         for panel, words in {
-            "services": "No instance is registered",
-            "locks": "No lock is held",
-            "semaphores": "No semaphore is in use",
-            "elections": "No election has a leader",
-            "jobs": "No job runs or has run",
-            "groups": "No group has members",
-            "latches": "Nobody has arrived at a latch",
-            "limits": "No rate limit is in use",
-            "topics": "There is no topic",
-            "config": "There is no document",
-            "consumers": "No consumer group shares messages",
+            "services": "No services are registered",
+            "locks": "No locks are held",
+            "semaphores": "No semaphores are in use",
+            "elections": "No elections have a leader",
+            "jobs": "No jobs have run",
+            "groups": "No groups have participants",
+            "latches": "There are no latches",
+            "limits": "No rate limits are in use",
+            "topics": "There are no topics",
+            "config": "There are no configuration documents",
+            "consumers": "There are no consumer groups",
         }.items():
             tab.go(panel)
             tab.shows(words, re.compile(r"coordctl |client\."))
@@ -371,9 +376,11 @@ def test_wait_chains_are_shown_as_graph_and_text(tab: Tab, client: Client) -> No
     for thread in threads:
         thread.start()
     tab.open("waits")
-    expect(tab.fact("circle")).to_contain_text(re.compile("web-., web-. wait for each other"))
+    expect(tab.fact("circle")).to_contain_text(re.compile("Deadlock: web-., web-. are waiting"))
     expect(tab.content.locator(".node.circle")).to_have_count(2)
-    tab.shows("which web-1 has", "which deployer has")
+    for waiter, blocker in (("web-2", "web-1"), ("second", "deployer")):
+        row = tab.content.get_by_role("row", name=re.compile(f"^{waiter}"))
+        expect(row.locator("[data-label='Blocked by']")).to_have_text(blocker)
     done.set()
     client.locks.force_release("stock", reason="a circle")
     expect(tab.fact("circle")).to_have_count(0)
@@ -406,11 +413,12 @@ def test_namespaces_show_usage_against_quotas(tab: Tab, client: Client) -> None:
         client.kv.put(f"shop/cache/{number}", "1")
     client.quotas.set(prefix="shop/cache/", max_objects=9)
     tab.open("namespaces")
-    shop = tab.content.get_by_role("region", name="shop", exact=True)
-    for text in ("shop-app", "9 of 10 objects", "nearly full"):
-        expect(shop).to_contain_text(text)
-    expect(shop.get_by_role("row", name="keys")).to_contain_text("9")
-    cache = tab.content.get_by_role("region", name="Keys under shop/cache/")
-    expect(cache).to_contain_text("full: writes are refused")
+    cache = tab.content.get_by_role("row", name="shop/cache/")
+    expect(cache).to_contain_text("Full: writes are rejected")
+    tab.content.get_by_role("link", name="shop", exact=True).click()
+    tab.shows("shop-app", "9 of 10 objects", "Nearly full")
+    expect(tab.content.get_by_role("row", name="keys")).to_contain_text("9")
+    tab.go("namespaces")
+    tab.shows("shop")
     client.namespaces.remove("shop")
     tab.lacks("shop")

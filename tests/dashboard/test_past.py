@@ -11,7 +11,7 @@ from tests.dashboard.contents import Contents
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
-LIVE_ONLY = ("sessions", "namespaces", "watchers", "metrics", "access", "operations")
+LIVE_ONLY = ("sessions", "namespaces", "watchers", "metrics", "access", "cluster")
 
 
 def test_pages_show_the_past_as_the_sdk_reads_it(
@@ -43,8 +43,10 @@ def test_pages_show_the_past_as_the_sdk_reads_it(
         tab.go("services", "orders")
         for one in client.services.discover("orders", statuses=["*"], revision=then):
             tab.shows(one.instance, f"{one.address}:{one.port}")
+        tab.go("locks", "nightly")
+        tab.shows("Waiting for", "second")
         tab.go("locks")
-        tab.shows("nightly", "second")
+        tab.shows("nightly")
         tab.lacks("late")
         tab.go("elections")
         leader = client.elections.get("scheduler", revision=then).leader
@@ -60,7 +62,7 @@ def test_pages_show_the_past_as_the_sdk_reads_it(
         tab.go("keys", "key", "config/billing")
         expect(tab.fact("value")).to_contain_text("300")
         tab.go("keys", "key", "config/new")
-        tab.shows("There is no such key at revision")
+        tab.shows("This key did not exist at revision")
 
 
 def test_pages_without_history_say_so(tab: Tab, contents: Contents) -> None:
@@ -69,7 +71,7 @@ def test_pages_without_history_say_so(tab: Tab, contents: Contents) -> None:
     tab.open(query=f"?rev={contents.revision}")
     for panel in LIVE_ONLY:
         tab.go(panel)
-        tab.shows("known for the present only")
+        tab.shows("This page has no history")
         expect(tab.content.locator("h1")).to_be_visible()
         expect(tab.content.locator("button.danger")).to_have_count(0)
 
@@ -79,7 +81,10 @@ def test_the_slider_works_by_keyboard(tab: Tab, client: Client, contents: Conten
     head = client.kv.put("slider", b"1").revision
     tab.open("keys")
     expect(tab.fact("revision")).to_have_text(f"{head:,}")
-    tab.page.get_by_role("slider", name="Revision").focus()
+    slider = tab.page.get_by_role("slider", name="Revision")
+    expect(slider).to_have_count(0)
+    tab.page.get_by_role("button", name="History", exact=True).click()
+    slider.focus()
     tab.page.keyboard.press("ArrowLeft")
     tab.shows("You are viewing the past")
     assert f"rev={head - 1}" in tab.page.url
@@ -95,6 +100,7 @@ def test_brackets_step_through_the_changes_of_a_key(tab: Tab, client: Client) ->
     changes = [client.kv.put("stepped", text).revision for text in (b"1", b"2", b"3")]
     client.kv.put("stepped/behind", b"1")
     tab.open("keys", "key", "stepped")
+    tab.page.get_by_role("button", name="History", exact=True).click()
     expect(tab.content.locator(".scale i")).to_have_count(len(changes))
     for revision, value in zip(reversed(changes), "321", strict=True):
         tab.page.keyboard.press("[")
@@ -109,12 +115,13 @@ def test_a_chosen_time_selects_a_revision(tab: Tab, client: Client, contents: Co
     """A chosen time selects the newest revision at that time; a time before all of them is
     reported."""
     tab.open("keys")
+    tab.page.get_by_role("button", name="History", exact=True).click()
     field = tab.page.get_by_label("Revision at a time")
     field.fill("2001-01-01T00:00:00")
-    tab.shows("The history does not reach back so far")
+    tab.shows("The history does not go back that far")
     second = "new Date(Date.now() + 5000 - new Date().getTimezoneOffset() * 60000)"
     field.fill(tab.page.evaluate(f"{second}.toISOString().slice(0, 19)"))
-    tab.lacks("does not reach back", "You are viewing the past")
+    tab.lacks("does not go back", "You are viewing the past")
 
 
 def test_a_former_value_is_compared_and_restored(tab: Tab, client: Client) -> None:
@@ -131,7 +138,7 @@ def test_a_former_value_is_compared_and_restored(tab: Tab, client: Client) -> No
     expect(diff).to_contain_text('"b": 3')
     expect(tab.content).to_contain_text(f"− revision {first:,}")
     old.get_by_role("button", name="Restore").click()
-    tab.page.get_by_role("dialog").get_by_role("button", name="Write").click()
+    tab.page.get_by_role("dialog").get_by_role("button", name="Save").click()
     expect(tab.fact("mod-revision")).not_to_have_text(f"{last:,}")
     assert client.kv.range("restored").kvs[0].value == b'{"a": 1, "b": 2}'
 
@@ -144,6 +151,6 @@ def test_an_edit_does_not_overwrite_a_concurrent_change(tab: Tab, client: Client
     dialog = tab.page.get_by_role("dialog")
     dialog.get_by_label("Value").fill("mine")
     client.kv.put("contested", b"theirs")
-    dialog.get_by_role("button", name="Write").click()
-    expect(dialog).to_contain_text("Somebody else has changed the key")
+    dialog.get_by_role("button", name="Save").click()
+    expect(dialog).to_contain_text("Another client has changed this key")
     assert client.kv.range("contested").kvs[0].value == b"theirs"

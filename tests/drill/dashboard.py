@@ -165,7 +165,7 @@ async def _killed_leader(page: Page, cluster: ClusterProcess) -> dict[str, float
     for kind in ("at a follower", "at the leader itself"):
         leader = cluster.leader()
         member = leader if "itself" in kind else cluster.followers()[0]
-        await _open(page, member.url, "overview")
+        await _open(page, member.url, "cluster")
         await page.wait_for_selector(f"[data-member='{leader.name}'][data-role='leader']")
         leader.kill()
         began = time.monotonic()
@@ -233,7 +233,7 @@ def _loads(scale: Scale) -> list[tuple[str, Fill, str]]:
         await asyncio.gather(*(write() for _ in range(CHANGES_AT_ONCE)))
 
     return [
-        ("a lock with many waiters", waiters, "locks"),
+        ("a lock with many waiters", waiters, "locks/crowded"),
         ("a service with many instances", instances, "services/large"),
         ("a topic with many messages", messages, "topics/busy"),
         ("many keys", keys, "keys/key/many%2F7%2F7000"),

@@ -1,0 +1,120 @@
+"""Rows and detail pages show what is wrong with an object, and the data to diagnose it."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import time
+from collections.abc import Iterator
+
+import pytest
+from playwright.sync_api import Browser, Locator, expect
+
+from coordinator_sdk.sync import Client
+from coordinator_sdk.testing import EmbeddedCoordinator, embedded
+from tests.dashboard.browser import Tab, tab_of
+from tests.dashboard.contents import wait_in_line
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
+
+
+@pytest.fixture
+def server() -> Iterator[EmbeddedCoordinator]:
+    """A server whose clock the test advances."""
+    with embedded() as made:
+        yield made
+
+
+@pytest.fixture
+def client(server: EmbeddedCoordinator) -> Iterator[Client]:
+    """A client of that server."""
+    with Client(server.url) as made:
+        yield made
+
+
+@pytest.fixture
+def tab(browser: Browser, server: EmbeddedCoordinator) -> Iterator[Tab]:
+    """A tab at that server."""
+    with tab_of(browser, server.url, bypass_csp=True) as made:
+        yield made
+
+
+def cell(row: Locator, column: str) -> Locator:
+    """Find a row's cell by the title of its column."""
+    return row.locator(f"[data-label='{column}']")
+
+
+def test_a_stuck_lock_is_marked_wherever_it_appears(
+    tab: Tab, client: Client, server: EmbeddedCoordinator
+) -> None:
+    """Its row comes first and has a badge; its page and the wait graph mark the holder."""
+    with client.locks.lock("invoices", owner="billing-1"):
+        waiting = wait_in_line(client, "invoices", "billing-2")
+        server.clock.advance(1000)
+        with client.locks.lock("audit"):
+            tab.open("locks")
+            rows = tab.content.locator("tbody tr")
+            expect(rows).to_contain_text([re.compile(r"invoices[\s▲]+Stuck"), "audit"])
+            expect(rows.last).not_to_contain_text("Stuck")
+            assert tab.violations() == []
+        tab.go("locks", "invoices")
+        expect(tab.content.locator("[data-finding='lock_stuck']")).to_contain_text("billing-1")
+        expect(tab.content.locator("li.problem")).to_contain_text("billing-1")
+        tab.go("waits")
+        expect(tab.content.locator(".node.stuck")).to_contain_text("billing-1")
+    waiting.join(20)
+
+
+def test_a_service_shows_its_status_history(
+    tab: Tab, client: Client, server: EmbeddedCoordinator
+) -> None:
+    """The age next to a status counts from the last change, and every change is listed."""
+    with client.services.register("search", instance="search-0") as instance:
+        server.clock.advance(600)
+        tab.page.clock.install(time=time.time() + 600)
+        tab.open("services", "search")
+        expect(tab.fact("status-age")).to_contain_text("10 min")
+        instance.set_status("critical", "heap exhausted")
+        expect(tab.fact("status-age")).to_have_text(re.compile(r"^\d+ s$"))
+        instance.set_status("passing")
+        rows = tab.content.get_by_role("table", name="Status history").locator("tbody tr")
+        expect(cell(rows, "Status")).to_have_text(
+            [re.compile(r"critical →\W+passing"), re.compile(r"passing →\W+critical"), "● passing"]
+        )
+        expect(cell(rows.nth(1), "Reason")).to_have_text("heap exhausted")
+
+
+def test_a_service_stays_listed_after_its_last_instance_leaves(tab: Tab, client: Client) -> None:
+    """The service moves to a table of its own, and its page still has the history."""
+    with client.services.register("mail", instance="mail-0"):
+        tab.open("services")
+        tab.shows("1 of 1")
+    empty = tab.content.get_by_role("table", name="Services with no instances")
+    expect(empty).to_contain_text(re.compile(r"mail\s+mail-0\s*deregistered"))
+    empty.get_by_role("link", name="mail").click()
+    expect(tab.content.get_by_role("table", name="Status history")).to_contain_text("deregistered")
+
+
+def test_a_consumer_group_shows_who_holds_which_message(tab: Tab, client: Client) -> None:
+    """The page names the holder's host and process, the oldest waiting message, the backlog's
+    trend and the last acknowledgment."""
+    client.topics.publish("mail.send", b"first")
+    with client.topics.consume("mail.>", group="mailer") as consumer:
+        message = next(iter(consumer))
+        tab.open("consumers", "mailer")
+        held = tab.content.get_by_role("table", name="Messages in flight").locator("tbody tr").first
+        expect(cell(held, "Message")).to_have_text("mail.send #1")
+        expect(cell(held, "Host")).to_have_text(socket.gethostname())
+        expect(cell(held, "Process")).to_contain_text(f"PID {os.getpid()}")
+        expect(cell(held, "Held for")).to_have_text(re.compile(r"\d+ s"))
+        expect(tab.fact("acknowledged")).to_have_text("None")
+        assert tab.violations() == []
+        message.ack()
+    expect(tab.fact("acknowledged")).to_contain_text("ago")
+    for _ in range(3):
+        client.topics.publish("mail.send", b"later")
+    expect(tab.fact("trend")).to_contain_text("Up 3 in")
+    expect(tab.fact("oldest")).to_contain_text("old")
+    tab.go("consumers")
+    expect(cell(tab.content.get_by_role("row", name="mailer"), "Backlog")).to_have_text("3")
