@@ -35,7 +35,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The leader changed {{ $value }} times in 15 minutes"
-          description: "Each leader change delays writes for about a second."
+          description: "Writes pause during each election."
           action: "Check for slow disks, overloaded machines, and network problems."
           page: howto/alerts.md#coordinatorleaderchanges
       - alert: CoordinatorStatesDiffer
