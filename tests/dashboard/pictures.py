@@ -18,14 +18,16 @@ from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running_cluster
 from tests.dashboard.browser import ROOT, Tab, headless, tab_of
 from tests.dashboard.contents import wait_in_line
+from tests.support.application_failures import EXPECTED, application_failures
 
 IMAGES = ROOT / "docs" / "img"
-SCREEN = {"width": 1280, "height": 860}
+SCREEN = {"width": 1280, "height": 900}
 PHONE = {"width": 360, "height": 760}
 ORDERS_EVERY_SECONDS = 0.02
 SERVICES = {"billing": 6, "ingest": 9, "mailer": 2, "search": 4}
-CHART_MS = 25_000
+CHART_MS = 60_000
 """How long the charts of the Overview are given to fill."""
+FINDINGS_MS = 90_000
 
 
 def take(directory: Path, chart_ms: int = CHART_MS) -> None:
@@ -33,13 +35,13 @@ def take(directory: Path, chart_ms: int = CHART_MS) -> None:
 
     Args:
         directory: Where they go.
-        chart_ms: How much of the past its charts show, in milliseconds.
+        chart_ms: How long the charts get to fill; with 0, findings are not awaited either.
     """
     with (
         running_cluster() as cluster,
         Client(*cluster.urls) as client,
         headless() as browser,
-        _shop(client) as past,
+        shop(client) as past,
         _orders(cluster.urls),
     ):
         url = cluster.urls[0]
@@ -54,7 +56,7 @@ def take(directory: Path, chart_ms: int = CHART_MS) -> None:
             tab.shows('"order"')
             _keep(tab, directory, "topic-dark")
         with _looking(browser, url, "light") as tab:
-            tab.open("locks")
+            tab.open("locks", "deploy/prod")
             tab.shows("ci-runner-7", "release-bot")
             _keep(tab, directory, "locks-light")
             tab.open("keys", "key", "config/billing/limits", query=f"?rev={past}")
@@ -66,6 +68,12 @@ def take(directory: Path, chart_ms: int = CHART_MS) -> None:
             tab.open("elections")
             tab.shows("scheduler")
             _keep(tab, directory, "phone-light")
+        with application_failures(*cluster.urls), _looking(browser, url, "light") as tab:
+            tab.open()
+            for kind in EXPECTED if chart_ms else ():
+                finding = tab.page.locator(f"[data-finding='{kind}']").first
+                expect(finding).to_be_visible(timeout=FINDINGS_MS)
+            _keep(tab, directory, "issues-light")
 
 
 @contextmanager
@@ -82,7 +90,7 @@ def _keep(tab: Tab, directory: Path, name: str) -> None:
 
 
 @contextmanager
-def _shop(client: Client) -> Iterator[int]:
+def shop(client: Client) -> Iterator[int]:
     """Fill a cluster; return a past revision worth showing."""
     with ExitStack() as stack:
         past = 0
@@ -109,7 +117,7 @@ def _shop(client: Client) -> Iterator[int]:
                 if (service, number) == ("mailer", 1):
                     made.drain()
                 if (service, number) == ("search", 3):
-                    made.maintenance("disk is replaced")
+                    made.maintenance("disk replacement")
         for name, owner, waiting in (
             ("deploy/prod", "ci-runner-7", ("ci-runner-2", "ci-runner-9", "release-bot")),
             ("db/migrate", "migrator-0", ("migrator-1",)),
@@ -121,6 +129,8 @@ def _shop(client: Client) -> Iterator[int]:
         for election in ("scheduler", "invoices"):
             leading = client.elections.lead(election, value=b"10.0.3.11:8080", owner="host-1")
             stack.enter_context(leading)
+        for topic in ("shop.payments", "shop.shipments"):
+            client.topics.publish(topic, b'{"order": 1}')
         yield past
 
 

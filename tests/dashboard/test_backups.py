@@ -1,4 +1,4 @@
-"""What the Operations page shows of the cluster's automatic backups."""
+"""What the Cluster page shows of the cluster's automatic backups."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ def test_the_newest_backup_is_shown(browser: Browser, tmp_path: Path) -> None:
     options = ["--backup-dir", str(folder), "--backup-interval", "1s"]
     with CoordinatorProcess(tmp_path / "data", options=options) as member:
         with tab_of(browser, member.url) as tab:
-            tab.open("operations")
+            tab.open("cluster")
             told = tab.fact("scheduled-backup")
-            expect(told).to_contain_text("Newest scheduled backup", timeout=30_000)
+            expect(told).to_contain_text("Latest scheduled backup", timeout=30_000)
             folder.rename(tmp_path / "elsewhere")
             folder.touch()
             expect(told).to_contain_text(f"The last attempt failed: {folder}", timeout=30_000)

@@ -22,8 +22,8 @@ def test_a_killed_leader_is_seen_and_survived(browser: Browser) -> None:
         leader = cluster.leader()
         others = [member.name for member in cluster.members if member is not leader]
         with tab_of(browser, leader.url) as tab:
-            tab.open()
-            row = tab.page.locator(f'[data-member="{leader.name}"]')
+            tab.open("cluster")
+            row = tab.page.locator(f'.lanes [data-member="{leader.name}"]')
             expect(row).to_have_attribute("data-role", "leader")
             expect(tab.page.locator("html")).to_have_attribute("data-complete", "true")
             leader.kill()
@@ -32,18 +32,19 @@ def test_a_killed_leader_is_seen_and_survived(browser: Browser) -> None:
             expect(row).to_have_attribute("data-reached", "false")
             leads = tab.page.locator('[data-role="leader"][data-reached="true"]')
             expect(leads).to_have_attribute("data-member", re.compile("|".join(others)))
-            tab.shows("2 of 3 members reached, quorum 2; none may fail without an outage.")
-            tab.shows("leads since term", f"{leader.name} does not answer")
-            tab.go("locks")
-            tab.shows("No lock is held")
-            leader.start()
             tab.go("overview")
+            tab.shows("2 of 3 members are reachable. One more failure causes an outage.")
+            tab.shows("became the leader in term", f"Member '{leader.name}' is not responding")
+            tab.go("locks")
+            tab.shows("No locks are held")
+            leader.start()
+            tab.go("cluster")
             expect(row).to_have_attribute("data-reached", "true")
 
 
 def test_a_page_at_a_follower_shows_the_new_leader(browser: Browser) -> None:
-    """At a follower, the Overview shows the new leader when the old one dies; Operations shows the
-    release and format of each member."""
+    """At a follower, the Overview shows the new leader when the old one dies; Cluster shows the
+    version and format of each member."""
     with running_cluster() as cluster:
         leader = cluster.leader()
         follower = next(member for member in cluster.members if member is not leader)
@@ -53,8 +54,8 @@ def test_a_page_at_a_follower_shows_the_new_leader(browser: Browser) -> None:
             expect(before).to_have_text(leader.name)
             leader.kill()
             expect(before).not_to_have_text(re.compile(f"none|{leader.name}"))
-            tab.shows("leads since term")
-            tab.go("operations")
+            tab.shows("became the leader in term")
+            tab.go("cluster")
             tab.shows(f"format {FORMAT}")
 
 
@@ -134,7 +135,7 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
             leader.kill()
             other.kill()
             outage = tab.page.locator("[data-outage='leaderless']")
-            expect(outage).to_contain_text("Writes are refused since ")
+            expect(outage).to_contain_text("Writes and default reads fail")
             for name in (leader.name, other.name):
                 expect(outage).to_contain_text(name)
             tab.shows("kept")
@@ -142,7 +143,7 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
             expect(late.page.locator("[data-outage='leaderless']")).to_be_visible()
             late.shows("kept")
             late.go("overview")
-            late.shows("1 of 3 members reached, quorum 2; too few for a quorum.")
+            late.shows("1 of 3 members is reachable. The cluster has no quorum.")
             assert late.violations() == []
             leader.spawn()
             for page in (tab, late):
@@ -154,4 +155,5 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
             tab.shows("afterwards")
             survivor.kill()
             leader.kill()
-            expect(tab.page.locator("[data-outage='silent']")).to_contain_text("No member answers")
+            silent = tab.page.locator("[data-outage='silent']")
+            expect(silent).to_contain_text("No member has responded")

@@ -17,8 +17,11 @@ def test_the_overview_names_the_system_that_keeps_the_log(browser: Browser) -> N
         options = ["--engine", "etcd", "--etcd-endpoints", etcd.url]
         with running(options=options) as replica, tab_of(browser, replica.url) as tab:
             tab.open()
-            tab.shows("the log lies in etcd", "on duty", "read, by etcd")
+            tab.shows("The log is stored in etcd")
+            tab.lacks("quorum")
+            tab.go("cluster")
+            tab.shows("Shared log in etcd", "active")
             tab.lacks("quorum", "leader")
             figures = tab.page.locator("header dl")
-            expect(figures).to_contain_text("on duty")
+            expect(figures).to_contain_text("active")
             expect(figures).not_to_contain_text("leader")

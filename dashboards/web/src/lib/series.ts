@@ -49,7 +49,8 @@ export function metricsOf(drawings: Drawing[]): string[] {
 /** The times in seconds, then the values of each line, for the last `rangeMs` of the samples. */
 export function dataOf({ lines }: Drawing, samples: ClusterMetricsResult, rangeMs: number): Values[] {
   const { times_ms: times } = samples;
-  const first = times.findIndex((time) => time >= times.at(-1)! - rangeMs);
+  // The very first sample has no rate yet.
+  const first = times.findIndex((time, at) => at > 0 && time >= times.at(-1)! - rangeMs);
   const columns = [times.map((time) => time / 1000), ...lines.map((line) => valuesOf(line, samples))];
   return columns.map((column) => column.slice(first));
 }

@@ -76,9 +76,9 @@
         <span class="wide">History</span>
       </button>
     {/if}
-    <button type="button" onclick={() => (keyboard.open = "palette")} aria-label="Search" aria-keyshortcuts="Control+K">
+    <button type="button" onclick={() => (keyboard.open = "palette")} aria-label="Search Ctrl K" aria-keyshortcuts="Control+K">
       <svg viewBox="0 0 16 16" aria-hidden="true"><circle cx="7" cy="7" r="4.75" /><path d="m10.5 10.5 4 4" /></svg>
-      <span class="wide">Search</span><kbd class="wide" aria-hidden="true">Ctrl K</kbd>
+      <span class="wide">Search</span> <kbd class="wide">Ctrl K</kbd>
     </button>
     <button type="button" class="theme" onclick={nextTheme} aria-label="Theme: {look.theme}" title="Theme: {look.theme}">
       <span aria-hidden="true">{look.theme === "system" ? "◐" : look.theme === "light" ? "○" : "●"}</span>

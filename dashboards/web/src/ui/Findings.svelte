@@ -69,7 +69,7 @@
           <strong><Sentence text={headline} /></strong><Sentence text={text.slice(headline.length)} />
         </p>
         <span class="tools small">
-          {#if finding.since_ms}<span class="dim">since {clock(finding.since_ms)}</span>{/if}
+          {#if finding.since_ms && isFull}<span class="dim">since {clock(finding.since_ms)}</span>{/if}
           {#if address}<a href={address}>View</a>{/if}
           {#if isCompact}
             <button
