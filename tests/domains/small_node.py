@@ -27,6 +27,7 @@ from coordinator.domains import DOMAINS, apis
 from coordinator.node.clients.turns import Turns
 from coordinator.node.containment import Containment
 from coordinator.node.peers.relay import Relay
+from coordinator.node.traffic import Traffic
 from coordinator.operations import keyspace, sessions
 from coordinator.operations import watches as streams
 from coordinator.state.keyspace import SYSTEM
@@ -79,6 +80,7 @@ class SmallNode:
         standing = SimpleNamespace(lead=0)
         self.replica: Any = SimpleNamespace(wall_ms=self.clock_ms, standing=standing)
         self.turns = Turns()
+        self.traffic = Traffic()
         self.containment = Containment()
         self.on_machine: list[Callable[[], None]] = []
         self.on_tick: list[Callable[[], None]] = []

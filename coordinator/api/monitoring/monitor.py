@@ -176,7 +176,7 @@ class Monitor:
 
     def _update_findings(self, current: list[ClusterFinding], wall_ms: int) -> None:
         """Replace the findings, and log an event for each one that is new or resolved."""
-        before, findings = self._findings, {}
+        before, findings = self._findings, dict[_Key, ClusterFinding]()
         for finding in current:
             key = _key(finding)
             earlier = before.pop(key, None) or findings.get(key)
@@ -247,8 +247,13 @@ class Monitor:
                 describe = None if hooks is None else hooks.describers.get(str(kind))
                 happening = None if describe is None else describe(operation, event, tuple(name))
                 if happening is not None:
-                    where = {"domain": str(domain), "namespace": str(namespace)}
-                    self.events.note(machine.clock_ms, happening, revision=revision, **where)
+                    self.events.note(
+                        machine.clock_ms,
+                        happening,
+                        domain=str(domain),
+                        namespace=str(namespace),
+                        revision=revision,
+                    )
             except Exception as error:
                 self._node.containment.report("Describing an event", error, event.kv.key)
 
