@@ -139,7 +139,7 @@ def test_doctor_distinguishes_a_slow_disk_from_a_slow_quorum() -> None:
     )
     assert found(slow)["a disk"].level == found(slow)["a commit"].level == "warn"
     assert "99% within 128 ms" in found(slow)["a disk"].found
-    assert "faster disk" in found(slow)["a commit"].advice
+    assert "faster, dedicated disk" in found(slow)["a commit"].advice
     assert "a disk" not in found(MemberReport("a", status=standing(1, 1)))
     assert "a disk" not in found(
         MemberReport("a", status=standing(1, 1), metrics=syncs(0, 0, 0, 0))

@@ -61,6 +61,7 @@ TOTALS = {
     *(f'coordinator_instances{{status="{name}"}}' for name in ("passing", "critical")),
     "coordinator_services",
     "coordinator_services_unserved",
+    "coordinator_services_unavailable",
     "coordinator_sessions",
     "coordinator_topics",
     "coordinator_messages_published_total",
@@ -86,7 +87,9 @@ async def test_instances_are_counted_by_status(member: Running) -> None:
     assert await grown(member, before) == {passing: 1, critical: 1, "coordinator_services": 1}
     await do(member, ServiceDeregister(NS, "orders", "b"))
     unserved = {critical: 1, "coordinator_services": 1, "coordinator_services_unserved": 1}
-    assert await grown(member, before) == unserved
+    assert await grown(member, before) == unserved | {"coordinator_services_unavailable": 1}
+    await do(member, ServiceSetStatus(NS, "orders", "a", "maintenance"))
+    assert "coordinator_services_unavailable" not in await grown(member, before)
     largest = await scraped(member, "/v1/cluster/largest?count=5")
     name = 'domain="services",what="instances out of service",namespace="default",name="orders"'
     assert largest[f"coordinator_largest{{{name}}}"] == 1

@@ -171,7 +171,7 @@ async def test_a_watch_reports_its_progress(small):
     assert told(watcher, id) == [([], []), (["a"], []), ([], [])]
     assert items(watcher, id)[-1] == ServiceChange(shown)
     observing = watcher.send_request(ElectionObserve(NS, "e"))
-    with pytest.raises(InvalidRequest, match="no watch"):
+    with pytest.raises(InvalidRequest, match="no such watch"):
         watcher.ask(Progress(observing))
 
 
