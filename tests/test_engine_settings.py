@@ -50,7 +50,7 @@ def test_shared_log_engines_have_smaller_default_limits() -> None:
     given = resolve(POSTGRES | {"quota-backend-bytes": "1GiB"}, {})
     assert given.quota_backend_bytes == 1 << 30
     (problem,) = problems(POSTGRES | {"max-request-bytes": "2MiB"})
-    assert problem.startswith("--max-request-bytes 2097152: at most")
+    assert problem.startswith("--max-request-bytes 2097152: must be at most")
 
 
 def test_passwords_come_from_the_environment(tmp_path: Path) -> None:

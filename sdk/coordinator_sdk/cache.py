@@ -1,4 +1,4 @@
-"""A local copy of keys and services, which is read without ``await`` and knows its age."""
+"""A local copy of keys and services, which is read without ``await`` and tracks its age."""
 
 from __future__ import annotations
 
@@ -83,11 +83,12 @@ class Cache(WarnsIfUnused):
     """A local copy of keys and instances, always consistent at one revision.
 
     Create it with `Client.cache`, and use it in ``async with``. Reads are served from memory, and
-    keep working while the cluster is unreachable. If the cluster is restored or comes back empty,
-    the known instances are kept until they have registered again, for up to 30 s.
+    keep working while the cluster is unreachable. If the cluster is restored or restarts without
+    data, the known instances are kept until they have registered again, for up to 30 s.
 
     Attributes:
-        restarts: How often the copy was reloaded from a different cluster, as after a restore.
+        restarts: The number of times the copy was reloaded from a different cluster, as after a
+            restore.
     """
 
     def __init__(
@@ -135,7 +136,7 @@ class Cache(WarnsIfUnused):
     def age(self) -> float:
         """Seconds since the cluster last confirmed that the copy is up to date.
 
-        Below 3 in normal operation; infinite if unknown.
+        The age is below 3 in normal operation, and infinite if it is unknown.
         """
         return max(0.0, now() - self._confirmed_at)
 
@@ -143,8 +144,8 @@ class Cache(WarnsIfUnused):
     def source(self) -> Literal["live", "memory", "disk"]:
         """Where the data comes from.
 
-        ``live`` while the cluster confirms the copy, ``memory`` when it has stopped doing so, and
-        ``disk`` if it has not answered since the copy was opened.
+        The value is ``live`` while the cluster confirms the copy, ``memory`` after confirmations
+        stop, and ``disk`` if the cluster has not responded since the copy was opened.
         """
         if self._is_from_disk:
             return "disk"
@@ -197,7 +198,7 @@ class Cache(WarnsIfUnused):
         """Read the instances of a service.
 
         Args:
-            service: Name of the service; one that the copy covers.
+            service: The name of a service that the copy covers.
             statuses: Only instances with one of these statuses; ``["*"]`` for all.
             max_age: See `get`.
 
@@ -217,12 +218,12 @@ class Cache(WarnsIfUnused):
     ) -> Picker:
         """Return a load balancer over the instances of a service.
 
-        Calls are shared by weight, but an instance is passed over while it has more than its share
-        of the calls in flight. An instance that fails five times in a row is ejected for 30 s, but
-        never more than half of the instances are.
+        Calls are distributed by weight, but an instance is skipped while it has more than its share
+        of the calls in flight. An instance that fails five times in a row is ejected for 30 s. At
+        most half of the instances are ejected at a time.
 
         Args:
-            service: Name of the service; one that the copy covers.
+            service: The name of a service that the copy covers.
             zone: The zone of this process; its instances are preferred unless they all fail.
             tags: Only instances that have all of these tags are chosen.
             version: Only instances of this version are chosen.
@@ -309,14 +310,14 @@ class Cache(WarnsIfUnused):
     # ------------------------------------------------------------- opening and closing
 
     async def open(self, *, may_be_empty: bool = False) -> Self:
-        """Load the copy from the cluster or, if that does not answer, from disk.
+        """Load the copy from the cluster or, if the cluster is unreachable, from disk.
 
         Args:
-            may_be_empty: Whether to succeed without any data if neither has it.
+            may_be_empty: Whether to start with an empty copy if neither source is available.
 
         Raises:
-            CoordinatorError: The cluster refuses the read, or does not answer and there is no copy
-                on disk.
+            CoordinatorError: The cluster rejects the read, or it is unreachable and there is no
+                copy on disk.
         """
         self._creation_site = None
         if self._task is not None:
@@ -537,7 +538,7 @@ class Cache(WarnsIfUnused):
 
         Raises:
             ConnectionLost: There is no connection, or not all watches are open yet.
-            UpgradeNeeded: The member's release can't report progress.
+            UpgradeNeeded: The member's release cannot report progress.
         """
         hello = self._link.hello
         if hello is None or not all(stream.id for stream in self._copy.streams):

@@ -43,7 +43,7 @@ class _Unpicklable:
 class Password(_Unpicklable):
     """A user with a password.
 
-    The client logs in once, uses the token that it gets, and renews it before it expires.
+    The client logs in once, and renews the resulting token before it expires.
 
     Attributes:
         user: Name of the user.
@@ -69,7 +69,7 @@ class Token(_Unpicklable):
     Attributes:
         token: The token, or a function (``async`` or not) that returns a fresh one. The function is
             called when the client connects, well before the current token expires, and after a
-            token is refused; if it is not ``async``, it runs in a thread. Hidden from ``repr``.
+            token is rejected. A synchronous function runs in a thread. Hidden from ``repr``.
 
     Raises:
         InvalidRequest: ``token`` is neither a function nor a non-empty string.
@@ -100,7 +100,7 @@ class ApiKey(_Unpicklable):
 
 
 Credential = Password | Token | ApiKey
-"""What `Client` takes as ``auth``."""
+"""The credential types that `Client` accepts as ``auth``."""
 
 
 def _check_text(name: str, text: object) -> None:
@@ -172,7 +172,7 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
             ``_FILE``, a variable names a file that holds the secret.
 
     Raises:
-        InvalidRequest: There is a user without a password, or a file can't be read.
+        InvalidRequest: There is a user without a password, or a file cannot be read.
     """
     if key := secret_of(environment, API_KEY_VARIABLE).strip():
         return ApiKey(key)
@@ -192,12 +192,12 @@ def credential_of(environment: Mapping[str, str]) -> Credential | None:
 
 
 def token_of(environment: Mapping[str, str], variable: str) -> Token | None:
-    """Return the token in a variable, or in the file named by ``<variable>_FILE``; None without.
+    """Return the token in a variable, or in the file named by ``<variable>_FILE``, or None.
 
-    The file is read again whenever a fresh token is needed, as its issuer rotates it.
+    The file is read again whenever a fresh token is needed, because the issuer may rotate it.
 
     Raises:
-        InvalidRequest: The file can't be read.
+        InvalidRequest: The file cannot be read.
     """
     if not (token := secret_of(environment, variable).strip()):
         return None
@@ -212,7 +212,7 @@ def secret_of(environment: Mapping[str, str], variable: str) -> str:
     The trailing newline that shells and editors add is removed.
 
     Raises:
-        InvalidRequest: The file can't be read.
+        InvalidRequest: The file cannot be read.
     """
     if secret := environment.get(variable, "").rstrip("\r\n"):
         return secret

@@ -1,4 +1,4 @@
-"""Discovery: tokens by which the members of a new cluster find each other."""
+"""Discovery tokens, which let the members of a new cluster find each other."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def split_url(url: str) -> tuple[str, str, str]:
         token.
 
     Raises:
-        InvalidRequest: It is not a discovery URL.
+        InvalidRequest: ``url`` is not a discovery URL.
     """
     if "/" not in url:
         return "", "", url
@@ -73,7 +73,7 @@ class Discovery(ClientPart):
 
         Raises:
             NotFound: There is no such token.
-            Gone: It has expired.
+            Gone: The token has expired.
         """
         _, namespace, token = split_url(token)
         body = DiscoveryGet(namespace or self._namespace, token, revision)
@@ -86,18 +86,18 @@ class Discovery(ClientPart):
 
         Args:
             token: The token, or its URL.
-            member: Id of the member.
-            name: Its name.
-            peer_urls: Where the other members reach it.
+            member: The member ID.
+            name: The member name.
+            peer_urls: The URLs at which other members reach it.
 
         Returns:
             The token, with the members registered so far.
 
         Raises:
             NotFound: There is no such token.
-            Gone: It has expired.
+            Gone: The token has expired.
             AlreadyExists: Another member has registered with this name, or one of these URLs.
-            Conflict: The cluster is complete.
+            Conflict: All expected members have already registered.
         """
         _, namespace, token = split_url(token)
         body = DiscoveryRegister(

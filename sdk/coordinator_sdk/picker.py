@@ -1,7 +1,7 @@
 """Client-side load balancing: choose an instance of a service for each call.
 
-An instance is drawn by weight, from the caller's zone if possible, and is passed over while it has
-more than its share of the calls in flight. Instances that keep failing are ejected for a while.
+An instance is chosen by weight, from the caller's zone if possible, and is skipped while it has
+more than its share of the calls in flight. Instances that keep failing are ejected temporarily.
 """
 
 from __future__ import annotations
@@ -128,7 +128,7 @@ class Picker:
 
         Args:
             hosts: The hosts, with or without a port.
-            name: What error messages call the hosts.
+            name: The name for the hosts in error messages.
 
         Raises:
             InvalidRequest: One of the hosts is invalid.
@@ -146,7 +146,7 @@ class Picker:
             A context manager that yields the instance.
 
         Raises:
-            NoInstance: No instance can take the call.
+            NoInstance: No instance is available.
         """
         return self._pick_again(dict.fromkeys(avoid, "is excluded"))
 
@@ -373,7 +373,7 @@ def _why_unusable(instance: Instance) -> str:
 
 
 class Pick:
-    """One call to an instance, which lasts until its ``with`` ends; created by `Picker.pick`.
+    """One call to an instance, which lasts until its ``with`` block exits; created by `Picker.pick`.
 
     Attributes:
         instance: The chosen instance.

@@ -84,7 +84,7 @@ def _open(url: str, within: float) -> Any:
 
 
 class CoordinatorProcess:
-    """A coordinator in a separate process.
+    """A Coordinator server in a separate process.
 
     Attributes:
         url: Its endpoint.
@@ -142,8 +142,8 @@ class CoordinatorProcess:
         """Start the process, and wait until it is ready.
 
         Raises:
-            ConnectFailed: It is not ready after ``within`` seconds or has exited, or another
-                program uses its port.
+            ConnectFailed: The server is not ready after ``within`` seconds or has exited, or
+                another program uses its port.
         """
         deadline = time.monotonic() + _seconds(within)
         self.spawn()
@@ -207,7 +207,7 @@ class CoordinatorProcess:
         """Wait until the process exits by itself, and return its exit status.
 
         Raises:
-            TimeoutError: It is still running after ``within`` seconds.
+            TimeoutError: The process is still running after ``within`` seconds.
         """
         assert self._process is not None
         within = _seconds(within)
@@ -229,36 +229,36 @@ class CoordinatorProcess:
         self._process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let the process run again after `pause`."""
+        """Resume the process after `pause`."""
         assert self._process is not None
         self._process.send_signal(signal.SIGCONT)
 
     def output(self) -> str:
-        """Return the end of its log."""
+        """Return the last lines of the server's log."""
         with contextlib.suppress(OSError):
             return self.log.read_text(errors="replace")[-LOG_CHARS_SHOWN:]
         return ""
 
     def wipe(self) -> None:
-        """Delete its data; it must not be running."""
+        """Delete the server's data. The server must be stopped."""
         assert not self.is_running, "the coordinator is still running"
         shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def status(self, within: Duration = 1.0) -> dict[str, Any]:
-        """Return its answer to ``GET /v1/cluster/status``.
+        """Return the server's response to ``GET /v1/cluster/status``.
 
         Raises:
-            OSError: It does not answer in ``within`` seconds.
+            OSError: The server does not respond in ``within`` seconds.
         """
         with _open(f"{self.url}/v1/cluster/status", _seconds(within)) as answer:
             status: dict[str, Any] = json.load(answer)
             return status
 
     def wait_until_ready(self, within: Duration = READY_SECONDS) -> None:
-        """Wait until it serves reads and writes.
+        """Wait until the server accepts reads and writes.
 
         Raises:
-            ConnectFailed: It is not ready after ``within`` seconds, or has exited.
+            ConnectFailed: The server is not ready after ``within`` seconds, or has exited.
         """
         process = self._process
         assert process is not None
@@ -339,7 +339,7 @@ class ClusterProcess:
 
     @property
     def url(self) -> str:
-        """The endpoints of all members, joined by commas, as `Client` takes them."""
+        """The endpoints of all members, joined by commas, as `Client` accepts them."""
         return ",".join(self.urls)
 
     def start(self, within: Duration = READY_SECONDS) -> Self:
@@ -470,10 +470,10 @@ def running(
         environment: Extra environment variables.
 
     Yields:
-        The process, ready.
+        The process, once it is ready.
 
     Raises:
-        ConnectFailed: It does not become ready.
+        ConnectFailed: Startup failed or timed out.
     """
     with contextlib.ExitStack() as stack:
         if data_dir is None:
@@ -500,10 +500,10 @@ def running_cluster(
         environment: Extra environment variables.
 
     Yields:
-        The cluster, all its members ready.
+        The cluster, once all members are ready.
 
     Raises:
-        ConnectFailed: It does not become ready.
+        ConnectFailed: Startup failed or timed out.
     """
     with contextlib.ExitStack() as stack:
         if directory is None:

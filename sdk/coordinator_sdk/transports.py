@@ -1,6 +1,6 @@
 """Transports for httpx that call services by name: ``http://orders/`` goes to an instance.
 
-Created by `Services.transport`. Other URLs are requested as httpx would without the transport.
+Created by `Services.transport`. Requests to other URLs are sent unchanged.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ Copy = TypeVar("Copy", bound="Cache | sync.Cache")
 _HttpClient = TypeVar("_HttpClient", httpx.AsyncClient, httpx.Client)
 
 TRIES_MAX: Final = 5
-"""The most instances at which one request is tried."""
+"""The maximum number of instances to try for one request."""
 SERVICES_MAX: Final = 256
 """How many services a transport follows at most."""
 CONNECTION_DROPPED: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
@@ -52,7 +52,7 @@ _log: Final = logging.getLogger("coordinator_sdk")
 
 
 class NowhereToConnect(NoInstance, httpx.ConnectError, code=""):
-    """`NoInstance`, for programs that expect the errors of httpx."""
+    """A `NoInstance` error that can also be caught as an httpx error."""
 
 
 class _ConnectTimedOut(NowhereToConnect, httpx.ConnectTimeout, code=""):
@@ -305,7 +305,7 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Send a request, and retry it at other instances where that is safe."""
+        """Send a request, and retry it on other instances where that is safe."""
         service = request.url.host
         if not is_service(request.url):
             return await self._transport_to(request.url).handle_async_request(request)
@@ -348,7 +348,7 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
 
 
 class _InheritedService:
-    """The instances that the parent process knew, for a child that can't reach the cluster yet."""
+    """The instances that the parent process knew, for a child that cannot reach the cluster yet."""
 
     def __init__(self, picker: Picker) -> None:
         self.picker = picker
@@ -392,7 +392,7 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
         self._generation = PROCESS.generation
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Send a request, and retry it at other instances where that is safe."""
+        """Send a request, and retry it on other instances where that is safe."""
         if self._generation != PROCESS.generation:
             with PROCESS.lock_of(self):
                 if self._generation != PROCESS.generation:

@@ -1,7 +1,7 @@
-"""Web applications: registered while they serve, drained before they stop.
+"""Register a web application while it runs, and drain it before shutdown.
 
-`coordinated` is a lifespan for FastAPI, Starlette, Litestar and any other framework that takes one.
-`ServedPort` only registers a port, for servers without a lifespan.
+`coordinated` is a lifespan for FastAPI, Starlette, Litestar and any other framework that accepts a
+lifespan. `ServedPort` only registers a port, for servers without a lifespan.
 """
 
 from __future__ import annotations
@@ -81,9 +81,8 @@ class coordinated:
 
     The port is registered as soon as it accepts connections, once for all workers. On SIGTERM the
     instance is drained first, so that new requests go elsewhere, and the client's workers finish
-    what they have begun; only then does the server get the signal and close its port. If the
-    cluster is unreachable, an application without ``once`` functions still serves, and is
-    registered later.
+    their work. The server then receives the signal and closes its port. If the cluster is
+    unreachable, an application without ``once`` functions still serves, and is registered later.
 
     `schedule`, `handler`, `config` and `transport` declare at import time what the application uses
     while it runs. If there is a lifespan already, nest this one in it, after everything that
@@ -121,38 +120,39 @@ class coordinated:
 
         Args:
             service: Name of the service.
-            port: The port at which others reach it.
-            address: The address at which others reach it; by default the one from which this host
-                reaches the cluster.
-            instance: Its id; by default made of address, port and host name.
-            ttl: Seconds after which the cluster removes it if its processes have died.
-            tags: Labels to find it by.
+            port: The port to advertise.
+            address: The address to advertise. Defaults to the local address used to reach the
+                cluster.
+            instance: The instance ID. By default, it is derived from the address, port and host
+                name.
+            ttl: Seconds after which the cluster removes the instance if its processes have died.
+            tags: Labels for filtering instances.
             metadata: Further information, as pairs of strings.
             zone: The zone in which it runs.
             version: The version of its software.
             weight: Its share of traffic relative to others.
             drain: Seconds between draining and stopping the server, for clients to notice. With 0,
                 or in a server that reloads changed code, it stops at once.
-            once: Asynchronous functions to run before the application takes requests. One process
-                runs them for all with the same ``version``; without a version every process does,
-                one at a time. In a mapping, each key is the name of a job, which is done only once,
-                whatever the version.
+            once: Asynchronous functions to run before the application accepts requests. They run in
+                one process per ``version``. Without a version, they run in every process, one at a
+                time. In a mapping, each key is the name of a job, which runs only once, regardless
+                of the version.
             leader_only: Asynchronous functions that run in one process of the fleet at a time, for
-                as long as the application runs. If that process is cut off, they are cancelled and
-                another process takes over. A function that raises is restarted. One that returns is
-                not, unless it was asked to leave; then the next process runs it. In a mapping, each
-                key is the name of the election.
+                as long as the application runs. If that process is disconnected, they are cancelled
+                and another process takes over. A function that raises is restarted. A function that
+                returns is not restarted, unless it was asked to leave, in which case the next
+                process runs it. In a mapping, each key is the name of the election.
             required: Whether startup fails without the cluster. Otherwise an application with
-                ``once`` functions waits for the cluster, and any other starts without it.
+                ``once`` functions waits for the cluster, and other applications start without it.
             client: Creates the client; by default `Client`, configured from the environment.
             check: A health check of the application; see `Services.register`.
             every: Seconds between checks.
             failures: Consecutive failed checks after which the instance is ``critical``.
-            successes: Consecutive passed checks after which it gets traffic again.
+            successes: Consecutive passed checks after which it receives traffic again.
             grace: Seconds that the client's running handlers, scheduled runs and jobs get to finish
                 when the application stops; by default the client's.
 
-        A function that takes an argument gets its grant, which it can pass as ``guard=``.
+        A function that accepts an argument receives its grant, which it can pass as ``guard=``.
 
         Raises:
             InvalidRequest: An argument is invalid.

@@ -191,7 +191,7 @@ def test_api_keys_are_created_used_and_revoked(guarded: CoordinatorProcess) -> N
     who = run_at(guarded.url, "--api-key", key, "auth", "whoami")
     assert who[1].startswith(f"User: robot\nRoles:\nLimited to: key:{key[3:19]}\nUntil: 20")
     assert run_at(guarded.url, "auth", "whoami", more={"COORDCTL_API_KEY": key}) == who
-    assert run("api-key", "revoke", key) == (0, f"API key {key[3:19]} is revoked\n", "")
+    assert run("api-key", "revoke", key) == (0, f"API key {key[3:19]} revoked\n", "")
     refused = run_at(guarded.url, "--api-key", key, "auth", "whoami")
     assert refused == (2, "", "Error: etcdserver: invalid auth token\n")
     expired = run("api-key", "create", "robot", "--ttl", "1ms")[1].strip()
@@ -201,7 +201,7 @@ def test_api_keys_are_created_used_and_revoked(guarded: CoordinatorProcess) -> N
 def test_auth_login_prints_a_token_for_other_programs(guarded: CoordinatorProcess) -> None:
     """auth login prints a token that other programs can authenticate with."""
     code, token, printed = run_at(guarded.url, *ROOT, "auth", "login")
-    assert (code, printed[:24]) == (0, "token of user root, good")
+    assert (code, printed[:25]) == (0, "token of user root, valid")
     who = run_at(guarded.url, "--token", token.strip(), "auth", "whoami")
     assert who[1].startswith("User: root\nRoles: root\nUntil: ")
     nobody = run_at(guarded.url, "auth", "login")

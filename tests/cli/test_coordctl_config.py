@@ -117,7 +117,7 @@ def test_yaml_keys_stay_strings(tmp_path: Path) -> None:
     [
         ("a.json", b'{"a": 1,\n "b": }', "line 2 column 7"),
         ("a.json", b'{"a": 1, "a": 2}', "'a' appears twice"),
-        ("a.json", b'{"a": NaN}', "no NaN"),
+        ("a.json", b'{"a": NaN}', "does not allow NaN"),
         ("a.json", b'{"a": 1e999}', "a.json: Out of range"),
         ("a.toml", b"a = nan", "a.toml: Out of range"),
         ("a.yaml", b"a: .inf", "a.yaml: Out of range"),

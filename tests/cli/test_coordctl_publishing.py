@@ -27,7 +27,7 @@ def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> 
     )
     told = json.loads(ctl.ok(*publish, "far", "--at", "2999-12-31T12:00Z", "-w", "json"))
     titles, first, second = ctl.ok("topic", "planned", "paid.>").splitlines()
-    assert titles.split()[:3] == ["TOPIC", "ID", "COMES"]
+    assert titles.split()[:3] == ["TOPIC", "ID", "PUBLISH"]
     assert second.split() == ["paid.books", "l", second.split()[2], "5", "later"]
     assert first.split()[:3] == ["paid.books", told["id"], "2999-12-31T12:00:00Z"]
     for id in ("l", told["id"]):

@@ -182,7 +182,7 @@ def parameter(kind: type[Struct], name: str) -> Parameter:
 
 def _pairs(pairs: list[str], name: str) -> dict[str, str]:
     if not all("=" in pair for pair in pairs):
-        raise invalid(name, "must be written as key=value, once for each pair")
+        raise invalid(name, "written as key=value, once for each pair")
     return dict(pair.split("=", 1) for pair in pairs)
 
 

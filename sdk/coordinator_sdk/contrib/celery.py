@@ -1,4 +1,4 @@
-"""A scheduler for Celery beat, of which only one is active in the whole fleet.
+"""A Celery beat scheduler that is active in only one process at a time.
 
 Start it on as many hosts as you like::
 
@@ -38,7 +38,7 @@ _BROKER_RETRIES = 1
 
 
 class Candidacy(threading.Thread):
-    """Campaigns until it wins; in a thread, so that beat answers pings meanwhile.
+    """Campaigns in a background thread, so that beat keeps responding to pings.
 
     Attributes:
         term: The leadership that it won; None if the client was closed first.
@@ -69,14 +69,13 @@ class Scheduler(beat.Scheduler):
     """A scheduler that is active in one process at a time, while the others stand by.
 
     It uses ``beat_schedule`` unchanged. The leader records in the cluster that a task is due, and
-    then sends it. A successor therefore continues from there, and a leader that was cut off or
-    paused sends nothing more, because the cluster refuses its write. A leader that cannot reach
+    then sends it. A successor therefore continues from there, and a leader that was disconnected or
+    paused sends no more tasks, because the cluster rejects its write. A leader that cannot reach
     the broker resigns, so that a standby can take over.
 
     Attributes:
-        ttl: Seconds after which a dead beat is replaced.
-        key_prefix: The prefix of the keys with the last run times; a team chooses one that its
-            role may write.
+        ttl: Seconds after which a crashed beat process is replaced.
+        key_prefix: The key prefix for the last run times. The client needs write access to it.
     """
 
     ttl: float = 10.0
@@ -154,7 +153,7 @@ class Scheduler(beat.Scheduler):
             self._connect_broker()
 
     def apply_async(self, *args: Any, **options: Any) -> Any:
-        """Send a task; a failure is noted, because Celery's `apply_entry` only logs it."""
+        """Send a task; record any failure, because Celery's `apply_entry` only logs it."""
         try:
             return super().apply_async(*args, **options)
         except beat.SchedulingError:
@@ -231,7 +230,7 @@ class Scheduler(beat.Scheduler):
         return following
 
     def close(self) -> None:
-        """Close the scheduler; the next beat leads at once."""
+        """Close the scheduler, so that a standby takes over immediately."""
         client, self._client, self._term, self._candidacy = self._client, None, None, None
         try:
             super().close()

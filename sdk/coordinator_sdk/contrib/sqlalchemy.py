@@ -56,7 +56,7 @@ class Fences:
     def __init__(
         self, metadata: MetaData, table: str = "coordinator_fences", *, schema: str | None = None
     ) -> None:
-        """Add the table to ``metadata``; nothing is sent yet."""
+        """Add the table to ``metadata`` without accessing the database."""
         self.table: Table = Table(
             table,
             metadata,
@@ -70,7 +70,7 @@ class Fences:
     def guard(self, session: Session | Connection, held: Guarding | Guard) -> None:
         """Fail if a newer holder has written to this database; call it first in a transaction.
 
-        A newer holder waits until this transaction ends, and afterwards older holders are refused.
+        A newer holder waits until this transaction ends, and older holders are then rejected.
         With an ``AsyncSession``, call ``await session.run_sync(fences.guard, lock)``.
 
         Args:
@@ -80,7 +80,7 @@ class Fences:
         Raises:
             InvalidRequest: ``held`` is not exclusive, such as permits; or the session is
                 asynchronous.
-            GuardFailed: A holder with a newer token has written: roll back.
+            GuardFailed: A holder with a newer token has written. Roll back the transaction.
             NotHeld: ``held`` was never acquired.
         """
         if hasattr(session, "run_sync"):

@@ -1,4 +1,4 @@
-"""A Taskiq broker whose tasks are messages that the workers share as a consumer group.
+"""A Taskiq broker that distributes tasks to workers through a consumer group.
 
 Use it like any other broker::
 
@@ -144,21 +144,21 @@ class _Deliveries(TaskiqMiddleware):
 class Broker(AsyncBroker):
     """Publishes tasks to a topic, which the workers consume as a group.
 
-    A task is with one worker at a time. If that worker is lost, another one restarts the task.
-    After ``tries`` lost workers it becomes a dead letter of the consumer group. The group holds
-    retention, so a full topic refuses new tasks instead of dropping old ones.
+    A task is assigned to one worker at a time. If that worker is lost, another worker restarts the
+    task. After ``tries`` such attempts, the task becomes a dead letter of the consumer group. The
+    group holds retention, so a full topic rejects new tasks instead of dropping old ones.
 
     Attributes:
         queue: The topic of the tasks, and the consumer group of the workers.
     """
 
     def __init__(self, queue: str = "taskiq", *, tries: int = 5, ttl: Duration = 10.0) -> None:
-        """Prepare a broker; nothing is sent yet.
+        """Create a broker without connecting.
 
         Args:
             queue: Name of the topic and of the consumer group.
-            tries: How often a task may be started by workers that are then lost.
-            ttl: How long until the tasks of a dead worker go to others.
+            tries: The maximum number of attempts for a task whose workers are lost.
+            ttl: The time after which a crashed worker's tasks are redelivered.
         """
         super().__init__()
         self.queue = queue
@@ -182,8 +182,9 @@ class Broker(AsyncBroker):
     async def shutdown(self) -> None:
         """Let running tasks finish, run the shutdown handlers, and disconnect.
 
-        Tasks that outlast the client's grace period go to other workers. ``taskiq worker`` has
-        already waited for its tasks when it calls this, so there it waits no longer.
+        Tasks that outlast the client's grace period are redelivered to other workers. ``taskiq
+        worker`` has already waited for its tasks when it calls this method, so no further grace
+        period applies.
         """
         try:
             # The tasks need the result backend, which Taskiq's shutdown closes.
@@ -246,7 +247,7 @@ class Broker(AsyncBroker):
         )
 
     async def listen(self) -> AsyncGenerator[AckableMessage, None]:
-        """Yield this worker's tasks; it keeps each until it is done, or until `shutdown`."""
+        """Yield tasks, each assigned to this worker until it finishes or until `shutdown`."""
         workers = self._client._link.workers
         if workers.is_stopping:  # Taskiq's `run_receiver_task` would call again in a busy loop.
             await asyncio.Event().wait()
@@ -290,11 +291,11 @@ class ResultBackend(AsyncResultBackend[ResultT]):
     """Stores results and progress for a limited time, in keys under a prefix."""
 
     def __init__(self, keep: Duration = DAY, *, prefix: str = "taskiq/results/") -> None:
-        """Prepare a backend; nothing is sent yet.
+        """Create a backend without connecting.
 
         Args:
-            keep: How long a result is kept at least; it is kept twice as long at most.
-            prefix: The prefix of the keys; a team chooses one that its role may write.
+            keep: The minimum retention time of a result. The maximum is twice as long.
+            prefix: The key prefix. The client needs write access to it.
         """
         self._keep = check_seconds(keep, "keep")
         self._prefix = prefix
@@ -310,7 +311,7 @@ class ResultBackend(AsyncResultBackend[ResultT]):
         await self._client.connect()
 
     async def shutdown(self) -> None:
-        """Disconnect; the results stay."""
+        """Disconnect without deleting the results."""
         await self._client.close()
 
     async def set_result(self, task_id: str, result: TaskiqResult[ResultT]) -> None:

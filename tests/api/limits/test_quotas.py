@@ -48,7 +48,7 @@ def test_one_user_leaves_room_for_others() -> None:
     for count in (1, 2, 3):
         one.check(LEFT)
         one.hold(count)
-    with pytest.raises(Exhausted, match=r"user 'left' .* 3; --max-streams-per-user"):
+    with pytest.raises(Exhausted, match=r"user 'left' .* 3; raise it with --max-streams-per-user"):
         one.check(LEFT)
     other.check(RIGHT)
     other.hold(1)

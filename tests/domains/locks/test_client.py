@@ -359,7 +359,7 @@ async def test_an_impossible_set_is_rejected_locally(client: Client) -> None:
     async with client.locks.lock("b"):
         with pytest.raises(WouldDeadlock, match="lock 'b' is held by an enclosing block"):
             await client.locks.all("a", "b").acquire()
-        with pytest.raises(AcquireTimeout, match="an enclosing block holds 'b'; take it"):
+        with pytest.raises(AcquireTimeout, match="an enclosing block holds 'b'; acquire it"):
             await client.locks.all("a", "b", timeout=0.01).acquire()
     locks = client.locks.all("a", "b")
     assert "'a', 'b'" in repr(locks)

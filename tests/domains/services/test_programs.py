@@ -136,7 +136,7 @@ async def test_a_registration_notices_its_removal(client: Client, other: Client)
     await registration.gone.wait()
     assert (registration.state, registration.reason_gone) == (
         "removed",
-        "deregistered by another client",
+        "it was deregistered by another client",
     )
 
 

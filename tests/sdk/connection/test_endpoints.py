@@ -30,7 +30,7 @@ def test_endpoints_are_parsed(given: str, wanted: str) -> None:
 )
 def test_invalid_endpoints_are_rejected(given: str) -> None:
     """An invalid endpoint is rejected with an example of a valid one."""
-    with pytest.raises(ValueError, match=r"looks like http://127\.0\.0\.1:2379"):
+    with pytest.raises(ValueError, match=r"expected a URL such as http://127\.0\.0\.1:2379"):
         parse_endpoint(given)
 
 

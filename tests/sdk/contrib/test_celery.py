@@ -182,8 +182,8 @@ def test_a_beat_waits_for_the_cluster(
         assert candidacy.term is not None
         assert candidacy.term.held
     assert [record.getMessage() for record in caplog.records if "yet" in record.getMessage()] == [
-        "beat: Can't stand for election yet: nobody",
-        "beat: Can't stand for election yet: no",
+        "beat: Cannot join the election yet: nobody",
+        "beat: Cannot join the election yet: no",
     ]
 
 

@@ -465,7 +465,7 @@ async def test_a_failed_leader_task_is_restarted(
 
     async with coordinated(service="flaky", port=free_port(), leader_only={"flaky": flaky})():
         await wait_for(lambda: len(calls) == 3)
-    assert caplog.text.count("flaky has failed") == 2
+    assert caplog.text.count("flaky failed") == 2
 
 
 async def test_an_application_starts_without_the_cluster(

@@ -382,7 +382,7 @@ async def test_a_rejected_message_that_retention_removed_is_a_gap(
         await publish(client, 1)
         await message.reject("no such customer")
         assert [(gap.topic, gap.first_sequence) for gap in consumer.gaps] == [("orders", 2)]
-    assert "removed messages of topic 'orders'" in caplog.text
+    assert "removed unhandled messages from topic 'orders'" in caplog.text
 
 
 async def test_operators_see_messages_in_flight_and_the_oldest_waiting(client: Client) -> None:

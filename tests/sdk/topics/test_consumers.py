@@ -242,7 +242,7 @@ async def test_a_message_removed_before_redelivery_is_reported(
         async with await anext(consumer) as message:
             assert message.payload == b"next"
         assert list(consumer.gaps) == [TopicGap("orders.new", 2, 0)]
-        assert "removed messages of topic 'orders.new' that nobody had handled" in caplog.text
+        assert "removed unhandled messages from topic 'orders.new'" in caplog.text
     assert (await is_done(client)).dead == 0
 
 
@@ -296,7 +296,10 @@ async def test_a_consumer_recovers_from_an_overload(
     ):
         assert message.payload == b"0"
     assert not refusals
-    assert "consumer group 'billing': no messages for now: too many requests" in caplog.text
+    assert (
+        "consumer group 'billing': cannot fetch messages at the moment: too many requests"
+        in caplog.text
+    )
 
 
 async def test_handle_continues_after_errors(

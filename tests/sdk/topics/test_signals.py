@@ -160,7 +160,7 @@ async def test_a_function_answers_until_it_is_cancelled(
     serving = asyncio.ensure_future(questions.handle(answer, workers=2))
     with pytest.raises(AnswerFailed, match="no such currency"):
         await client.topics.request("d", "fail", timeout=30)
-    assert "a request in 'd' failed" in caplog.text
+    assert "a request on 'd' failed" in caplog.text
     with pytest.raises(AnswerFailed, match="RequestTooLarge"):
         await client.topics.request("d", "huge", timeout=30)
     both_requests = (client.topics.request("d", "both", timeout=30) for _ in range(2))
