@@ -73,7 +73,7 @@ def headline(run: Run) -> str:
         three = f"{name}_on_three"
         on_three = figure(run, three) if three in COMPARED else "–"
         rows.append([COMPARED[name].title, figure(run, name), on_three])
-    return table(["workload", "one member", "three members"], rows)
+    return table(["Workload", "One member", "Three members"], rows)
 
 
 def failover(run: Run) -> str:
@@ -81,7 +81,7 @@ def failover(run: Run) -> str:
     rows = (
         [row.title, figure(run, name), figure(run, name, "etcd")] for name, row in FAILOVER.items()
     )
-    return table(["failure", "Coordinator", "etcd"], rows)
+    return table(["Failure", "Coordinator", "etcd"], rows)
 
 
 def fairness(run: Run, goals: Goals) -> str:
@@ -90,7 +90,7 @@ def fairness(run: Run, goals: Goals) -> str:
         [row.title, figure(run, name), goal_text(run, goals, name, OURS)]
         for name, row in FAIRNESS.items()
     )
-    return table(["workload", "time", "goal"], rows)
+    return table(["Workload", "Time", "Goal"], rows)
 
 
 def servers(run: Run, goals: Goals) -> str:
@@ -103,7 +103,7 @@ def servers(run: Run, goals: Goals) -> str:
         rows.append(
             [row.title, TITLES[peer], figure(run, name), ratio(run, name, peer), goal, costs]
         )
-    head = ["load", "peer", "Coordinator", "ratio", "goal", "server CPU in µs, ours / theirs"]
+    head = ["Workload", "Peer", "Coordinator", "Ratio", "Goal", "Server CPU (µs), ours / peer"]
     return table(head, rows)
 
 
@@ -124,7 +124,7 @@ def clients(run: Run, goals: Goals) -> str:
             (ahead if is_ahead else behind).append(text)
         kind = "time" if row.is_time else "rate"
         rows.append([row.title, kind, "; ".join(ahead) or "–", "; ".join(behind) or "–"])
-    return table(["workload", "ratio of", "ahead of", "behind"], rows)
+    return table(["Workload", "Measure", "Faster than", "Slower than"], rows)
 
 
 def conditions(run: Run) -> str:
@@ -145,7 +145,7 @@ def conditions(run: Run) -> str:
         f"{max(run.sync_ms):.2f} ms (the median before each workload).\n"
         f"- **Versions:** {', '.join(versions)}.\n"
         f"- **Run:** {run.taken_at}; {run.rounds} round{'s' * (run.rounds > 1)}, with each rate "
-        f"measured for at least {run.seconds:g} s. Other programs typically took {others:.0f} % "
+        f"measured for at least {run.seconds:g} s. Other programs typically used {others:.0f}% "
         f"of one core.{busy}"
     )
 
@@ -163,13 +163,13 @@ def details(run: Run, goals: Goals) -> str:
             costs = [cpu(run, name, one, side) for side in ("server", "client")]
             goal = goal_text(run, goals, name, one)
             rows.append([title, TITLES[one], figure(run, name, one), *costs, *compared, goal])
-    head = ["workload", "system", "median", "server CPU, µs", "client CPU, µs", "ours / theirs"]
-    return table([*head, "range over the rounds", "goal"], rows)
+    head = ["Workload", "System", "Median", "Server CPU (µs)", "Client CPU (µs)", "Ratio"]
+    return table([*head, "Range across rounds", "Goal"], rows)
 
 
 def parts(run: Run, goals: Goals) -> dict[Path, dict[str, str]]:
     """Return the generated parts of each page, by name."""
-    disk = f"The disk of this run syncs in {median(run.sync_ms):.2f} ms; a slower one slows writes."
+    disk = f"A disk sync took {median(run.sync_ms):.2f} ms. Writes take longer on slower disks."
     return {
         PAGE: {
             "headline figures": headline(run),
