@@ -65,14 +65,15 @@ ACCESS = {"read": Access.READ, "write": Access.WRITE, "readwrite": Access.READWR
 class Auth(ClientPart):
     """Users, roles, permissions and API keys; `Client.auth`.
 
-    Once authentication is on, these calls need the permission ``auth:admin``, except that users may
-    read their own records, change their own password, and create and revoke their own API keys.
+    Once authentication is enabled, these calls need the permission ``auth:admin``, except that
+    users may read their own records, change their own password, and create and revoke their own API
+    keys.
     """
 
     # ------------------------------------------------------------- on and off
 
     async def init(self, password: str) -> int:
-        """Create the user and the role ``root`` and turn authentication on, in one step.
+        """Create the user and the role ``root`` and enable authentication, in one step.
 
         Args:
             password: The password of ``root``; it replaces the old one if the user exists.
@@ -81,13 +82,13 @@ class Auth(ClientPart):
             The revision of users and roles.
 
         Raises:
-            Conflict: Authentication is on already.
+            Conflict: Authentication is already enabled.
             InvalidRequest: The password is empty or too long.
         """
         return await self._change(AuthInit(password))
 
     async def enable(self) -> int:
-        """Turn authentication on: deny by default from now on.
+        """Enable authentication. Requests are then denied unless a role permits them.
 
         Raises:
             Conflict: The user ``root`` is missing, does not have the role ``root``, or could not
@@ -96,7 +97,7 @@ class Auth(ClientPart):
         return await self._change(AuthEnable())
 
     async def disable(self) -> int:
-        """Turn authentication off: every client may do everything again."""
+        """Disable authentication, so that every client has full access."""
         return await self._change(AuthDisable())
 
     async def status(self) -> AuthStatusResult:
@@ -113,7 +114,7 @@ class Auth(ClientPart):
         `whoami` reports when it expires.
 
         Raises:
-            Conflict: It has none: the client has no credential, or authentication is off.
+            Conflict: The client has no credential, or authentication is disabled.
         """
         if not (token := self._link.prover.token):
             raise Conflict(AUTH_NOT_ENABLED)
@@ -132,11 +133,10 @@ class Auth(ClientPart):
         """Add a user without any roles.
 
         Args:
-            user: Its name.
-            password: Its password.
-            no_password: Whether it has no password, and authenticates only by certificate or API
-                key.
-            certificate_names: Names in client certificates that identify it, besides its own name.
+            user: The user name.
+            password: The user's password.
+            no_password: Whether the user authenticates only by certificate or API key.
+            certificate_names: Names in client certificates that also identify the user.
 
         Raises:
             AlreadyExists: The user already exists.
@@ -149,11 +149,11 @@ class Auth(ClientPart):
         )
 
     async def delete_user(self, user: str) -> int:
-        """Delete a user and its API keys. What it has open, such as streams, ends within seconds.
+        """Delete a user and its API keys. The user's open streams are closed within seconds.
 
         Raises:
             NotFound: There is no such user.
-            Conflict: It is ``root``, and authentication is on.
+            Conflict: The user is ``root``, and authentication is on.
         """
         return await self._change(UserDelete(user))
 
@@ -164,7 +164,7 @@ class Auth(ClientPart):
 
         Args:
             user: The user.
-            password: Its new password.
+            password: The new password.
             current_password: Lets a user change its own password without ``auth:admin``. It
                 defaults to the client's `Password`, if that is this user's.
 
@@ -194,7 +194,7 @@ class Auth(ClientPart):
         return await self._change(UserSetCertificates(user, to_str_list(names, "names")))
 
     async def grant_role(self, user: str, role: str) -> int:
-        """Give a user a role; does nothing if it already has it.
+        """Grant a role to a user. This call is idempotent.
 
         Raises:
             NotFound: There is no such user, or no such role.
@@ -202,11 +202,11 @@ class Auth(ClientPart):
         return await self._change(UserGrantRole(user, role))
 
     async def revoke_role(self, user: str, role: str) -> int:
-        """Revoke a user's role. Open streams that are no longer permitted end within seconds.
+        """Revoke a user's role. Streams that depend on the role are closed within seconds.
 
         Raises:
             NotFound: There is no such user.
-            Conflict: It does not have the role, or is ``root`` while authentication is on.
+            Conflict: The user does not have the role, or is ``root`` while authentication is on.
         """
         return await self._change(UserRevokeRole(user, role))
 
@@ -281,7 +281,7 @@ class Auth(ClientPart):
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no permission on exactly these keys.
+            Conflict: The role has no permission on exactly these keys.
         """
         permission = KeyPermission(Access.READ, *key_range(key, prefix, range_end))
         return await self._change(RoleRevoke(role, permission))
@@ -307,7 +307,7 @@ class Auth(ClientPart):
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no permission with exactly these arguments.
+            Conflict: The role has no permission with exactly these arguments.
         """
         permission = DomainPermission(action, namespace, name)
         return await self._change(RoleRevoke(role, None, permission))
@@ -327,9 +327,9 @@ class Auth(ClientPart):
     # ------------------------------------------------------------- role rules
 
     async def add_role_rule(self, role: str, issuer: str, pattern: str) -> int:
-        """Give a role to the users of an external issuer whose names match a pattern.
+        """Grant a role to the users of an external issuer whose names match a pattern.
 
-        These users need not be added. Nothing changes if the rule exists.
+        These users do not need accounts in the cluster. Nothing changes if the rule exists.
 
         Args:
             role: The role; never ``root``.
@@ -345,7 +345,7 @@ class Auth(ClientPart):
         return await self._change(RoleRuleAdd(role, issuer, pattern))
 
     async def delete_role_rule(self, role: str, issuer: str, pattern: str) -> int:
-        """Delete exactly this rule. Open streams that are no longer permitted end within seconds.
+        """Delete a role rule. Streams that depend on the rule are closed within seconds.
 
         Raises:
             NotFound: There is no such rule.
@@ -365,15 +365,15 @@ class Auth(ClientPart):
 
         Args:
             user: The user that the key authenticates as.
-            role: Limit the key to this one of the user's roles; by default it has all of them.
+            role: Restrict the key to one of the user's roles. By default, the key has all of them.
             ttl: Seconds until it expires; None for never.
-            label: A description for people.
+            label: A human-readable description.
 
         Returns:
             The key. Pass its ``secret`` to `ApiKey`; the secret cannot be read again.
 
         Raises:
-            NotFound: There is no such user, or it does not have that role.
+            NotFound: There is no such user, or the user does not have that role.
             InvalidRequest: The TTL or the label is invalid.
         """
         ttl = None if ttl is None else check_seconds(ttl, "ttl")
@@ -389,7 +389,7 @@ class Auth(ClientPart):
         """Revoke an API key, with immediate effect.
 
         Args:
-            key: Its id.
+            key: The ID of the API key.
 
         Raises:
             NotFound: There is no key with this id.

@@ -63,7 +63,7 @@ CLOSE_SECONDS = 0.4
 
 
 def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
-    """Parse the given endpoints; default to the environment's, then to the local one.
+    """Parse the given endpoints; default to the environment, then to the local endpoint.
 
     Raises:
         InvalidRequest: An endpoint is not a valid URL.
@@ -108,14 +108,14 @@ class Client:
         consumers: Consumer groups, which share the messages of topics, and their dead letters.
         semaphores: Inspect and resize semaphores.
         elections: Elect one leader among many candidates.
-        jobs: Work that only one of many processes does, once.
-        groups: Members with ranks, which wait for each other at barriers; latches.
+        jobs: Run work once, in one of many processes.
+        groups: Groups of ranked participants, barriers and latches.
         latches: Inspect latches and their arrivals.
         namespaces: Add a namespace for a team, list the namespaces, and remove one.
         quotas: Limit what namespaces and key prefixes store, and read their usage.
         topics: Durable publish and subscribe.
         config: Typed configuration documents that can change while programs run.
-        discovery: Tokens by which the members of a new cluster find each other.
+        discovery: Discovery tokens for bootstrapping a cluster.
         limits: Rate limits shared by all clients.
         schedules: Functions that one process of the fleet runs at each planned time.
         cluster: Members and their state.
@@ -156,7 +156,7 @@ class Client:
         telemetry: Sequence[Telemetry] = (),
         grace: Duration = DEFAULT_GRACE,
     ) -> None:
-        """Create a client; nothing is sent yet.
+        """Create a client without connecting.
 
         Args:
             endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or ``https://db1:2379``,
@@ -173,7 +173,7 @@ class Client:
                 it.
             timeout: Seconds after which a call fails, including all its retries; None for no limit.
             namespace: The namespace of services, locks, elections, jobs and topics.
-            retry: The retry policy; by default one whose deadline is ``timeout``.
+            retry: The retry policy; the default policy retries until ``timeout``.
             on_event: Called with each `ClientEvent`, such as a disconnect or a lost session. An
                 ordinary function runs in its own thread, an asynchronous one in the client's event
                 loop.
@@ -256,7 +256,7 @@ class Client:
         """Connect to the cluster; does nothing if already connected.
 
         Raises:
-            ConnectFailed: No endpoint answered within ``connect_timeout``, or none can be trusted.
+            ConnectFailed: No endpoint responded within ``connect_timeout``, or none can be trusted.
             Unauthenticated: The cluster does not accept ``auth``.
             InvalidRequest: A file named in ``tls`` is unreadable or invalid.
             ClusterMismatch: The endpoints now belong to a different cluster.
@@ -274,11 +274,12 @@ class Client:
             self._start_workers()
 
     async def close(self, *, grace: Duration | None = None) -> None:
-        """Stop the client's workers, end its sessions and close its connections.
+        """Stop the client's workers, and close its sessions and connections.
 
-        Workers take no more work. Running handlers, scheduled runs and jobs may finish within the
-        grace period, and can use the client meanwhile; then they are cancelled. A handler that
-        calls this is not waited for. The rest takes about a second at most.
+        Workers stop accepting work. Running handlers, scheduled runs and jobs may finish within the
+        grace period, and can use the client meanwhile; then they are cancelled. If a handler calls
+        this method, the client does not wait for that handler. The remaining shutdown takes at most
+        about a second.
 
         Args:
             grace: The grace period in seconds; by default the client's.
@@ -334,8 +335,8 @@ class Client:
         Args:
             prefixes: Copy all keys that start with one of these.
             services: Copy the instances of these services.
-            disk: A folder in which to store the copy too, so that a process can start while the
-                cluster is unreachable. Processes may share the folder.
+            disk: A directory in which to persist the copy, so that a process can start while the
+                cluster is unreachable. Processes may share the directory.
 
         Returns:
             The copy, for ``async with``.
@@ -364,9 +365,9 @@ class Client:
 
     @property
     def leaderless(self) -> Leaderless | None:
-        """Details if no member that this client reaches has a leader; otherwise None.
+        """Details of the outage if no reachable member has a leader; otherwise None.
 
-        Reads with ``serializable=True`` are still answered.
+        Reads with ``serializable=True`` still succeed.
         """
         return self._link.leaderless
 

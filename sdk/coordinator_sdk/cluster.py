@@ -126,7 +126,7 @@ class Cluster(ClientPart):
                 for users, roles and API keys.
             name: The name within that domain; for ``auth``, of a user, a role or an API key.
             namespace: Its namespace; the client's by default.
-            limit: Maximum number of changes; 0 for as many as fit in one answer.
+            limit: Maximum number of changes; 0 for as many as fit in one response.
             before: Only changes below this revision; 0 for all.
 
         Returns:
@@ -156,7 +156,7 @@ class Cluster(ClientPart):
                 ``schedules``.
             name: The name in that domain.
             namespace: Its namespace; the client's by default.
-            limit: Maximum number of grants; 0 for as many as fit in one answer.
+            limit: Maximum number of grants; 0 for as many as fit in one response.
             before: Only grants with a fencing token below this one; 0 for all.
 
         Returns:
@@ -188,7 +188,7 @@ class Cluster(ClientPart):
         return await self._link.call(NameSearch(text, self._namespace_or_own(namespace), limit))
 
     async def waits(self, *, namespace: str | None = None, limit: int = 50) -> WaitListResult:
-        """Report who waits for whom, across all locks and semaphores.
+        """Report holders and waiters across all locks and semaphores.
 
         Args:
             namespace: The namespace to report on; the client's by default.
@@ -209,7 +209,7 @@ class Cluster(ClientPart):
         """Report the current problems and their remedies; this also works without a leader.
 
         Returns:
-            The findings, worst first; empty if the connected member knows of no problem.
+            The findings, worst first; empty if the connected member detects no problem.
         """
         return (await self._link.call(ClusterFindings())).findings
 
@@ -217,7 +217,7 @@ class Cluster(ClientPart):
         """Read the events of the last hour, as the connected member saw them.
 
         Args:
-            after: Only events with a higher id, to continue after an earlier answer.
+            after: Only events with a higher id, to continue after an earlier response.
 
         Returns:
             The events, oldest first, and the time since which the member has recorded them.
@@ -228,11 +228,12 @@ class Cluster(ClientPart):
         """Read the connected member's metrics of the last hour.
 
         Args:
-            names: The metrics, such as ``coordinator_connections``; by default all that it keeps.
+            names: The metrics, such as ``coordinator_connections``; by default all recorded
+                metrics.
             after: Only samples taken after this time, in Unix seconds.
 
         Raises:
-            InvalidRequest: One of the metrics is not kept; the error lists those that are.
+            InvalidRequest: A metric is not recorded. The error lists the recorded metrics.
         """
         body = ClusterMetrics(to_str_list(names, "names"), round(after * 1000))
         answer = await self._link.call(body)
@@ -253,7 +254,7 @@ class Cluster(ClientPart):
         """Add a member, before it is started for the first time.
 
         Args:
-            peer_urls: Where the other members reach it, such as ``http://10.0.0.4:2380``.
+            peer_urls: The URLs at which other members reach it, such as ``http://10.0.0.4:2380``.
             name: Its display name until it publishes its own.
             learner: Whether it replicates the log without counting for quorums until it is
                 promoted. A voter counts at once, even before it has started.
@@ -272,13 +273,13 @@ class Cluster(ClientPart):
         return await self._link.call(body)
 
     async def remove_member(self, member: int) -> MemberChangeResult:
-        """Remove a member permanently; it stops by itself. A leader hands over leadership first.
+        """Remove a member permanently, which stops it. A leader transfers leadership first.
 
         Args:
-            member: Its id.
+            member: The member ID.
 
         Returns:
-            The member as it was, and all members after the change.
+            The removed member, and all members after the change.
 
         Raises:
             NotFound: There is no such member.
@@ -291,14 +292,14 @@ class Cluster(ClientPart):
         """Promote a learner to a voter.
 
         Args:
-            member: Its id.
+            member: The member ID.
 
         Returns:
             The member, and all members after the change.
 
         Raises:
             NotFound: There is no such member.
-            Conflict: It is not a learner, or has not caught up yet.
+            Conflict: The member is not a learner, or has not caught up yet.
         """
         return await self._link.call(MemberPromote(member))
 
@@ -306,7 +307,7 @@ class Cluster(ClientPart):
         """Change the peer URLs of a member.
 
         Args:
-            member: Its id.
+            member: The member ID.
             peer_urls: The complete new list of its peer URLs.
 
         Returns:
@@ -323,28 +324,28 @@ class Cluster(ClientPart):
         """Transfer the leadership of the cluster to another member.
 
         Args:
-            to: Id of the voter that should lead; 0 for the most up-to-date one.
+            to: The ID of the new leader; 0 for the most up-to-date voter.
 
         Returns:
             The previous leader and the new one.
 
         Raises:
             Conflict: ``to`` is not a voter.
-            Unavailable: No member took over, or it took too long.
+            Unavailable: No member took over in time.
         """
         if to:
             return await self._link.call(LeaderMove(to))
         return await self._link.call_once(LeaderMove())  # A resend would move it again.
 
     async def alarms(self) -> list[Alarm]:
-        """List the alarms that are raised, each with its member."""
+        """List the active alarms and the affected members."""
         return (await self._link.call(AlarmList())).alarms
 
     async def disarm(self, member: int = 0, alarm: str = "") -> list[Alarm]:
         """Clear alarms. An alarm whose cause persists is raised again.
 
         Args:
-            member: Id of the member; 0 for all members.
+            member: The member ID; 0 for all members.
             alarm: ``NOSPACE`` or ``CORRUPT``; empty for both.
 
         Returns:
@@ -379,7 +380,7 @@ class Cluster(ClientPart):
             The number of bytes by which the database file shrank.
 
         Raises:
-            NoSpace: The disk lacks even the little space that this needs.
+            NoSpace: The disk has too little free space for this operation.
             Unavailable: A snapshot is replacing the database.
         """
         return (await self._link.call(Defragment())).freed_bytes
@@ -406,21 +407,21 @@ class Cluster(ClientPart):
         the call. No timeout applies.
 
         Args:
-            target: The file. It appears under its name, replacing an existing one, only once it is
-                complete and verified. A pipe, a device, /dev/stdout or an open binary file is
-                written as the data arrives, and is valid only if this call returns.
+            target: The file. It is created or replaced only after the backup is complete and
+                verified. A pipe, a device, /dev/stdout or an open binary file is written as the
+                data arrives, and is valid only if this call returns.
             on_progress: Called from another thread with the bytes received and the total.
 
         Returns:
             Size, digest and revision of the backup.
 
         Raises:
-            ConnectFailed: The member can't be reached, or the connection broke.
-            ClusterMismatch: It belongs to another cluster.
-            ClientError: The backup arrived damaged.
-            NoSpace: The disk of the member is full.
+            ConnectFailed: The member cannot be reached, or the connection broke.
+            ClusterMismatch: The member belongs to another cluster.
+            ClientError: The backup was corrupted in transit.
+            NoSpace: The member's disk is full.
             Exhausted: The member is already making another backup.
-            OSError: The file can't be written.
+            OSError: The file cannot be written.
         """
         download = Download(self._link, on_progress)
         try:

@@ -43,7 +43,7 @@ def text_of(data: bytes | bytearray) -> str:
     """Decode text.
 
     Raises:
-        ValueError: It is neither UTF-8 nor UTF-16.
+        ValueError: The text is neither UTF-8 nor UTF-16.
     """
     return _decode(data, "strict")
 
@@ -86,8 +86,8 @@ def read_text(path: str | os.PathLike[str]) -> str:
     """Read a text file.
 
     Raises:
-        OSError: It can't be read.
-        ValueError: It is neither UTF-8 nor UTF-16.
+        OSError: The file cannot be read.
+        ValueError: The text is neither UTF-8 nor UTF-16.
     """
     with open(path, "rb") as file:
         return text_of(file.read())
@@ -97,8 +97,8 @@ def read_secret(path: str | os.PathLike[str]) -> str:
     """Read a file that holds only a secret, without the trailing newline.
 
     Raises:
-        OSError: It can't be read.
-        ValueError: It is neither UTF-8 nor UTF-16, or empty.
+        OSError: The file cannot be read.
+        ValueError: The text is neither UTF-8 nor UTF-16, or empty.
     """
     secret = read_text(path).rstrip("\r\n")
     if not secret:

@@ -32,9 +32,9 @@ class Namespaces(ClientPart):
         max_bytes: int | None = None,
         max_objects: int | None = None,
     ) -> NamespaceAddResult:
-        """Set a namespace up for a team: create its roles, key prefix and quota, in one step.
+        """Set up a team's namespace with its roles, key prefix and quota in one step.
 
-        Calling it again changes only what is given, and creates the roles that are missing.
+        A repeated call changes only the given settings, and creates any missing roles.
 
         Args:
             name: The namespace.
@@ -44,8 +44,8 @@ class Namespaces(ClientPart):
 
         Raises:
             AlreadyExists: One of its role names is taken by a role that was not created for it.
-            Conflict: The prefix overlaps another namespace's, the former one still has keys, or
-                the namespace is being removed.
+            Conflict: The prefix overlaps another namespace's, the previous prefix still has keys,
+                or the namespace is being removed.
         """
         return await self._link.call(NamespaceAdd(name, prefix, max_bytes, max_objects))
 
@@ -53,7 +53,7 @@ class Namespaces(ClientPart):
         """Read a namespace with its usage and quota; by default the client's.
 
         Raises:
-            NotFound: It has no records, quota or roles, or the caller may not see it.
+            NotFound: The namespace has no records, quota or roles, or is not visible to the caller.
         """
         name = name or self._namespace
         info = await self._find(name)
@@ -67,11 +67,12 @@ class Namespaces(ClientPart):
     async def remove(self, name: str, *, wait: bool = True) -> bool:
         """Remove a namespace with all its records, its keys, its quota and its roles.
 
-        Once the cluster has accepted the request, it completes the removal even if the caller ends.
+        Once the cluster has accepted the request, it completes the removal even if the caller
+        exits.
 
         Args:
             name: The namespace.
-            wait: Whether to return only when everything is gone.
+            wait: Whether to wait until the removal is complete.
 
         Returns:
             Whether there was anything to remove.

@@ -80,7 +80,7 @@ def value(key: Bytes, *, prefix: bool = False) -> _Field[Bytes]:
 
 
 def version(key: Bytes, *, prefix: bool = False) -> _Field[int]:
-    """Compare how often ``key`` was written since its creation; 0 if it does not exist."""
+    """Compare the number of writes to ``key`` since its creation; 0 if it does not exist."""
     return _Field(CompareTarget.VERSION, key, prefix)
 
 

@@ -373,7 +373,7 @@ def _why_unusable(instance: Instance) -> str:
 
 
 class Pick:
-    """One call to an instance, which lasts until its ``with`` block exits; created by `Picker.pick`.
+    """One call to an instance, which lasts for one ``with`` block; created by `Picker.pick`.
 
     Attributes:
         instance: The chosen instance.

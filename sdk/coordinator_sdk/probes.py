@@ -1,4 +1,4 @@
-"""Health checks that the cluster runs itself, for services that can't run the client.
+"""Health checks that the cluster runs itself, for services that cannot run the client.
 
 Example::
 
@@ -23,13 +23,13 @@ __all__ = ["Grpc", "Http", "Https", "Tcp"]
 
 @dataclass(frozen=True)
 class Http:
-    """Passes if a page answers with a status from 200 to 299; redirects are not followed.
+    """Passes if a request returns a status from 200 to 299; redirects are not followed.
 
     Attributes:
-        path: Path of the page.
+        path: The request path.
         every: Seconds between probes, at least 1. A probe times out after half of that.
         failures: Consecutive failures after which the instance is ``critical``.
-        successes: Consecutive successes after which it gets traffic again.
+        successes: Consecutive successes after which it receives traffic again.
         headers: Headers of the request. Readers of the service do not see them.
     """
 
@@ -46,7 +46,8 @@ class Https(Http):
 
     Attributes:
         verify: Whether the certificate must be trusted by the members' system trust store, and be
-            valid for ``server_name``. Without it, the headers go to whoever answers at the address.
+            valid for ``server_name``. Without verification, the headers are sent to any server at
+            that address.
         server_name: The name in the certificate and in the request; by default the address.
     """
 
@@ -61,7 +62,7 @@ class Tcp:
     Attributes:
         every: Seconds between probes, at least 1. A probe times out after half of that.
         failures: Consecutive failures after which the instance is ``critical``.
-        successes: Consecutive successes after which it gets traffic again.
+        successes: Consecutive successes after which it receives traffic again.
     """
 
     every: Duration = field(default=10.0, kw_only=True)
@@ -77,7 +78,7 @@ class Grpc:
         service: Name of the gRPC service, such as ``shop.Orders``; empty for the whole server.
         every: Seconds between probes, at least 1. A probe times out after half of that.
         failures: Consecutive failures after which the instance is ``critical``.
-        successes: Consecutive successes after which it gets traffic again.
+        successes: Consecutive successes after which it receives traffic again.
     """
 
     service: str = ""

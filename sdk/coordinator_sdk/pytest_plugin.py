@@ -35,7 +35,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
-    """Fail a test that ends while it still holds something that it acquired."""
+    """Fail a test that finishes without releasing its locks and other grants."""
     holdings = item.stash.get(_HOLDINGS, None)
     if holdings is None:
         return (yield)
@@ -126,7 +126,7 @@ def coordinator_cluster(
     monkeypatch: pytest.MonkeyPatch,
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCluster]:
-    """An in-process cluster of three for this test alone; ``Client()`` connects to it."""
+    """An in-process three-member cluster for this test alone; ``Client()`` connects to it."""
     from ._testing.embedded import embedded_cluster
 
     with embedded_cluster(options=coordinator_options) as cluster:

@@ -19,11 +19,11 @@ class Quotas(ClientPart):
         max_bytes: int | None = None,
         max_objects: int | None = None,
     ) -> bool:
-        """Set the quota of a namespace or of a key prefix; what is omitted stays unchanged.
+        """Set the quota of a namespace or of a key prefix; omitted limits are unchanged.
 
         Args:
-            namespace: The namespace; the client's if there is no ``prefix`` either. Together with
-                ``prefix``, the namespace against whose quota those keys count as well.
+            namespace: The namespace. Defaults to the client's if ``prefix`` is also omitted. If
+                both are given, the keys under ``prefix`` also count against this namespace's quota.
             prefix: The key prefix.
             max_bytes: The limit in bytes; 0 for none.
             max_objects: The limit on the number of objects; 0 for none.
@@ -42,8 +42,8 @@ class Quotas(ClientPart):
         """Remove a quota; nothing stored is deleted.
 
         Args:
-            namespace: The namespace; the client's if there is no ``prefix`` either.
-            prefix: The key prefix, which then belongs to no namespace any more.
+            namespace: The namespace. Defaults to the client's if ``prefix`` is also omitted.
+            prefix: The key prefix, which then no longer belongs to a namespace.
 
         Returns:
             Whether there was a quota.
@@ -54,7 +54,7 @@ class Quotas(ClientPart):
         return (await self._link.call(QuotaRemove(self._named(namespace, prefix), prefix))).changed
 
     async def usage(self, namespace: str = "") -> Usage:
-        """Read what a namespace stores, and its quota.
+        """Read a namespace's usage and quota.
 
         Args:
             namespace: The namespace; by default the client's.

@@ -1,4 +1,4 @@
-"""The synchronous client: the same names as the asynchronous one, for ordinary threads.
+"""The synchronous client, which offers the API of the asynchronous client to threads.
 
 Example::
 
@@ -9,8 +9,8 @@ Example::
             client.kv.put("reports/last", b"...", guard=lock)
 
 It is a thin wrapper around the asynchronous client, which runs in one background thread. A thread
-cannot be cancelled, so a body learns that its lock is lost from `Lock.check` or `Lock.lost`, from a
-guarded write, or at the end of its ``with``, which raises `LockLost`.
+cannot be cancelled, so use `Lock.check`, `Lock.lost` or a guarded write to detect a lost lock.
+Leaving the ``with`` block also raises `LockLost` if the lock was lost.
 """
 
 from __future__ import annotations
@@ -230,7 +230,7 @@ class _Acquirable(_GrantWrapper[AcquirableT], Generic[AcquirableT]):
 
 
 class LeaveRequest(Signal):
-    """An event that is set, and true, while the holder is asked to leave; ``reason`` says why."""
+    """An event that is set (and truthy) while the holder is asked to leave, with a ``reason``."""
 
     reason = Attribute(str)
 
@@ -253,12 +253,11 @@ class Lock(_Acquirable[_locks.Lock], _Replaceable[_locks.Lock]):
     """A cluster-wide lock, held by one owner at a time or shared by several.
 
     Create one with `Locks.lock` and use it in ``with``: it is acquired on entry and released on
-    exit, whatever happens in between. The lock is fair: waiters get it in the order in which they
-    asked.
+    exit, even after an exception. The lock is fair: waiters acquire it in request order.
 
-    It can be lost while you hold it, for the same reasons as a `coordinator_sdk.Lock`. The body
-    learns that from `check`, from `lost`, or when the cluster refuses a write with ``guard=lock``;
-    the end of the ``with`` raises `LockLost`.
+    The lock can be lost while you hold it, for the same reasons as a `coordinator_sdk.Lock`. Use
+    `check`, `lost` or a write with ``guard=lock`` to detect the loss. Leaving the ``with`` block
+    then raises `LockLost`.
     """
 
     shared = Attribute(bool)
@@ -304,9 +303,8 @@ class Leadership(_Replaceable[_elections.Leadership]):
     other candidates wait, and the first of them takes over when the term ends. The leader proclaims
     a value, such as its address, which any client can read and observe.
 
-    Leadership can be lost like a `Lock`. The body learns that from `check`, from `lost`, or when
-    the cluster refuses a write with ``guard=term``; the end of the ``with`` raises
-    `LeadershipLost`.
+    Leadership can be lost like a `Lock`. Use `check`, `lost` or a write with ``guard=term`` to
+    detect the loss. Leaving the ``with`` block then raises `LeadershipLost`.
     """
 
     value = Attribute(bytes)
@@ -320,14 +318,14 @@ class Leadership(_Replaceable[_elections.Leadership]):
 
 
 class GroupMember(_GrantWrapper[_groups.GroupMember]):
-    """A member of a group; created by `Groups.join`.
+    """A participant in a group; created by `Groups.join`.
 
     Use it in ``with``: on entry it joins and waits until the group is complete, and on exit it
-    leaves. All members then share one `generation`, and each has its own `rank`.
+    leaves. All participants then share one `generation`, and each has its own `rank`.
 
     When the membership changes, `changed` is set, and every barrier of the generation raises
-    `GenerationChanged`; call `regroup` to continue with the current members. A membership can be
-    lost like a `Lock`; the end of the ``with`` then raises `MembershipLost`.
+    `GenerationChanged`; call `regroup` to continue with the current participants. A membership can
+    be lost like a `Lock`. Leaving the ``with`` block then raises `MembershipLost`.
     """
 
     rank = Attribute(int)
@@ -367,7 +365,7 @@ class Share(SyncIterator[OwnParts]):
 class ScheduledRun(_HeldWrapper[_schedules.ScheduledRun]):
     """One run of a schedule; passed to its function.
 
-    Pass ``guard=run`` to the run's writes: the cluster refuses them once the run is lost, which
+    Pass ``guard=run`` to the run's writes: the cluster rejects them once the run is lost, which
     happens if the process is paused or disconnected for longer than the TTL.
     """
 
@@ -380,7 +378,7 @@ class ScheduledRun(_HeldWrapper[_schedules.ScheduledRun]):
 class Run(_HeldWrapper[_jobs.Run], EnteredWrapper[_jobs.Run]):
     """A run of a job; passed to the function that does the work.
 
-    Pass ``guard=run`` to the job's writes: the cluster refuses them once another process has taken
+    Pass ``guard=run`` to the job's writes: the cluster rejects them once another process has taken
     the job over, which happens if this one is paused or disconnected for longer than the TTL.
     """
 
@@ -401,8 +399,7 @@ class Budget(EnteredWrapper[_limits.Budget]):
     """A rate-limited resource that all clients share, such as model tokens or API calls.
 
     Created by `RateLimits.rate`. Any number of threads can use one object. Units that a thread
-    takes are deducted for all clients, and refill over time. Waiters are served in the order in
-    which they asked.
+    takes are deducted for all clients, and refill over time. Waiters are served in request order.
     """
 
     name = Attribute(str)
@@ -443,7 +440,8 @@ class Subscription(SyncStream[TopicMessage]):
     def positions(self) -> dict[str, int]:
         """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
 
-        A topic whose messages have arrived but are all unread has the sequence before the first.
+        If none of a topic's received messages has been read, its value is the sequence before the
+        first of them.
         """
         positions: dict[str, int] = self._read("positions")
         for message in reversed(self._undelivered.copy()):
@@ -659,7 +657,7 @@ class Topics(SyncWrapper[_topics.Topics], covers=_topics.Topics):
     def handler(self, *args: Any, **options: Any) -> Callable[[FunctionT], FunctionT]:
         """Register a function to handle a consumer group's messages while the client is connected.
 
-        The function is an ordinary one, and each call runs in a new thread. A thread cannot be
+        The function must be synchronous, and each call runs in a new thread. A thread cannot be
         cancelled: if the message is lost, the writes attached to it are discarded.
 
         """
@@ -711,9 +709,9 @@ class Schedules(SyncWrapper[_schedules.Schedules], covers=_schedules.Schedules):
     def every(self, *args: Any, **options: Any) -> Callable[[FunctionT], FunctionT]:
         """Run a function at each planned time, in one process of the whole fleet.
 
-        The function is an ordinary one, and each run gets a new thread. A thread cannot be
-        cancelled: if the run is lost, the function learns that from `ScheduledRun.check`, or from a
-        guarded write.
+        The function must be synchronous, and each run gets a new thread. A thread cannot be
+        cancelled: if the run is lost, the function can detect the loss with `ScheduledRun.check` or
+        a guarded write.
 
         """
         wrap = partial(ScheduledRun, self._portal)
@@ -762,9 +760,9 @@ class Client(SyncWrapper[_client.Client]):
         with Client("http://127.0.0.1:2379") as client:
             client.kv.put("greeting", "hello")
 
-    Its arguments and attributes are those of `coordinator_sdk.Client`. It connects at the first
-    call unless it is already connected. It also works in forked children: each gets its own
-    connection, and inherits none of the parent's locks and sessions.
+    Its arguments and attributes are those of `coordinator_sdk.Client`. It connects on first use. It
+    also works in forked children: each gets its own connection, and inherits none of the parent's
+    locks and sessions.
     """
 
     @arguments_of(_client.Client.__init__)

@@ -800,7 +800,7 @@ class Registration:
         """
 
 class LeaveRequest(Signal):
-    """An event that is set, and true, while the holder is asked to leave; ``reason`` says why."""
+    """An event that is set (and truthy) while the holder is asked to leave, with a ``reason``."""
     def __bool__(self) -> bool: ...
     @property
     def reason(self) -> str:
@@ -810,12 +810,11 @@ class Lock:
     """A cluster-wide lock, held by one owner at a time or shared by several.
 
     Create one with `Locks.lock` and use it in ``with``: it is acquired on entry and released on
-    exit, whatever happens in between. The lock is fair: waiters get it in the order in which they
-    asked.
+    exit, even after an exception. The lock is fair: waiters acquire it in request order.
 
-    It can be lost while you hold it, for the same reasons as a `coordinator_sdk.Lock`. The body
-    learns that from `check`, from `lost`, or when the cluster refuses a write with ``guard=lock``;
-    the end of the ``with`` raises `LockLost`.
+    The lock can be lost while you hold it, for the same reasons as a `coordinator_sdk.Lock`. Use
+    `check`, `lost` or a write with ``guard=lock`` to detect the loss. Leaving the ``with`` block
+    then raises `LockLost`.
     """
     def __call__(self, function: FunctionT) -> FunctionT:
         """Decorate a function so that each call, in any thread, acquires and releases it."""
@@ -1070,9 +1069,8 @@ class Leadership:
     other candidates wait, and the first of them takes over when the term ends. The leader proclaims
     a value, such as its address, which any client can read and observe.
 
-    Leadership can be lost like a `Lock`. The body learns that from `check`, from `lost`, or when
-    the cluster refuses a write with ``guard=term``; the end of the ``with`` raises
-    `LeadershipLost`.
+    Leadership can be lost like a `Lock`. Use `check`, `lost` or a write with ``guard=term`` to
+    detect the loss. Leaving the ``with`` block then raises `LeadershipLost`.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -1151,14 +1149,14 @@ class Leadership:
         """The value that this candidate proclaims."""
 
 class GroupMember:
-    """A member of a group; created by `Groups.join`.
+    """A participant in a group; created by `Groups.join`.
 
     Use it in ``with``: on entry it joins and waits until the group is complete, and on exit it
-    leaves. All members then share one `generation`, and each has its own `rank`.
+    leaves. All participants then share one `generation`, and each has its own `rank`.
 
     When the membership changes, `changed` is set, and every barrier of the generation raises
-    `GenerationChanged`; call `regroup` to continue with the current members. A membership can be
-    lost like a `Lock`; the end of the ``with`` then raises `MembershipLost`.
+    `GenerationChanged`; call `regroup` to continue with the current participants. A membership can
+    be lost like a `Lock`. Leaving the ``with`` block then raises `MembershipLost`.
     """
     def __enter__(self) -> Self: ...
     def __exit__(self, *exc: object) -> None: ...
@@ -1331,7 +1329,7 @@ class Share:
 class ScheduledRun:
     """One run of a schedule; passed to its function.
 
-    Pass ``guard=run`` to the run's writes: the cluster refuses them once the run is lost, which
+    Pass ``guard=run`` to the run's writes: the cluster rejects them once the run is lost, which
     happens if the process is paused or disconnected for longer than the TTL.
     """
     def check(self) -> None:
@@ -1379,7 +1377,7 @@ class ScheduledRun:
 class Run:
     """A run of a job; passed to the function that does the work.
 
-    Pass ``guard=run`` to the job's writes: the cluster refuses them once another process has taken
+    Pass ``guard=run`` to the job's writes: the cluster rejects them once another process has taken
     the job over, which happens if this one is paused or disconnected for longer than the TTL.
     """
     def __enter__(self) -> Self: ...
@@ -1437,8 +1435,7 @@ class Budget:
     """A rate-limited resource that all clients share, such as model tokens or API calls.
 
     Created by `RateLimits.rate`. Any number of threads can use one object. Units that a thread
-    takes are deducted for all clients, and refill over time. Waiters are served in the order in
-    which they asked.
+    takes are deducted for all clients, and refill over time. Waiters are served in request order.
     """
     def __call__(self, function: FunctionT) -> FunctionT:
         """Decorate a function so that each call takes one unit."""
@@ -1582,7 +1579,8 @@ class Subscription:
     def positions(self) -> dict[str, int]:
         """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
 
-        A topic whose messages have arrived but are all unread has the sequence before the first.
+        If none of a topic's received messages has been read, its value is the sequence before the
+        first of them.
         """
     @property
     def resumes(self) -> int:
@@ -1628,7 +1626,7 @@ class Cache:
         """Read the instances of a service.
 
         Args:
-            service: Name of the service; one that the copy covers.
+            service: The name of a service that the copy covers.
             statuses: Only instances with one of these statuses; ``["*"]`` for all.
             max_age: See `get`.
 
@@ -1637,26 +1635,26 @@ class Cache:
             InvalidRequest: The copy does not cover the service.
         """
     def open(self, *, may_be_empty: bool = False) -> Self:
-        """Load the copy from the cluster or, if that does not answer, from disk.
+        """Load the copy from the cluster or, if the cluster is unreachable, from disk.
 
         Args:
-            may_be_empty: Whether to succeed without any data if neither has it.
+            may_be_empty: Whether to start with an empty copy if neither source is available.
 
         Raises:
-            CoordinatorError: The cluster refuses the read, or does not answer and there is no copy
-                on disk.
+            CoordinatorError: The cluster rejects the read, or it is unreachable and there is no
+                copy on disk.
         """
     def picker(
         self, service: str, *, zone: str = "", tags: Sequence[str] = (), version: str = ""
     ) -> Picker:
         """Return a load balancer over the instances of a service.
 
-        Calls are shared by weight, but an instance is passed over while it has more than its share
-        of the calls in flight. An instance that fails five times in a row is ejected for 30 s, but
-        never more than half of the instances are.
+        Calls are distributed by weight, but an instance is skipped while it has more than its share
+        of the calls in flight. An instance that fails five times in a row is ejected for 30 s. At
+        most half of the instances are ejected at a time.
 
         Args:
-            service: Name of the service; one that the copy covers.
+            service: The name of a service that the copy covers.
             zone: The zone of this process; its instances are preferred unless they all fail.
             tags: Only instances that have all of these tags are chosen.
             version: Only instances of this version are chosen.
@@ -1690,7 +1688,7 @@ class Cache:
         """
     @property
     def restarts(self) -> int:
-        """How often the copy was reloaded from a different cluster, as after a restore."""
+        """The number of times the copy was reloaded from a different cluster, as after a restore."""
     @property
     def revision(self) -> int:
         """The revision at which the copy is consistent."""
@@ -1698,8 +1696,8 @@ class Cache:
     def source(self) -> Literal["live", "memory", "disk"]:
         """Where the data comes from.
 
-        ``live`` while the cluster confirms the copy, ``memory`` when it has stopped doing so, and
-        ``disk`` if it has not answered since the copy was opened.
+        The value is ``live`` while the cluster confirms the copy, ``memory`` after confirmations
+        stop, and ``disk`` if the cluster has not responded since the copy was opened.
         """
 
 class KV:
@@ -3016,7 +3014,7 @@ class Topics:
     ) -> Callable[[FunctionT], FunctionT]:
         """Register a function to handle a consumer group's messages while the client is connected.
 
-        The function is an ordinary one, and each call runs in a new thread. A thread cannot be
+        The function must be synchronous, and each call runs in a new thread. A thread cannot be
         cancelled: if the message is lost, the writes attached to it are discarded.
 
         Args:
@@ -3314,7 +3312,7 @@ class Discovery:
 
         Raises:
             NotFound: There is no such token.
-            Gone: It has expired.
+            Gone: The token has expired.
         """
     def new(self, size: int = 3) -> str:
         """Create a token for a new cluster; it is valid for a day.
@@ -3332,18 +3330,18 @@ class Discovery:
 
         Args:
             token: The token, or its URL.
-            member: Id of the member.
-            name: Its name.
-            peer_urls: Where the other members reach it.
+            member: The member ID.
+            name: The member name.
+            peer_urls: The URLs at which other members reach it.
 
         Returns:
             The token, with the members registered so far.
 
         Raises:
             NotFound: There is no such token.
-            Gone: It has expired.
+            Gone: The token has expired.
             AlreadyExists: Another member has registered with this name, or one of these URLs.
-            Conflict: The cluster is complete.
+            Conflict: All expected members have already registered.
         """
 
 class Configuration:
@@ -3510,9 +3508,9 @@ class Schedules:
     ) -> Callable[[FunctionT], FunctionT]:
         """Run a function at each planned time, in one process of the whole fleet.
 
-        The function is an ordinary one, and each run gets a new thread. A thread cannot be
-        cancelled: if the run is lost, the function learns that from `ScheduledRun.check`, or from a
-        guarded write.
+        The function must be synchronous, and each run gets a new thread. A thread cannot be
+        cancelled: if the run is lost, the function can detect the loss with `ScheduledRun.check` or
+        a guarded write.
 
         Args:
             every: A cron expression of five fields, such as ``"*/15 * * * *"``, a macro such as
@@ -3771,9 +3769,9 @@ class Namespaces:
         max_bytes: int | None = None,
         max_objects: int | None = None,
     ) -> NamespaceAddResult:
-        """Set a namespace up for a team: create its roles, key prefix and quota, in one step.
+        """Set up a team's namespace with its roles, key prefix and quota in one step.
 
-        Calling it again changes only what is given, and creates the roles that are missing.
+        A repeated call changes only the given settings, and creates any missing roles.
 
         Args:
             name: The namespace.
@@ -3783,25 +3781,26 @@ class Namespaces:
 
         Raises:
             AlreadyExists: One of its role names is taken by a role that was not created for it.
-            Conflict: The prefix overlaps another namespace's, the former one still has keys, or
-                the namespace is being removed.
+            Conflict: The prefix overlaps another namespace's, the previous prefix still has keys,
+                or the namespace is being removed.
         """
     def get(self, name: str = "") -> NamespaceInfo:
         """Read a namespace with its usage and quota; by default the client's.
 
         Raises:
-            NotFound: It has no records, quota or roles, or the caller may not see it.
+            NotFound: The namespace has no records, quota or roles, or is not visible to the caller.
         """
     def list(self, prefix: str = "") -> builtins.list[NamespaceInfo]:
         """List the namespaces that the caller may see, with their usage and quota, by name."""
     def remove(self, name: str, *, wait: bool = True) -> bool:
         """Remove a namespace with all its records, its keys, its quota and its roles.
 
-        Once the cluster has accepted the request, it completes the removal even if the caller ends.
+        Once the cluster has accepted the request, it completes the removal even if the caller
+        exits.
 
         Args:
             name: The namespace.
-            wait: Whether to return only when everything is gone.
+            wait: Whether to wait until the removal is complete.
 
         Returns:
             Whether there was anything to remove.
@@ -3822,8 +3821,8 @@ class Quotas:
         """Remove a quota; nothing stored is deleted.
 
         Args:
-            namespace: The namespace; the client's if there is no ``prefix`` either.
-            prefix: The key prefix, which then belongs to no namespace any more.
+            namespace: The namespace. Defaults to the client's if ``prefix`` is also omitted.
+            prefix: The key prefix, which then no longer belongs to a namespace.
 
         Returns:
             Whether there was a quota.
@@ -3839,11 +3838,11 @@ class Quotas:
         max_bytes: int | None = None,
         max_objects: int | None = None,
     ) -> bool:
-        """Set the quota of a namespace or of a key prefix; what is omitted stays unchanged.
+        """Set the quota of a namespace or of a key prefix; omitted limits are unchanged.
 
         Args:
-            namespace: The namespace; the client's if there is no ``prefix`` either. Together with
-                ``prefix``, the namespace against whose quota those keys count as well.
+            namespace: The namespace. Defaults to the client's if ``prefix`` is also omitted. If
+                both are given, the keys under ``prefix`` also count against this namespace's quota.
             prefix: The key prefix.
             max_bytes: The limit in bytes; 0 for none.
             max_objects: The limit on the number of objects; 0 for none.
@@ -3856,7 +3855,7 @@ class Quotas:
             UpgradeNeeded: A member is too old for quotas.
         """
     def usage(self, namespace: str = "") -> Usage:
-        """Read what a namespace stores, and its quota.
+        """Read a namespace's usage and quota.
 
         Args:
             namespace: The namespace; by default the client's.
@@ -3878,7 +3877,7 @@ class Cluster:
         """Add a member, before it is started for the first time.
 
         Args:
-            peer_urls: Where the other members reach it, such as ``http://10.0.0.4:2380``.
+            peer_urls: The URLs at which other members reach it, such as ``http://10.0.0.4:2380``.
             name: Its display name until it publishes its own.
             learner: Whether it replicates the log without counting for quorums until it is
                 promoted. A voter counts at once, even before it has started.
@@ -3894,7 +3893,7 @@ class Cluster:
             Unavailable: Not all voters can be reached.
         """
     def alarms(self) -> list[Alarm]:
-        """List the alarms that are raised, each with its member."""
+        """List the active alarms and the affected members."""
     def blame(
         self,
         key: str | bytes = b"",
@@ -3913,7 +3912,7 @@ class Cluster:
                 for users, roles and API keys.
             name: The name within that domain; for ``auth``, of a user, a role or an API key.
             namespace: Its namespace; the client's by default.
-            limit: Maximum number of changes; 0 for as many as fit in one answer.
+            limit: Maximum number of changes; 0 for as many as fit in one response.
             before: Only changes below this revision; 0 for all.
 
         Returns:
@@ -3933,14 +3932,14 @@ class Cluster:
             The number of bytes by which the database file shrank.
 
         Raises:
-            NoSpace: The disk lacks even the little space that this needs.
+            NoSpace: The disk has too little free space for this operation.
             Unavailable: A snapshot is replacing the database.
         """
     def disarm(self, member: int = 0, alarm: str = "") -> list[Alarm]:
         """Clear alarms. An alarm whose cause persists is raised again.
 
         Args:
-            member: Id of the member; 0 for all members.
+            member: The member ID; 0 for all members.
             alarm: ``NOSPACE`` or ``CORRUPT``; empty for both.
 
         Returns:
@@ -3953,7 +3952,7 @@ class Cluster:
         """Read the events of the last hour, as the connected member saw them.
 
         Args:
-            after: Only events with a higher id, to continue after an earlier answer.
+            after: Only events with a higher id, to continue after an earlier response.
 
         Returns:
             The events, oldest first, and the time since which the member has recorded them.
@@ -3962,7 +3961,7 @@ class Cluster:
         """Report the current problems and their remedies; this also works without a leader.
 
         Returns:
-            The findings, worst first; empty if the connected member knows of no problem.
+            The findings, worst first; empty if the connected member detects no problem.
         """
     def grants(
         self,
@@ -3980,7 +3979,7 @@ class Cluster:
                 ``schedules``.
             name: The name in that domain.
             namespace: Its namespace; the client's by default.
-            limit: Maximum number of grants; 0 for as many as fit in one answer.
+            limit: Maximum number of grants; 0 for as many as fit in one response.
             before: Only grants with a fencing token below this one; 0 for all.
 
         Returns:
@@ -4011,24 +4010,25 @@ class Cluster:
         """Read the connected member's metrics of the last hour.
 
         Args:
-            names: The metrics, such as ``coordinator_connections``; by default all that it keeps.
+            names: The metrics, such as ``coordinator_connections``; by default all recorded
+                metrics.
             after: Only samples taken after this time, in Unix seconds.
 
         Raises:
-            InvalidRequest: One of the metrics is not kept; the error lists those that are.
+            InvalidRequest: A metric is not recorded. The error lists the recorded metrics.
         """
     def move_leader(self, to: int = 0) -> LeaderMoveResult:
         """Transfer the leadership of the cluster to another member.
 
         Args:
-            to: Id of the voter that should lead; 0 for the most up-to-date one.
+            to: The ID of the new leader; 0 for the most up-to-date voter.
 
         Returns:
             The previous leader and the new one.
 
         Raises:
             Conflict: ``to`` is not a voter.
-            Unavailable: No member took over, or it took too long.
+            Unavailable: No member took over in time.
         """
     def ping(self) -> float:
         """Ping the connected member, and return the round-trip time in seconds."""
@@ -4036,23 +4036,23 @@ class Cluster:
         """Promote a learner to a voter.
 
         Args:
-            member: Its id.
+            member: The member ID.
 
         Returns:
             The member, and all members after the change.
 
         Raises:
             NotFound: There is no such member.
-            Conflict: It is not a learner, or has not caught up yet.
+            Conflict: The member is not a learner, or has not caught up yet.
         """
     def remove_member(self, member: int) -> MemberChangeResult:
-        """Remove a member permanently; it stops by itself. A leader hands over leadership first.
+        """Remove a member permanently, which stops it. A leader transfers leadership first.
 
         Args:
-            member: Its id.
+            member: The member ID.
 
         Returns:
-            The member as it was, and all members after the change.
+            The removed member, and all members after the change.
 
         Raises:
             NotFound: There is no such member.
@@ -4092,21 +4092,21 @@ class Cluster:
         the call. No timeout applies.
 
         Args:
-            target: The file. It appears under its name, replacing an existing one, only once it is
-                complete and verified. A pipe, a device, /dev/stdout or an open binary file is
-                written as the data arrives, and is valid only if this call returns.
+            target: The file. It is created or replaced only after the backup is complete and
+                verified. A pipe, a device, /dev/stdout or an open binary file is written as the
+                data arrives, and is valid only if this call returns.
             on_progress: Called from another thread with the bytes received and the total.
 
         Returns:
             Size, digest and revision of the backup.
 
         Raises:
-            ConnectFailed: The member can't be reached, or the connection broke.
-            ClusterMismatch: It belongs to another cluster.
-            ClientError: The backup arrived damaged.
-            NoSpace: The disk of the member is full.
+            ConnectFailed: The member cannot be reached, or the connection broke.
+            ClusterMismatch: The member belongs to another cluster.
+            ClientError: The backup was corrupted in transit.
+            NoSpace: The member's disk is full.
             Exhausted: The member is already making another backup.
-            OSError: The file can't be written.
+            OSError: The file cannot be written.
         """
     def status(self) -> ClusterStatusResult:
         """Read the status of the connected member."""
@@ -4114,7 +4114,7 @@ class Cluster:
         """Change the peer URLs of a member.
 
         Args:
-            member: Its id.
+            member: The member ID.
             peer_urls: The complete new list of its peer URLs.
 
         Returns:
@@ -4126,7 +4126,7 @@ class Cluster:
             AlreadyExists: Another member has one of the URLs.
         """
     def waits(self, *, namespace: str | None = None, limit: int = 50) -> WaitListResult:
-        """Report who waits for whom, across all locks and semaphores.
+        """Report holders and waiters across all locks and semaphores.
 
         Args:
             namespace: The namespace to report on; the client's by default.
@@ -4142,8 +4142,9 @@ class Cluster:
 class Auth:
     """Users, roles, permissions and API keys; `Client.auth`.
 
-    Once authentication is on, these calls need the permission ``auth:admin``, except that users may
-    read their own records, change their own password, and create and revoke their own API keys.
+    Once authentication is enabled, these calls need the permission ``auth:admin``, except that
+    users may read their own records, change their own password, and create and revoke their own API
+    keys.
     """
     def add_role(self, role: str) -> int:
         """Add a role without any permissions.
@@ -4152,9 +4153,9 @@ class Auth:
             AlreadyExists: The role already exists.
         """
     def add_role_rule(self, role: str, issuer: str, pattern: str) -> int:
-        """Give a role to the users of an external issuer whose names match a pattern.
+        """Grant a role to the users of an external issuer whose names match a pattern.
 
-        These users need not be added. Nothing changes if the rule exists.
+        These users do not need accounts in the cluster. Nothing changes if the rule exists.
 
         Args:
             role: The role; never ``root``.
@@ -4178,11 +4179,10 @@ class Auth:
         """Add a user without any roles.
 
         Args:
-            user: Its name.
-            password: Its password.
-            no_password: Whether it has no password, and authenticates only by certificate or API
-                key.
-            certificate_names: Names in client certificates that identify it, besides its own name.
+            user: The user name.
+            password: The user's password.
+            no_password: Whether the user authenticates only by certificate or API key.
+            certificate_names: Names in client certificates that also identify the user.
 
         Raises:
             AlreadyExists: The user already exists.
@@ -4230,7 +4230,7 @@ class Auth:
 
         Args:
             user: The user.
-            password: Its new password.
+            password: The new password.
             current_password: Lets a user change its own password without ``auth:admin``. It
                 defaults to the client's `Password`, if that is this user's.
 
@@ -4246,15 +4246,15 @@ class Auth:
 
         Args:
             user: The user that the key authenticates as.
-            role: Limit the key to this one of the user's roles; by default it has all of them.
+            role: Restrict the key to one of the user's roles. By default, the key has all of them.
             ttl: Seconds until it expires; None for never.
-            label: A description for people.
+            label: A human-readable description.
 
         Returns:
             The key. Pass its ``secret`` to `ApiKey`; the secret cannot be read again.
 
         Raises:
-            NotFound: There is no such user, or it does not have that role.
+            NotFound: There is no such user, or the user does not have that role.
             InvalidRequest: The TTL or the label is invalid.
         """
     def delete_role(self, role: str) -> int:
@@ -4264,26 +4264,26 @@ class Auth:
             NotFound: There is no such role.
         """
     def delete_role_rule(self, role: str, issuer: str, pattern: str) -> int:
-        """Delete exactly this rule. Open streams that are no longer permitted end within seconds.
+        """Delete a role rule. Streams that depend on the rule are closed within seconds.
 
         Raises:
             NotFound: There is no such rule.
         """
     def delete_user(self, user: str) -> int:
-        """Delete a user and its API keys. What it has open, such as streams, ends within seconds.
+        """Delete a user and its API keys. The user's open streams are closed within seconds.
 
         Raises:
             NotFound: There is no such user.
-            Conflict: It is ``root``, and authentication is on.
+            Conflict: The user is ``root``, and authentication is on.
         """
     def disable(self) -> int:
-        """Turn authentication off: every client may do everything again."""
+        """Disable authentication, so that every client has full access."""
     def disallow(self, role: str, action: str, namespace: str = "*", name: str = "*") -> int:
         """Revoke exactly this permission from a role; see `allow`.
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no permission with exactly these arguments.
+            Conflict: The role has no permission with exactly these arguments.
         """
     def disallow_keys(
         self,
@@ -4297,23 +4297,23 @@ class Auth:
 
         Raises:
             NotFound: There is no such role.
-            Conflict: It has no permission on exactly these keys.
+            Conflict: The role has no permission on exactly these keys.
         """
     def enable(self) -> int:
-        """Turn authentication on: deny by default from now on.
+        """Enable authentication. Requests are then denied unless a role permits them.
 
         Raises:
             Conflict: The user ``root`` is missing, does not have the role ``root``, or could not
                 log in.
         """
     def grant_role(self, user: str, role: str) -> int:
-        """Give a user a role; does nothing if it already has it.
+        """Grant a role to a user. This call is idempotent.
 
         Raises:
             NotFound: There is no such user, or no such role.
         """
     def init(self, password: str) -> int:
-        """Create the user and the role ``root`` and turn authentication on, in one step.
+        """Create the user and the role ``root`` and enable authentication, in one step.
 
         Args:
             password: The password of ``root``; it replaces the old one if the user exists.
@@ -4322,7 +4322,7 @@ class Auth:
             The revision of users and roles.
 
         Raises:
-            Conflict: Authentication is on already.
+            Conflict: Authentication is already enabled.
             InvalidRequest: The password is empty or too long.
         """
     def keys(self, user: str = "") -> list[ApiKeyInfo]:
@@ -4331,17 +4331,17 @@ class Auth:
         """Revoke an API key, with immediate effect.
 
         Args:
-            key: Its id.
+            key: The ID of the API key.
 
         Raises:
             NotFound: There is no key with this id.
         """
     def revoke_role(self, user: str, role: str) -> int:
-        """Revoke a user's role. Open streams that are no longer permitted end within seconds.
+        """Revoke a user's role. Streams that depend on the role are closed within seconds.
 
         Raises:
             NotFound: There is no such user.
-            Conflict: It does not have the role, or is ``root`` while authentication is on.
+            Conflict: The user does not have the role, or is ``root`` while authentication is on.
         """
     def role(self, role: str) -> RoleInfo:
         """Read a role and its permissions.
@@ -4367,7 +4367,7 @@ class Auth:
         `whoami` reports when it expires.
 
         Raises:
-            Conflict: It has none: the client has no credential, or authentication is off.
+            Conflict: The client has no credential, or authentication is disabled.
         """
     def user(self, user: str) -> UserInfo:
         """Read a user.
@@ -4388,9 +4388,9 @@ class Client:
         with Client("http://127.0.0.1:2379") as client:
             client.kv.put("greeting", "hello")
 
-    Its arguments and attributes are those of `coordinator_sdk.Client`. It connects at the first
-    call unless it is already connected. It also works in forked children: each gets its own
-    connection, and inherits none of the parent's locks and sessions.
+    Its arguments and attributes are those of `coordinator_sdk.Client`. It connects on first use. It
+    also works in forked children: each gets its own connection, and inherits none of the parent's
+    locks and sessions.
     """
 
     kv: KV
@@ -4414,15 +4414,15 @@ class Client:
     config: Configuration
     """Typed configuration documents that can change while programs run."""
     discovery: Discovery
-    """Tokens by which the members of a new cluster find each other."""
+    """Discovery tokens for bootstrapping a cluster."""
     limits: RateLimits
     """Rate limits shared by all clients."""
     schedules: Schedules
     """Functions that one process of the fleet runs at each planned time."""
     jobs: Jobs
-    """Work that only one of many processes does, once."""
+    """Run work once, in one of many processes."""
     groups: Groups
-    """Members with ranks, which wait for each other at barriers; latches."""
+    """Groups of ranked participants, barriers and latches."""
     latches: Latches
     """Inspect latches and their arrivals."""
     namespaces: Namespaces
@@ -4448,7 +4448,7 @@ class Client:
         telemetry: Sequence[Telemetry] = (),
         grace: Duration = 20.0,
     ) -> None:
-        """Create a client; nothing is sent yet.
+        """Create a client without connecting.
 
         Args:
             endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or ``https://db1:2379``,
@@ -4465,7 +4465,7 @@ class Client:
                 it.
             timeout: Seconds after which a call fails, including all its retries; None for no limit.
             namespace: The namespace of services, locks, elections, jobs and topics.
-            retry: The retry policy; by default one whose deadline is ``timeout``.
+            retry: The retry policy; the default policy retries until ``timeout``.
             on_event: Called with each `ClientEvent`, such as a disconnect or a lost session. An
                 ordinary function runs in its own thread, an asynchronous one in the client's event
                 loop.
@@ -4500,8 +4500,8 @@ class Client:
         Args:
             prefixes: Copy all keys that start with one of these.
             services: Copy the instances of these services.
-            disk: A folder in which to store the copy too, so that a process can start while the
-                cluster is unreachable. Processes may share the folder.
+            disk: A directory in which to persist the copy, so that a process can start while the
+                cluster is unreachable. Processes may share the directory.
 
         Returns:
             The copy, for ``with``.
@@ -4510,11 +4510,12 @@ class Client:
             InvalidRequest: An argument is invalid.
         """
     def close(self, *, grace: Duration | None = None) -> None:
-        """Stop the client's workers, end its sessions and close its connections.
+        """Stop the client's workers, and close its sessions and connections.
 
-        Workers take no more work. Running handlers, scheduled runs and jobs may finish within the
-        grace period, and can use the client meanwhile; then they are cancelled. A handler that
-        calls this is not waited for. The rest takes about a second at most.
+        Workers stop accepting work. Running handlers, scheduled runs and jobs may finish within the
+        grace period, and can use the client meanwhile; then they are cancelled. If a handler calls
+        this method, the client does not wait for that handler. The remaining shutdown takes at most
+        about a second.
 
         Args:
             grace: The grace period in seconds; by default the client's.
@@ -4532,9 +4533,9 @@ class Client:
         """URL of the endpoint in use, or tried last."""
     @property
     def leaderless(self) -> Leaderless | None:
-        """Details if no member that this client reaches has a leader; otherwise None.
+        """Details of the outage if no reachable member has a leader; otherwise None.
 
-        Reads with ``serializable=True`` are still answered.
+        Reads with ``serializable=True`` still succeed.
         """
     @property
     def namespace(self) -> str:

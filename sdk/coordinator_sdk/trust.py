@@ -50,7 +50,7 @@ def readable_pem(path: str | os.PathLike[str]) -> Iterator[str]:
     """Yield a path that OpenSSL can read: the file itself, or a normalized temporary copy.
 
     Raises:
-        OSError: It can't be read.
+        OSError: The file cannot be read.
     """
     with open(path, "rb") as file:
         data = file.read()
@@ -71,8 +71,8 @@ def dialling_context(ca: str | os.PathLike[str] | None = None) -> ssl.SSLContext
     context rejects authorities without a key usage, such as those made by `openssl req -x509`.
 
     Raises:
-        OSError: The file can't be read.
-        ssl.SSLError: It contains no certificate.
+        OSError: The file cannot be read.
+        ssl.SSLError: The file contains no certificate.
     """
     if ca is None:
         context = ssl.create_default_context()

@@ -182,9 +182,9 @@ class Broker(AsyncBroker):
     async def shutdown(self) -> None:
         """Let running tasks finish, run the shutdown handlers, and disconnect.
 
-        Tasks that outlast the client's grace period are redelivered to other workers. ``taskiq
-        worker`` has already waited for its tasks when it calls this method, so no further grace
-        period applies.
+        Tasks that outlast the client's grace period are redelivered to other workers.
+        ``taskiq worker`` has already waited for its tasks when it calls this method, so no further
+        grace period applies.
         """
         try:
             # The tasks need the result backend, which Taskiq's shutdown closes.

@@ -17,7 +17,7 @@ class Blame(RepeatableRequest["BlameResult"], tag="cluster.blame"):
             ``auth`` for users, roles and API keys, which have their own revisions.
         namespace: The namespace of the object.
         name: The name of the object.
-        limit: Return at most this many changes, the newest; 0 for as many as fit into one answer.
+        limit: Return at most this many changes, the newest; 0 for as many as fit in one response.
         before: Only changes with a revision below this one; 0 for all.
     """
 
@@ -90,7 +90,7 @@ class GrantHistory(RepeatableRequest["GrantHistoryResult"], tag="cluster.grants"
         domain: ``locks``, ``semaphores``, ``elections``, ``groups``, ``jobs`` or ``schedules``.
         namespace: The namespace of the object.
         name: The name of the object.
-        limit: Return at most this many grants, the newest; 0 for as many as fit into one answer.
+        limit: Return at most this many grants, the newest; 0 for as many as fit in one response.
         before: Only grants with a fencing token below this one; 0 for all.
     """
 
@@ -116,7 +116,7 @@ class PastGrant(Struct, array_like=True):
         ended_revision: The revision that ended it; 0 while it is held.
         ending: One of `ENDINGS`.
         by: The user or address that ended it, if that was not the holder.
-        reason: Why it was taken away, or why the holder was asked to leave.
+        reason: Why it was revoked, or why the holder was asked to leave.
         account: How it ended, in words, such as ``taken away by ada: it hangs``; empty while it is
             held.
     """

@@ -1,6 +1,6 @@
 """Authentication and permissions: users, roles, API keys, tokens.
 
-Passwords and secrets travel only as far as one member, which replaces them by their hash before the
+Passwords and secrets are sent to only one member, which hashes them before the
 change reaches the log. A repr hides the fields that carry them.
 
 The error texts are etcd's, because etcd's clients compare them.
@@ -215,10 +215,10 @@ class Identity(Struct, array_like=True):
             or empty.
         expires_ms: As in `LoginResult`.
         clock_ms: As in `LoginResult`.
-        enabled: Whether authentication is on; if not, everybody may do everything.
+        enabled: Whether authentication is on; if not, every client has full access.
         keys: Its permissions on keys; the role `root` has all, whatever is listed here.
         domains: Its other permissions.
-        insecure_open: Whether the member is configured to serve anybody who can reach it.
+        insecure_open: Whether the member is configured to serve any client that can reach it.
     """
 
     user: str
@@ -384,7 +384,7 @@ class RoleListResult(Struct, array_like=True):
 
 
 class RoleRuleAdd(ChangeRequest[AuthResult], tag="role_rules.add"):
-    """Give a role to the users of an external issuer whose names match a pattern.
+    """Grant a role to the users of an external issuer whose names match a pattern.
 
     Attributes:
         role: The role; never `root`.
@@ -410,7 +410,7 @@ class RoleRuleList(RepeatableRequest["RoleRuleListResult"], tag="role_rules.list
 
 
 class RoleRule(Struct, array_like=True):
-    """A rule that gives a role to the users of an issuer whose names match a pattern."""
+    """A rule that grants a role to the users of an issuer whose names match a pattern."""
 
     role: str
     issuer: str
@@ -431,7 +431,7 @@ class ApiKeyCreate(_RedactedRepr, ChangeRequest["ApiKeyCreateResult"], tag="api_
 
     Attributes:
         user: The user.
-        role: Restrict the key to this one of the user's roles; empty for all.
+        role: Restrict the key to one of the user's roles; empty for all.
         expires_ms: Unix time at which it expires; 0 for never.
         label: A human-readable label.
         secret: The secret, chosen by the client so that a retry creates the same key; empty lets
@@ -475,7 +475,7 @@ class ApiKeyInfo(Struct, array_like=True):
 class ApiKeyCreateResult(_RedactedRepr, Struct, array_like=True):
     """Answer to `ApiKeyCreate`.
 
-    ``secret`` is the complete key as clients present it, ``ck_ID_SECRET``. It is shown only this
+    ``secret`` is the complete key as clients present it, ``ck_ID_SECRET``. It is returned only
     once.
     """
 

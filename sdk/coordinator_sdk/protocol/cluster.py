@@ -64,7 +64,7 @@ class HelloResult(Struct, array_like=True):
 
 
 class Ping(RepeatableRequest[None], tag="ping"):
-    """Ask for an empty answer."""
+    """Request an empty response."""
 
 
 class ClientRegister(Struct, array_like=True, tag="clients.register"):
@@ -168,7 +168,7 @@ class BackupReport(Struct, array_like=True):
         file: Its file name in the member's backup folder.
         revision: It includes at least everything up to this revision.
         size_bytes: Its size.
-        kept: How many backups there are.
+        kept: The number of retained backups.
         failed_ms: When the last attempt failed; 0 if it succeeded.
         error: Why it failed.
     """
@@ -256,10 +256,10 @@ class MemberStanding(Struct, array_like=True):
 
 
 class ClusterSample(Struct, array_like=True):
-    """The status of all members, as seen by the one that answers.
+    """The status of all members, as seen by the responding member.
 
     Attributes:
-        member: The member that answers.
+        member: The responding member.
         time_ms: Unix time by its clock.
         leader: The leader; 0 if there is none.
         term: Its term.

@@ -1,4 +1,4 @@
-"""Discovery: tokens by which the members of a new cluster find each other."""
+"""Discovery tokens, which let the members of a new cluster find each other."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class DiscoveryNew(ChangeRequest["DiscoveryNewResult"], tag="discovery.new"):
 class DiscoveryRegister(ChangeRequest["DiscoveryInfo"], tag="discovery.register"):
     """Register as a member of the new cluster; answers with a `DiscoveryInfo`.
 
-    The first ``size`` members to register form the cluster; later ones are refused. Registering
+    The first ``size`` members to register form the cluster; later members are rejected. Registering
     again with the same ``member`` keeps the place, and updates name and URLs until the cluster is
     complete.
     """

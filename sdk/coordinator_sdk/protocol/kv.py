@@ -1,4 +1,4 @@
-"""The keyspace's vocabulary: records, operations, compares, events.
+"""Keyspace types: records, operations, comparisons and events.
 
 The same structs are sent by clients, stored in the replicated log, and executed by the keyspace.
 All are arrays on the wire; fields are only ever appended.
@@ -46,7 +46,7 @@ class SortTarget(IntEnum):
 
 
 class CompareResult(IntEnum):
-    """The relation a compare asks for."""
+    """The relation that a comparison tests."""
 
     EQUAL = 0
     GREATER = 1
@@ -55,7 +55,7 @@ class CompareResult(IntEnum):
 
 
 class CompareTarget(IntEnum):
-    """The field of a record that a compare tests."""
+    """The field of a record that a comparison tests."""
 
     VERSION = 0
     CREATE = 1

@@ -21,7 +21,7 @@ class Alarm(Struct, array_like=True):
 
 
 class AlarmList(RepeatableRequest["AlarmListResult"], tag="alarms.list"):
-    """List the alarms that are raised."""
+    """List the active alarms."""
 
 
 class AlarmDisarm(RepeatableRequest["AlarmListResult"], tag="alarms.disarm"):
@@ -79,7 +79,7 @@ class DefragmentResult(Struct, array_like=True):
     """Answer to `Defragment`.
 
     Attributes:
-        freed_bytes: By how much the database file has shrunk.
+        freed_bytes: The reduction in the size of the database file.
     """
 
     freed_bytes: int

@@ -30,8 +30,8 @@ class ClusterFinding(Struct, array_like=True):
         member: The affected member; 0 for the whole cluster.
         domain: The domain of the affected object, such as ``locks``; empty for the cluster itself.
         namespace: The namespace of that object.
-        name: Its name; empty in a finding that counts those of its kind that are not listed.
-        command: The next step as a shell command, with which ``advice`` ends; may be empty.
+        name: The object's name; empty in a finding that summarizes unlisted objects.
+        command: The shell command at the end of ``advice``; may be empty.
     """
 
     kind: str

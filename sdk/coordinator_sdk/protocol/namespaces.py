@@ -49,7 +49,7 @@ class NamespaceAddResult(Struct, array_like=True):
 class NamespaceRemove(ChangeRequest["NamespaceRemoveResult"], tag="namespaces.remove"):
     """Start removing a namespace with its records, keys, quota and roles.
 
-    The cluster completes the removal by itself; meanwhile it refuses changes in the namespace.
+    The cluster completes the removal by itself; meanwhile it rejects changes there.
     """
 
     namespace: str

@@ -1,4 +1,4 @@
-"""Publishing messages for later, and several at once."""
+"""Delayed and batched publishing."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .requests import ChangeRequest, RepeatableRequest
 from .topics import TopicPublishResult, TopicResult
 
 PUBLISHED_MAX = 250
-"""The most messages in one request."""
+"""The maximum number of messages in one request."""
 
 
 class MessageDraft(Struct, array_like=True):

@@ -9,7 +9,7 @@ from .tickets import ChangeResult
 
 
 class QuotaPut(ChangeRequest["QuotaResult"], tag="quotas.set"):
-    """Set the quota of a namespace or of a key prefix; what is omitted stays unchanged.
+    """Set the quota of a namespace or of a key prefix; omitted limits are unchanged.
 
     Attributes:
         namespace: The namespace. Together with ``prefix``, the namespace in which the keys count.
@@ -36,7 +36,7 @@ class UsageList(RepeatableRequest["UsageListResult"], tag="quotas.usage"):
 
     Attributes:
         namespace: Only this namespace and its prefixes; empty for all.
-        limit: The most namespaces in one answer; 0 for as many as fit.
+        limit: The maximum number of namespaces per response; 0 for as many as fit.
         page: The ``next`` of the previous answer.
     """
 
@@ -46,7 +46,7 @@ class UsageList(RepeatableRequest["UsageListResult"], tag="quotas.usage"):
 
 
 class KindUsage(Struct, array_like=True):
-    """The part of a `Usage` that one kind of object has, such as ``messages``."""
+    """The usage of one kind of object, such as ``messages``."""
 
     kind: str
     bytes: int = 0
@@ -62,7 +62,7 @@ class Usage(Struct, array_like=True):
         prefix: The key prefix; empty for a namespace.
         bytes: The size that counts against ``max_bytes``.
         objects: The number that counts against ``max_objects``.
-        overhead_bytes: What the cluster keeps to work with the objects, such as deliveries.
+        overhead_bytes: The size of internal records for the objects, such as deliveries.
         max_bytes: The limit in bytes; 0 for none.
         max_objects: The limit on the number of objects; 0 for none.
         has_quota: Whether a quota is set, even one without limits.
