@@ -42,7 +42,7 @@ def test_a_command_consumes_messages_and_leaves_dead_letters(
     again = ctl.ok("consumer", "rewind", "sales", "--since=1h")
     assert again == "consumer group sales rewound\n"
     assert "sold.books: 3 unread" in ctl.ok("consumer", "show", "sales")
-    assert ctl.ok("consumer", "rm", "sales") == "consumer group sales is removed\n"
+    assert ctl.ok("consumer", "rm", "sales") == "consumer group sales removed\n"
     assert ctl.ok("consumer", "ls").splitlines()[1:] == []
     ctl.end()
 
