@@ -87,8 +87,7 @@ class Cache(WarnsIfUnused):
     data, the known instances are kept until they have registered again, for up to 30 s.
 
     Attributes:
-        restarts: The number of times the copy was reloaded from a different cluster, as after a
-            restore.
+        restarts: The number of reloads from a different cluster, such as after a restore.
     """
 
     def __init__(

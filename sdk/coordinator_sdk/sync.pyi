@@ -1688,7 +1688,7 @@ class Cache:
         """
     @property
     def restarts(self) -> int:
-        """The number of times the copy was reloaded from a different cluster, as after a restore."""
+        """The number of reloads from a different cluster, such as after a restore."""
     @property
     def revision(self) -> int:
         """The revision at which the copy is consistent."""
