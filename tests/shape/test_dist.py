@@ -85,8 +85,11 @@ def test_the_wheels_carry_what_they_need(wheels: dict[str, Path]) -> None:
     }
 
 
-def test_the_wheel_builds_without_dashboard_and_manual(tmp_path: Path) -> None:
-    """Where they can't be built, the wheel has a page that explains how to get them."""
+def test_the_wheel_builds_without_dashboard_and_manual(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If the user opts out of the dashboard, the wheel has a page that explains how to get it."""
+    monkeypatch.setenv("COORDINATOR_SKIP_DASHBOARD", "1")
     copy_checkout(tmp_path)
     (tmp_path / "dashboards/web/package-lock.json").write_text("no packages")
     (tmp_path / "tools/manual/zensical.toml").write_text("no settings")
