@@ -361,10 +361,16 @@ def missing(known: Any, answer: Any, place: str = "", *, exact: bool = False) ->
     if _is_number(known) and _is_number(answer):
         is_same = not exact or known == answer or _moves(place, int(known), int(answer))
     elif isinstance(known, str) and isinstance(answer, str):
-        is_same = _plain(known) == _plain(answer)
+        is_same = _plain(known) == _plain(answer) or (not exact and _has_grown(known, answer))
     else:
         is_same = known == answer
     return [] if is_same else [f"{place}: {known!r} before, {answer!r} now"]
+
+
+def _has_grown(known: str, answer: str) -> bool:
+    """Return whether an error that lists the valid names differs only by further names."""
+    (text, marker, names), other = (each.partition("; these are: ") for each in (known, answer))
+    return (text, marker) == other[:2] and {*names.split(", ")} <= {*other[2].split(", ")}
 
 
 def _plain(text: str) -> str:
