@@ -8,6 +8,7 @@ import socket
 import time
 from collections.abc import Iterator
 
+import httpx
 import pytest
 from playwright.sync_api import Browser, Locator, expect
 
@@ -118,3 +119,15 @@ def test_a_consumer_group_shows_who_holds_which_message(tab: Tab, client: Client
     expect(tab.fact("oldest")).to_contain_text("old")
     tab.go("consumers")
     expect(cell(tab.content.get_by_role("row", name="mailer"), "Backlog")).to_have_text("3")
+
+
+def test_a_rate_limit_has_a_row_and_a_page(tab: Tab) -> None:
+    """The row shows the rate and the burst, and leads to the limit's clients."""
+    limit = {"rate": 900, "per_ms": 60_000, "burst": 50}
+    httpx.put(f"{tab.url}/v1/limits/openai", json=limit).raise_for_status()
+    tab.open("limits")
+    row = tab.content.get_by_role("row", name="openai")
+    expect(cell(row, "Rate")).to_have_text("900 units per 1 min")
+    expect(cell(row, "Burst")).to_have_text("50")
+    row.get_by_role("link").click()
+    tab.shows("0 clients waiting", "No clients are holding or waiting for units")

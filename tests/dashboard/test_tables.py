@@ -58,7 +58,8 @@ def test_sorting_covers_rows_that_are_not_rendered(
 def test_an_age_sorts_oldest_first_and_a_row_opens_its_page(
     browser: Browser, cluster: ClusterProcess
 ) -> None:
-    """Descending by age puts the longest-held lock first; a click on any cell opens that lock."""
+    """Descending by age puts the longest-held lock first; a click on any cell opens that lock.
+    Opening it by keyboard moves the focus to its heading."""
     with (
         Client(*cluster.urls, namespace="ages") as client,
         tab_of(browser, cluster.urls[0]) as tab,
@@ -73,4 +74,6 @@ def test_an_age_sorts_oldest_first_and_a_row_opens_its_page(
             expect(tab.content.locator("[aria-sort='descending']")).to_have_text("Held for")
         tab.content.locator("td[data-label='Waiting']").first.click()
         expect(tab.page).to_have_url(re.compile("#/locks/older$"))
+        tab.content.get_by_role("link", name="← Locks").click()
+        names.first.press("Enter")
         expect(tab.content.get_by_role("heading", name="older", exact=True)).to_be_focused()

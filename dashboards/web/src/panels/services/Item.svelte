@@ -8,6 +8,7 @@
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
   import Detail from "../../ui/Detail.svelte";
+  import Fields from "../../ui/Fields.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Statuses from "../../ui/Statuses.svelte";
   import { SIGNS } from "../../ui/statuses";
@@ -107,7 +108,7 @@
             <dt class="dim small">{field.replace(/_ms$/, "").replaceAll("_", " ")}</dt>
             <dd class="name">
               {#if field.endsWith("_ms") && typeof value === "number"}{moment(value)}
-              {:else if typeof value === "object"}{JSON.stringify(value)}
+              {:else if typeof value === "object"}{#if field === "metadata"}{JSON.stringify(value)}{:else}<Fields of={value} />{/if}
               {:else}{value}{/if}
             </dd>
           {/each}
