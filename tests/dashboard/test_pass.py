@@ -37,7 +37,8 @@ def test_the_overview_counts_a_shared_lock_once(tab: Tab, client: Client) -> Non
     """The Overview counts locks as their page does, and it counts jobs and schedules."""
     with (
         client.locks.lock("manual", shared=True, owner="one"),
-        client.locks.lock("manual", shared=True, owner="other"),
+        Client(tab.url) as second,
+        second.locks.lock("manual", shared=True, owner="other"),
     ):
         tab.open()
         expect(tab.fact("locks")).to_have_text(str(len(client.locks.list())))

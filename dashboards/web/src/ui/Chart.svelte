@@ -19,6 +19,7 @@
 
   let { label, names, data, height = 150, together = "" }: Props = $props();
 
+  const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
   const ALONE_S = 10;
   const DASHES = [[], [4, 3], [1, 3], [8, 3, 1, 3]];
   let width = $state(0);
@@ -52,7 +53,7 @@
         },
         axes: [
           { ...axis, size: 28, space: 70, values: (_, ticks) => ticks.map(time) },
-          { ...axis, size: 42, space: 30 },
+          { ...axis, size: 42, space: 30, values: (_, ticks) => ticks.map(COMPACT.format) },
         ],
         series: [
           {},
