@@ -105,7 +105,7 @@ def refuses_what_is_stale(engine: Engine) -> None:
     write(engine, held(5), 100)
     write(engine, held(5), 110)
     write(engine, held(7), 200)
-    with pytest.raises(GuardFailed, match="locks 'prices': token 5 .* written with 7"):
+    with pytest.raises(GuardFailed, match="locks 'prices': token 5 .* written with token 7"):
         write(engine, held(5), 120)
     assert price(engine) == 200
     write(engine, held(5, "Prices"), 300)  # another lock

@@ -228,7 +228,7 @@ async def test_an_unhealthy_process_neither_queues_nor_campaigns(
     database.trouble = OSError("no route")
     check: dict[str, Any] = {"check": database.answers, "every": SOON}
     lock = client.locks.lock("l", timeout=0, **check)
-    with pytest.raises(AcquireTimeout, match="its health check fails: OSError: no route"):
+    with pytest.raises(AcquireTimeout, match="its health check is failing: OSError: no route"):
         await lock.acquire()
     assert not await lock.try_acquire()
     campaign = asyncio.create_task(client.elections.lead("l", **check).campaign())

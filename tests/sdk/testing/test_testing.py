@@ -86,7 +86,7 @@ def test_a_server_whose_port_is_taken_is_rejected(tmp_path: Path) -> None:
         threading.Thread(target=other.serve_forever, daemon=True).start()
         port = other.server_address[1]
         server = CoordinatorProcess(tmp_path / "data", port=port)
-        with pytest.raises(ConnectFailed, match=f"port {port} is taken"):
+        with pytest.raises(ConnectFailed, match=f"port {port} is in use"):
             server.start()
         late = [sys.executable, "-c", "import sys; sys.stdin.read(); sys.exit('address in use')"]
         server.command = late
