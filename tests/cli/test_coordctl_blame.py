@@ -86,9 +86,9 @@ def test_the_history_of_a_lock_is_human_readable(ctl: Ctl, server: CoordinatorPr
             held, forced, given_back = ctl.ok("blame", "lock", "spoken").splitlines()
     assert re.search(r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d bob .* acquired it, has held it for ", held)
     assert re.search(
-        r" eve .* acquired it, held .*, taken away by 127\.0\.0\.1:\d+: it hangs$", forced
+        r" eve .* acquired it, held .*, force-released by 127\.0\.0\.1:\d+: it hangs$", forced
     )
-    assert re.search(r" ada .* acquired it, held .*, given back$", given_back)
+    assert re.search(r" ada .* acquired it, held .*, released$", given_back)
     newest = ctl.ok("blame", "lock", "spoken", "--limit", "1").splitlines()
     assert "older holders: --before" in newest[1]
     assert "lines" in json.loads(ctl.ok("blame", "lock", "spoken", "-w", "json"))

@@ -22,6 +22,10 @@ def reported(client: Client) -> dict[str, tuple[str, str]]:
     return {each.kind: (each.domain, each.name) for each in findings if each.domain}
 
 
+def wait_for(client: Client, expected: dict[str, tuple[str, str]]) -> None:
+    block_until(f"the findings {list(expected)}", lambda: reported(client) == expected)
+
+
 def test_doctor_names_all_failures_together() -> None:
     """All members report the same, each suggested command works, and the findings clear."""
     with running_cluster() as cluster, ExitStack() as stack:
@@ -29,11 +33,11 @@ def test_doctor_names_all_failures_together() -> None:
         ctl = Ctl(",".join(cluster.urls))
         with application_failures(*cluster.urls):
             for client in clients:
-                block_until("all findings", lambda client=client: reported(client) == EXPECTED)
+                wait_for(client, EXPECTED)
             lines = json.loads(ctl.ok("doctor", "-w", "json"))
             for kind, (_, name) in EXPECTED.items():
                 [line] = [each for each in lines if each["check"] == kind.replace("_", " ")]
                 assert (line["level"], repr(name) in line["found"]) == ("warn", True)
                 ctl.ok(*shlex.split(line["advice"].rpartition(": coordctl ")[2]))
         for client in clients:
-            block_until("no findings", lambda client=client: not reported(client))
+            wait_for(client, {})

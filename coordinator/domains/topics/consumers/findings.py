@@ -235,7 +235,7 @@ class ConsumerScan(ObjectScan):
             f"{process(session.application, session.host, session.pid)} started "
             f"{message if _is_current(group, held.topic) else 'a message'} "
             f"{span(self.now_ms - held.since_ms)} ago and has acknowledged nothing since. "
-            f"The backlog is {counted(load.messages, 'message')}",
+            f"The group has {counted(load.messages, 'unacknowledged message')}",
             "Find out what that process is waiting for, or restart it. If the work takes this "
             "long, raise `ack_within`. List the messages in flight",
             coordctl("consumer in-flight", *place),
