@@ -47,8 +47,7 @@
         legend: { show: false },
         padding: [8, 28, 0, 0],
         scales: {
-          // A single point has no width: extend the axis a little into the past.
-          x: { range: (_, min, max) => [min === max && max !== null ? max - ALONE_S : min, max] },
+          x: { range: ({ data: [times] }, min, max) => timeRange(times, min, max) },
           y: { range: (_, __, max) => [0, Math.max((max ?? 0) * 1.15, 1)] },
         },
         axes: [
@@ -71,6 +70,12 @@
       node,
     );
     return () => chart?.destroy();
+  }
+
+  /** uPlot spreads a single sample over many days. Show the seconds before it instead. */
+  function timeRange(times: ArrayLike<number>, min: number, max: number): [number, number] {
+    const only = times.length === 1 ? times[0] : undefined;
+    return only === undefined ? [min, max] : [only - ALONE_S, only];
   }
 
   function isolated({ data }: uPlot, series: number): number[] {

@@ -272,6 +272,14 @@
   .stacked thead tr {
     display: flex;
     flex-wrap: wrap;
+    align-items: baseline;
+  }
+
+  .stacked thead tr:has(button)::before {
+    content: "Sort by:";
+    padding-left: 8px;
+    color: var(--fg-2);
+    font-size: 12px;
   }
 
   .stacked .unsortable {

@@ -19,7 +19,7 @@
 
   const COLUMNS: Column<JobInfo>[] = [
     { title: "State", width: 90, value: ({ state }) => state, tone: toneOf },
-    { title: "In state for", kind: "age", width: 110, value: ({ runner, last }) => runner?.since_ms ?? last?.ended_ms },
+    { title: "Time in state", kind: "age", width: 110, value: ({ runner, last }) => runner?.since_ms ?? last?.ended_ms },
     {
       title: "Duration",
       kind: "number",

@@ -58,7 +58,7 @@
   const COLUMNS: Column<Instance>[] = [
     { title: "Instance", kind: "name", value: ({ instance }) => instance, note: addressOf },
     { title: "Status", value: rank, cell: state },
-    { title: "In status for", kind: "age", width: 115, value: (instance) => ageOf(instance)?.since_ms, cell: age, isOptional: true },
+    { title: "Time in status", kind: "age", width: 115, value: (instance) => ageOf(instance)?.since_ms, cell: age, isOptional: true },
     { title: "Zone", width: 110, value: ({ zone }) => zone, isOptional: true },
     { title: "Version", width: 90, value: ({ version }) => version, isOptional: true },
     { title: "Tags", cell: tags, isOptional: true },
@@ -136,7 +136,7 @@
 />
 {#if shown.length > HISTORIES_MAX && !place.isPast}
   <p class="small dim">
-    “In status for” is shown and sorted only for the first {HISTORIES_MAX} instances in the default order. Use the
+    “Time in status” is shown and sorted only for the first {HISTORIES_MAX} instances in the default order. Use the
     filter to see others.
   </p>
 {/if}
