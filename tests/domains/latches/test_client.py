@@ -16,7 +16,7 @@ async def test_a_timeout_of_zero_tries_once(server: CoordinatorProcess) -> None:
     """An open latch, a complete group and its barrier pass; incomplete ones fail."""
     async with Client(server.url) as client:
         latch = client.groups.latch("once", 1)
-        with pytest.raises(AcquireTimeout, match="not all 1 have arrived"):
+        with pytest.raises(AcquireTimeout, match="not all 1 parties arrived"):
             await latch.wait(timeout=0)
         await latch.arrive()
         await latch.wait(timeout=timedelta(0))
