@@ -24,7 +24,7 @@ RECORDED = Path(__file__).parent / "cases" / "users.jsonl"
 NEEDS = {
     "--user ann:new get foo": "read on the key 'foo'",
     "--user ann:new user list": "auth:admin",
-    "--user ann:new auth disable": "the role root",
+    "--user ann:new auth disable": "the root role",
 }
 """The recorded refusals, each with the missing permission that coordctl adds to etcdctl's text."""
 CHEAP = ["--password-cost", "10"]
