@@ -17,6 +17,7 @@ from coordinator.api.limits.quotas import Quotas
 from coordinator.api.limits.settings import Limits
 from coordinator.api.login.caller import Caller
 from coordinator.net.grpc import frames
+from coordinator.node.traffic import Traffic
 from coordinator.operations import auth, cluster, keyspace
 from coordinator.server.etcd.call_metrics import ClientBytes
 from coordinator.server.etcd.http2.connection import Http2Connection
@@ -36,6 +37,7 @@ class MemoryNode:
         self.machine = SimpleNamespace(auth=SimpleNamespace(enabled=False, revision=1))
         self.on_tick: list[Callable[[], None]] = []
         self.on_machine: list[Callable[[], None]] = []
+        self.traffic = Traffic()
         self.on_refusal: list[Any] = []
         self.refusal = None
         self.config = SimpleNamespace(
