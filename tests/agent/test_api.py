@@ -40,6 +40,7 @@ def answer(connection: socket.socket) -> bytes:
         return stream.read()
 
 
+@pytest.mark.slow
 async def test_agent_and_sdk_share_their_services(agent, client):
     fields = {"id": "a", "port": 80, "tags": ["x"], "meta": {"k": "v"}, "check": None}
     agent.register("shared", **fields, weights={"passing": 3, "warning": 2})

@@ -603,6 +603,7 @@ def test_session_end_releases_what_a_hung_process_holds(ctl: Ctl) -> None:
     assert "does not exist or has ended" in ctl.run("session", "end", id).stderr
 
 
+@pytest.mark.slow
 def test_endpoint_status_and_health_fail_on_a_dead_endpoint(ctl: Ctl) -> None:
     """endpoint status and health ask every endpoint; a dead one makes them fail."""
     status = ctl.ok("endpoint", "status").strip().split(", ")

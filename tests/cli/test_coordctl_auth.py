@@ -115,6 +115,7 @@ def test_auth_init_creates_root_and_enables_authentication() -> None:
         assert again == (1, "", "Error: authentication is enabled already\n")
 
 
+@pytest.mark.slow
 def test_actions_are_granted_by_namespace_and_name(guarded: CoordinatorProcess) -> None:
     """role grant-permission grants actions on names; they can be shown and revoked."""
     run = lambda *args: run_at(guarded.url, *ROOT, *args)  # noqa: E731
@@ -175,6 +176,7 @@ def test_passwords_from_files_ignore_bom_and_line_end(
         Client(guarded.url, auth=Password("ana", "S3cret\n")).connect()
 
 
+@pytest.mark.slow
 def test_api_keys_are_created_used_and_revoked(guarded: CoordinatorProcess) -> None:
     """A key is printed once, alone; it works as a flag and from the environment, until revoked."""
     run = lambda *args: run_at(guarded.url, *ROOT, *args)  # noqa: E731

@@ -21,6 +21,7 @@ def ctl(server: CoordinatorProcess) -> Iterator[Ctl]:
     client.end()
 
 
+@pytest.mark.slow
 def test_blame_of_a_key(ctl: Ctl, server: CoordinatorProcess) -> None:
     """Each change of a key with its revision, time, address and operation, the newest first."""
     ctl.ok("put", "blamed", "1")

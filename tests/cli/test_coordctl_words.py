@@ -128,6 +128,7 @@ def test_negative_numbers_are_arguments() -> None:
     assert parse("lease", "grant", "-1").args == ["-1"]
 
 
+@pytest.mark.slow
 def test_unknown_flags_are_named() -> None:
     """An unknown flag or command is refused by its name."""
     with pytest.raises(CommandError, match="unknown flag: --bogus"):
@@ -408,6 +409,7 @@ def test_bytes_are_quoted_as_in_go() -> None:
     assert fields.quoted("ключ".encode()) == '"ключ"'
 
 
+@pytest.mark.slow
 def test_rewritten_advice_still_occurs_in_sdk_errors() -> None:
     """Each text that coordctl replaces with its flags still occurs in an SDK error."""
     folder = Path(coordinator_sdk.__file__).parent

@@ -187,6 +187,7 @@ def served(folder: Path, port: int, *flags: str) -> Iterator[Served]:
 
 @process
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.slow
 def test_serve_prints_one_line_and_stops_cleanly(tmp_path: Path, number: signal.Signals) -> None:
     """serve prints its address in one line, and exits with status 0 when asked to stop."""
     # The port for peers that nobody chose may be taken, which would be a line more.
@@ -204,6 +205,7 @@ def test_serve_prints_one_line_and_stops_cleanly(tmp_path: Path, number: signal.
 
 
 @process
+@pytest.mark.slow
 def test_data_survives_a_kill_and_a_migration(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -225,6 +227,7 @@ def test_data_survives_a_kill_and_a_migration(
 
 
 @process
+@pytest.mark.slow
 def test_a_port_in_use_is_reported(tmp_path: Path) -> None:
     """A port in use is reported in one line that says what to do; the data is not touched."""
     with closing(socket.socket()) as taken:
@@ -305,6 +308,7 @@ UNUSED = {"alembic", "mako", "pytest", "httpx", "jose", "sqlalchemy.orm"}
 """What only migrating, testing or other programs need."""
 
 
+@pytest.mark.slow
 def test_startup_loads_nothing_optional(tmp_path: Path) -> None:
     """A member started on an empty directory has loaded nothing optional, and described no
     route."""

@@ -129,6 +129,7 @@ def rules(repository: Path) -> dict[str, Any]:
     return {rule["alert"]: rule for group in groups for rule in group["rules"]}
 
 
+@pytest.mark.slow
 def test_each_alert_fires_in_its_drill_alone(
     repository: Path, tmp_path: Path, rules: dict[str, Any]
 ) -> None:

@@ -31,6 +31,7 @@ def wait_for(ports: tuple[int, ...], names: set[str]) -> None:
         assert greeting.value == b"hello"
 
 
+@pytest.mark.slow
 def test_members_form_a_cluster_by_their_addresses(repository: Path, tmp_path: Path) -> None:
     """Members that are given all addresses form a cluster."""
     block = blocks(repository / "docs/howto/cluster.md")["static.sh"]

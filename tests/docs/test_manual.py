@@ -53,6 +53,7 @@ def test_every_page_is_in_the_navigation_once(tmp_path: Path) -> None:
     assert guides.difference(*listed_pages().values()) == {CONTENTS}
 
 
+@pytest.mark.slow
 def test_every_public_name_is_on_a_page(tmp_path: Path) -> None:
     """Each public name of the SDK is on a page, as is each class of the synchronous client."""
     groups = write_sdk(tmp_path)

@@ -246,6 +246,7 @@ def simulated(seed: int, clients: int, count: int) -> list[Operation]:
 
 
 @pytest.mark.parametrize("seed", range(5))
+@pytest.mark.slow
 def test_long_histories_are_decided(seed: int):
     """Thousands of operations of concurrent clients with unknown outcomes pass; with one stale
     read planted they do not."""

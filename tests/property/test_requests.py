@@ -20,6 +20,7 @@ async def test_a_member_survives_valid_requests_of_every_operation(tmp_path):
 
 
 @pytest.mark.provokes_failures
+@pytest.mark.slow
 async def test_a_schedule_that_cannot_be_planned_would_be_found(tmp_path, monkeypatch):
     """Without the check of a cron expression in its own zone, the generated requests find one."""
 

@@ -32,6 +32,7 @@ async def failures(client):
     return [each for each in await client.cluster.findings() if each.kind == "task_failed"]
 
 
+@pytest.mark.slow
 async def test_a_schedule_that_stopped_the_release_is_reported_and_can_be_deleted(tmp_path):
     """The member serves, ``coordctl doctor`` names the schedule, and the log has it once."""
     release = unpack(5, tmp_path / "released")

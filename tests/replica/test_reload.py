@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -65,6 +66,7 @@ def test_replay_over_a_saved_state_gives_the_same(steps: list[Any], at: int, tea
 
 
 @given(STEPS, st.sets(st.integers(0, 40), max_size=4))
+@pytest.mark.slow
 def test_restarts_do_not_change_outcomes(steps: list[Any], restarts: set[int]):
     """Commands have the same outcomes and effects on a member that restarts between them.
 

@@ -297,6 +297,7 @@ ANYTHING = st.recursive(
 
 
 @given(ANYTHING)
+@pytest.mark.slow
 def test_the_decoder_survives_any_messagepack(value: Any) -> None:
     """Whatever MessagePack arrives, the decoder answers with errors of the contract only."""
     for frame in (value, [1, value], [1, [[1, value]]]):

@@ -70,6 +70,7 @@ def test_a_service_watch_stays_cheap_and_sorted() -> None:
     assert steps[1] < 2 * steps[0]
 
 
+@pytest.mark.slow
 async def test_renewals_are_split_to_fit_the_members_limit(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -67,6 +67,7 @@ def first_seeds(size: int, count: int) -> list[int]:
 
 
 @pytest.mark.parametrize("seed", [*first_seeds(1, 4), *first_seeds(3, 2)])
+@pytest.mark.slow
 def test_a_paused_member_costs_no_client_its_session(seed: int):
     """A client that renews keeps its session through any leader pauses, long ones and series of
     short ones; a client that stops loses it within its TTL plus a second."""
@@ -92,6 +93,7 @@ def let_nothing_end(self: LeaderClock, now_ms: int) -> None:
 
 
 @pytest.mark.parametrize("mistake", [count_all_time, let_nothing_end])
+@pytest.mark.slow
 def test_a_clock_that_counts_wrongly_is_found(
     mistake: Callable[..., None], monkeypatch: pytest.MonkeyPatch
 ):

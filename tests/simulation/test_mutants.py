@@ -20,11 +20,13 @@ def found_by(name: str) -> Found | None:
     return hunt(name, seeds, CPU_SECONDS_MAX)
 
 
+@pytest.mark.slow
 def test_lost_acknowledgement_is_found():
     """Acknowledging before the sync, planted, is found."""
     assert found_by("acknowledge before sync")
 
 
+@pytest.mark.slow
 def test_lost_vote_is_found():
     """A vote that is not made durable, planted, is found."""
     assert found_by("vote not persisted")

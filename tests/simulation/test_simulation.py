@@ -29,6 +29,7 @@ def test_seed_keeps_every_promise(seed: int):
     assert result.counts["commits of a leader alone"] > 1000 or size_of(seed) > 1
 
 
+@pytest.mark.slow
 def test_runs_of_puts_keep_every_promise():
     """Puts that members apply at once keep every promise, with retries and faults meanwhile."""
     result = simulate(3)
@@ -53,6 +54,7 @@ def test_removals_of_namespaces_keep_every_promise():
     assert result.counts["removed namespaces"] > 3
 
 
+@pytest.mark.slow
 def test_role_rules_keep_every_promise():
     """Every member follows the acknowledged role rules, whatever fails meanwhile."""
     result = simulate(1, Profile(more=("role_rules",)))

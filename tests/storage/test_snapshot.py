@@ -80,6 +80,7 @@ async def test_header_identifies_the_state():
     assert set(header.columns) == {"versions", *schema.RECORD_TABLES}
 
 
+@pytest.mark.slow
 async def test_any_altered_bit_is_noticed(tmp_path: Path):
     """A snapshot with one wrong bit anywhere is refused."""
     chunks = await chunks_of(9, count=3)

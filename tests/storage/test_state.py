@@ -96,6 +96,7 @@ def write_and_kill(path: Path) -> int:
     return int([line for line in lines if line.endswith("\n")][-1])
 
 
+@pytest.mark.slow
 async def test_killed_writer_keeps_what_it_reported(tmp_path: Path):
     """A process killed while writing finds the state of its last transaction, and only that."""
     reported = write_and_kill(tmp_path / "state.db")
@@ -147,6 +148,7 @@ async def outcome_of(writing: Awaitable[None]) -> StorageError | None:
     [(sqlite3.SQLITE_FULL, DiskFull), (sqlite3.SQLITE_IOERR_WRITE, StorageFailed)],
     ids=["full", "broken"],
 )
+@pytest.mark.slow
 async def test_failed_write_changes_nothing(
     tmp_path: Path, is_persistent: bool, code: int, expected: type[StorageError]
 ):

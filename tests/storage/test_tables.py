@@ -47,6 +47,7 @@ def alter(path: Path, statement: str) -> None:
         assert connection.execute(statement).rowcount == 1
 
 
+@pytest.mark.slow
 async def test_every_altered_byte_of_a_table_is_detected(tmp_path: Path):
     """Any altered byte of a table's rows is detected, keys and lengths included."""
     path = tmp_path / "state.db"
@@ -70,6 +71,7 @@ async def test_every_altered_byte_of_a_table_is_detected(tmp_path: Path):
                 await verify(path)
 
 
+@pytest.mark.slow
 async def test_altered_metadata_is_detected(tmp_path: Path):
     """Any altered byte of the metadata is detected, unless the metadata reads the same as
     before."""

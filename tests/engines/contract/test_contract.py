@@ -16,6 +16,7 @@ CHOICE = (
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_part_of_the_contract_holds_on_an_in_memory_log(repository: Path, tmp_path: Path) -> None:
     """Leases, quotas and retries behave the same on a shared log."""
     command = [sys.executable, "-m", "pytest", "-q", "-o", f"cache_dir={tmp_path}"]

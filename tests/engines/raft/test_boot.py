@@ -185,6 +185,7 @@ async def test_damaged_record_is_refused(tmp_path: Path, altered: str):
         await Node(config(tmp_path), DOMAINS, RaftEngine()).start()
 
 
+@pytest.mark.slow
 async def test_lost_state_database_is_refused(tmp_path: Path):
     """A log whose beginning is gone needs its state database: without it, nothing is invented and
     nothing is discarded."""
@@ -225,6 +226,7 @@ async def test_start_uses_a_database_that_is_ahead_of_the_log(tmp_path: Path):
         assert (value(node, b"a"), value(node, b"49")) == (b"2", b"1")
 
 
+@pytest.mark.slow
 async def test_directory_copied_under_load_starts(tmp_path: Path):
     """Every copy of the directory taken during writes starts, with every write acknowledged before
     the copy."""

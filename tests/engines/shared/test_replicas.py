@@ -92,6 +92,7 @@ async def test_signals_reach_the_other_replica(tmp_path: Path):
         assert heard[a].data == []
 
 
+@pytest.mark.slow
 async def test_another_replica_goes_on_duty_when_one_stops(tmp_path: Path):
     """A replica that stops leaves the member list at once, and another goes on duty."""
     system = MemorySystem()
@@ -171,6 +172,7 @@ async def test_a_rolled_back_log_stops_the_replica(tmp_path: Path):
         assert "empty --data-dir" in str(node.failure)
 
 
+@pytest.mark.slow
 async def test_a_copied_data_directory_becomes_a_separate_replica(tmp_path: Path):
     """A replica started on a copy of another's directory stops and restarts with a new id; the
     original continues, and all replicas know both."""

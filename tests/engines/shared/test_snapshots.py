@@ -55,6 +55,7 @@ async def test_the_replica_on_duty_writes_a_snapshot_when_due(
         assert system.snapshot is first
 
 
+@pytest.mark.slow
 async def test_a_log_in_which_nothing_changes_stays_short(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

@@ -207,6 +207,7 @@ async def test_a_joining_member_gets_its_ids_from_a_peer(tmp_path: Path):
     assert (raw.term, raw.lead, raw.last_index) == (boot.FIRST_TERM, 0, 0)
 
 
+@pytest.mark.slow
 async def test_a_joining_member_resumes_joining_after_a_restart(tmp_path: Path):
     """A member that stopped before it received a snapshot asks again, and never bootstraps its own
     cluster."""

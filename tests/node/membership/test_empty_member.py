@@ -127,6 +127,7 @@ async def test_only_a_members_own_answer_is_remembered(
     assert (await waiting.description()).cluster == remembered
 
 
+@pytest.mark.slow
 async def test_a_cluster_without_the_survivor_gets_no_vote(waiting: Waiting) -> None:
     """An initial member joins a new cluster only if that lists every member that made contact."""
     cluster, ids = waiting.cluster.cluster_id, waiting.cluster.member_ids

@@ -245,6 +245,7 @@ def origin_of(name: str, token: str = "again") -> Origin:
     return founder(settings, cluster)
 
 
+@pytest.mark.slow
 async def test_members_restored_from_one_file_are_one_cluster(tmp_path: Path):
     """Three members restored from the same file are equal except for their identities."""
     backup, _, _ = await backed_up(tmp_path)
@@ -304,6 +305,7 @@ class Life:
         assert max(map(max, self.numbers.values())) < 1 << 53  # What JavaScript can tell apart.
 
 
+@pytest.mark.slow
 async def test_numbers_rise_from_restore_to_restore(tmp_path: Path):
     """Every number that a cluster issues rises from life to life, in any order of restores: the
     same backup twice, a backup of a restored cluster, an older backup later."""
@@ -328,6 +330,7 @@ async def test_numbers_rise_from_restore_to_restore(tmp_path: Path):
         assert given == sorted(set(given)), kind
 
 
+@pytest.mark.slow
 async def test_restores_do_not_overlap_with_a_wrong_clock(tmp_path: Path):
     """With a clock stuck in 1970 or absurdly far ahead, each restore continues above its backup,
     and never where another restore did."""

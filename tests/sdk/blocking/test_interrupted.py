@@ -139,6 +139,7 @@ def test_a_signal_during_a_wait_leaves_nothing(
     assert unanswered > 1
 
 
+@pytest.mark.slow
 def test_an_interrupted_client_leaves_no_thread(server: FakeServer) -> None:
     """A client that is interrupted while it connects or closes ends its thread."""
     before = threading.active_count()

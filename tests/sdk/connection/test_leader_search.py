@@ -81,6 +81,7 @@ async def test_a_client_still_reads_without_a_leader(
                 await until(lambda: client.leaderless is None)
 
 
+@pytest.mark.slow
 async def test_a_client_prefers_a_member_with_a_leader(tmp_path: Path) -> None:
     """A new client that first meets a member without a leader moves to one that has one."""
     async with together(tmp_path) as cluster, asyncio.timeout(30):

@@ -280,6 +280,7 @@ async def test_results_are_stored_after_their_lease_has_ended() -> None:
             await client.leases.revoke(stored.lease)
 
 
+@pytest.mark.slow
 async def test_a_team_runs_tasks_with_its_generated_role(monkeypatch: pytest.MonkeyPatch) -> None:
     """Results and progress are stored under its key prefix."""
 
@@ -310,6 +311,7 @@ async def test_a_team_runs_tasks_with_its_generated_role(monkeypatch: pytest.Mon
             await broker.shutdown()
 
 
+@pytest.mark.slow
 async def test_a_sender_that_may_only_publish_holds_its_tasks(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -224,6 +224,7 @@ def test_the_environment_does_not_affect_a_test_server(
         client.kv.put("a", "x")
 
 
+@pytest.mark.slow
 def test_a_cluster_survives_the_loss_of_its_leader(cluster: EmbeddedCluster) -> None:
     """If the leader is killed, cut off or paused, the others elect another, and the former one
     follows."""

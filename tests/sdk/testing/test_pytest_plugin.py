@@ -85,6 +85,7 @@ def test_tests_are_isolated_from_each_other(
     project.runpytest_inprocess().assert_outcomes(passed=3)
 
 
+@pytest.mark.slow
 def test_a_leaked_grant_fails_the_test(project: pytest.Pytester) -> None:
     """Locks, leaderships, permits and registrations are named with the line that took them."""
     project.makepyfile(

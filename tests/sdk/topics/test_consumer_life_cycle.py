@@ -188,6 +188,7 @@ async def test_a_failed_message_waits_for_the_backoff(client: Client) -> None:
     assert (group.waiting, group.backoff_ms, group.backoff_max_ms) == (2, 3_600_000, 3_600_000)
 
 
+@pytest.mark.slow
 async def test_extending_one_message_does_not_extend_its_neighbour(client: Client) -> None:
     """A hung message is redelivered while another one of its batch extends its time."""
     await publish(client, 2)
@@ -233,6 +234,7 @@ async def test_a_time_limit_ends_a_body_that_keeps_extending(client: Client) -> 
 
 
 @pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.slow
 def test_an_overrunning_thread_keeps_its_slot_and_its_key(
     member: CoordinatorProcess, namespace: str, workers: int
 ) -> None:
@@ -258,6 +260,7 @@ def test_an_overrunning_thread_keeps_its_slot_and_its_key(
         block_until("all messages", lambda: len(started) == 3)
 
 
+@pytest.mark.slow
 async def test_a_suspect_message_runs_alone_in_its_process(client: Client) -> None:
     """A message that may have killed its consumer overlaps with no message of another group."""
     await publish(client, 1)

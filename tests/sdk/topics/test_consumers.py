@@ -184,6 +184,7 @@ async def test_closing_a_consumer_returns_its_messages(
     assert (await is_done(first)).dead == 0
 
 
+@pytest.mark.slow
 async def test_a_worker_that_takes_too_long_loses_its_message(workers: list[Client]) -> None:
     """A body that exceeds `ack_within` is cancelled, unless it extends its time."""
     client = workers[0]
@@ -302,6 +303,7 @@ async def test_a_consumer_recovers_from_an_overload(
     )
 
 
+@pytest.mark.slow
 async def test_handle_continues_after_errors(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -392,6 +394,7 @@ async def test_handle_waits_for_no_acknowledgement(
     assert "will be redelivered: OutcomeUnknown: no answer came" in caplog.text
 
 
+@pytest.mark.slow
 async def test_messages_of_a_lost_session_come_again(workers: list[Client]) -> None:
     """A lost session cancels the body, and the consumer continues with a new session."""
     client = workers[0]
@@ -711,6 +714,7 @@ def test_threads_share_messages(member: CoordinatorProcess) -> None:
         client.kv.delete("sync/consumers")
 
 
+@pytest.mark.slow
 async def test_a_joining_member_keeps_or_changes_the_group_settings(
     workers: list[Client], caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -764,6 +768,7 @@ async def test_a_group_is_rewound_under_its_members(workers: list[Client]) -> No
     assert handled == [1, 2, 1, 2]
 
 
+@pytest.mark.slow
 async def test_all_members_adopt_a_changed_ack_within(workers: list[Client]) -> None:
     """Members adopt an `ack_within` that another one has changed: no message is redelivered before
     its holder has lost it, and no holder gives one up earlier than the cluster does."""

@@ -240,6 +240,7 @@ def test_threads_signal_and_answer(member: CoordinatorProcess) -> None:
 
 @pytest.mark.process
 @pytest.mark.timeout(120)
+@pytest.mark.slow
 async def test_not_served_waits_for_a_member_that_is_out_of_reach(tmp_path: Path) -> None:
     """A silent member may have servers, so the request is retried; a stopped one has none."""
     cluster = ClusterProcess(tmp_path, 3)

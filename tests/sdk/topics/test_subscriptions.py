@@ -165,6 +165,7 @@ async def test_a_request_says_why_it_cannot_try_once(client: Client) -> None:
         await client.topics.request("a", timeout=0)
 
 
+@pytest.mark.slow
 async def test_the_buffer_is_bounded_in_bytes(client: Client) -> None:
     """A backlog of large messages stays on the server until the program reads it."""
     size, count = 120_000, 300

@@ -311,6 +311,7 @@ async def test_sigterm_is_handled_only_while_there_are_workers(caller: Client) -
     assert signal.getsignal(signal.SIGTERM) == before
 
 
+@pytest.mark.slow
 def test_a_client_with_a_handler_that_never_connects_warns(
     member: CoordinatorProcess, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -320,6 +321,7 @@ def test_a_client_with_a_handler_that_never_connects_warns(
     client.close()
 
 
+@pytest.mark.slow
 async def test_a_cancelled_close_leaves_no_failed_task(
     new_client: NewClient, caller: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -337,6 +339,7 @@ async def test_a_cancelled_close_leaves_no_failed_task(
 
 
 @pytest.mark.parametrize("error", [ValueError, asyncio.CancelledError])
+@pytest.mark.slow
 async def test_leaving_by_an_exception_leaves_no_failed_task(
     new_client: NewClient, caller: Client, caplog: pytest.LogCaptureFixture, error: type[Exception]
 ) -> None:

@@ -173,6 +173,7 @@ def test_watchers_get_all_events_of_an_applied_entry():
     assert sum(told) == COUNT
 
 
+@pytest.mark.slow
 def test_a_half_applied_entry_is_redone_after_a_crash():
     """A crash in the middle of a large entry leaves nothing of it; the restart applies it whole."""
     member = filled()

@@ -48,6 +48,7 @@ def test_a_range_is_covered_if_all_its_keys_are(ranges, wanted):
 
 
 @given(st.lists(st.builds(KeyPermission, st.sampled_from([0, 1, 2]), KEYS, KEYS), max_size=5))
+@pytest.mark.slow
 def test_read_and_write_permissions_are_independent(permissions):
     """A key may be read, or written, if and only if some permission says so."""
     rights = Rights(permissions)
