@@ -1,4 +1,4 @@
-"""Find services without a healthy instance, and instances that are flapping."""
+"""Find services without a healthy instance, and instances that flap or keep crashing."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from coordinator.api.monitoring.domain_events import CHANGES_MAX, EXPIRY, resolv
 from coordinator.api.monitoring.formatting import because, coordctl, counted, in_namespace, span
 from coordinator.api.monitoring.object_scan import Name, ObjectScan
 from coordinator.api.monitoring.thresholds import RECENT_MS
-from coordinator.domains.services import history, model
+from coordinator.domains.services import crash_loops, history, model
+from coordinator.domains.services.crash_loops import STABLE_MS
 from coordinator.domains.services.model import DEFAULT_STATUSES
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.wire import systemkey
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator.state.keyspace.ranges import Steps
     from coordinator.state.keyspace.records import Events
+    from coordinator_sdk.protocol.kv import KeyValue
     from coordinator_sdk.protocol.monitoring import ClusterFinding
     from coordinator_sdk.protocol.services import Instance
 
@@ -31,14 +33,13 @@ UNAVAILABLE_MS: Final = 20_000
 """How long a service may be without a healthy instance, as during a restart."""
 STARTING_MS: Final = 40_000
 """The same while all its critical instances are younger than this, and may still be starting."""
-STABLE_MS: Final = 90_000
-"""An instance that has not failed for this long is stable."""
 INSTANCES_PER_UNIT: Final = 8
 VANISHED_MAX: Final = 1000
 """Most vanished services of a namespace that are recovered from the history."""
 OPERATIONS: Final = frozenset(("services.deregister", "services.probed", "services.set_status"))
 
 _INSTANCE_KIND: Final = systemkey.kind_of(model.instance_key("", "", ""))
+_REGISTER: Final = "services.register"
 _EXPIRED: Final = "its session expired"
 _ON_PURPOSE: Final = (DRAINING, MAINTENANCE)
 
@@ -59,10 +60,11 @@ class ServiceScan(ObjectScan):
     domain = model.DOMAIN
     records = model.DOMAIN, "instance"
     noun = "service"
-    operations = OPERATIONS | {EXPIRY}
+    operations = OPERATIONS | {EXPIRY, _REGISTER}
 
     def __init__(self, node: Node) -> None:
         self._failures: dict[Name, dict[str, _Failures]] = {}
+        self._crash_loops = crash_loops.CrashLoops()
         self._served_until_ms: dict[Name, int] = {}
         """When an instance of a service last stopped taking traffic."""
         self._expired: dict[Name, tuple[str, int]] = {}
@@ -83,11 +85,18 @@ class ServiceScan(ObjectScan):
                 continue
             if event.prev_kv is None:
                 continue
+            if operation == _REGISTER:
+                if _is_restart(event.prev_kv, event.kv):
+                    self._note_exit(model.instance_view(event.prev_kv), crash_loops.REPLACED)
+                continue
             before = model.instance_view(event.prev_kv)
             after = model.instance_view(event.kv) if event.kv.version else None
             service = before.namespace, before.service
             has_expired = after is None and operation == EXPIRY
             self.watch(*service)
+            if after is None:
+                exit = crash_loops.EXPIRED if has_expired else crash_loops.DEREGISTERED
+                self._note_exit(before, exit)
             if has_expired and before.status not in _ON_PURPOSE:
                 self._expired[service] = before.instance, now_ms
             elif after is None:
@@ -100,6 +109,11 @@ class ServiceScan(ObjectScan):
                 self._note_failure(before, now_ms, _EXPIRED)
             elif after is not None and after.status == CRITICAL:
                 self._note_failure(before, now_ms, after.status_reason)
+
+    def _note_exit(self, instance: Instance, exit: crash_loops.Exit) -> None:
+        if instance.session and instance.status not in _ON_PURPOSE:
+            self._crash_loops.note(instance, exit, self.node.machine.clock_ms)
+            self.watch(instance.namespace, instance.service)
 
     def _note_failure(self, instance: Instance, now_ms: int, reason: str) -> None:
         of_service = self._failures.setdefault((instance.namespace, instance.service), {})
@@ -143,9 +157,12 @@ class ServiceScan(ObjectScan):
     def examine(self, namespace: str, name: str) -> Steps[list[ClusterFinding]]:
         """Return the problems of a service."""
         service = namespace, name
-        findings = [(yield from self._check_health(service))]
-        if service in self._failures:
-            findings.append((yield from self._check_stability(service)))
+        health = yield from self._check_health(service)
+        flapping = (
+            (yield from self._check_stability(service)) if service in self._failures else None
+        )
+        crash_loop = self._check_exits(service) if service in self._crash_loops else None
+        findings = health, flapping or crash_loop
         return [finding for finding in findings if finding is not None]
 
     def _check_health(self, service: Name) -> Steps[ClusterFinding | None]:
@@ -247,6 +264,21 @@ class ServiceScan(ObjectScan):
             coordctl("service maintenance", *service, instance, flags=("--reason", "flapping")),
         )
 
+    def _check_exits(self, service: Name) -> ClusterFinding | None:
+        self.watch(*service)
+        if (loop := self._crash_loops.of(service, self.now_ms)) is None:
+            return None
+        return self.finding(
+            FLAPPING,
+            service,
+            loop.first_ms,
+            f"Service {_named(service)} is in a crash loop: its instances have exited soon after "
+            f"starting {loop.count:,} times in {span(self.now_ms - loop.first_ms)}. The latest, "
+            f"{loop.instance!r}, {loop.exit.text}",
+            "Check the service's log for the reason that it exits. List its instances",
+            coordctl("service show", *service),
+        )
+
     def _is_flapping(self, service: Name, instance: str, failures: _Failures) -> bool:
         """Return whether an instance has recovered twice, and no operator has dealt with it."""
         record = self.view.get(model.instance_key(*service, instance))
@@ -256,6 +288,16 @@ class ServiceScan(ObjectScan):
         if status in _ON_PURPOSE:
             return False
         return failures.count > 2 or status in DEFAULT_STATUSES
+
+
+def _is_restart(before: KeyValue, after: KeyValue) -> bool:
+    """Return whether a registration comes from a new server, not from another of its workers."""
+    if before.lease == after.lease:
+        return False
+    old, new = (model.decode_instance(each.value).sources for each in (before, after))
+    if not (old and new and old.incarnation and new.incarnation):
+        return False
+    return set(old.incarnation).isdisjoint(new.incarnation)
 
 
 def _named(service: Name) -> str:

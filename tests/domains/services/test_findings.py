@@ -219,3 +219,44 @@ async def test_the_history_of_an_instance(member: Monitored) -> None:
     assert [each.status for each in gone.changes] == ["expired", "critical"]
     with pytest.raises(InvalidRequest, match="instances"):
         await member.call(ServiceHistory(NS, "web", ["a"] * 101))
+
+
+@pytest.mark.parametrize("exit", ["expired", "deregistered", "was registered again"])
+async def test_a_crash_loop(member: Monitored, exit: str) -> None:
+    """It is found under changing instance IDs, and when a restart is quicker than the TTL."""
+    await register(member, "web", "steady")
+    await register(member, "web", "pod")
+    await member.wait(70, step=10)
+    for number in range(5):
+        session = await member.session()
+        instance = "pod" if exit == "was registered again" else f"pod-{number}"
+        await member.call(ServiceRegister(NS, "web", session, instance, incarnation=[f"{number}"]))
+        await member.wait(10)
+        if exit == "expired":
+            await member.node.expire([session])
+        elif exit == "deregistered":
+            await member.call(ServiceDeregister(NS, "web", instance))
+    await member.wait(7)
+    [finding] = await member.findings()
+    assert (finding.kind, finding.command) == ("instance_flapping", "coordctl service show web")
+    assert finding.found.startswith("Service 'web' is in a crash loop")
+    assert f"{instance!r}, {exit}" in finding.found
+    await member.wait(95, step=5)
+    assert await member.found() == []
+
+
+async def test_other_exits_are_no_crash_loop(member: Monitored) -> None:
+    """A deploy may kill old instances or be rolled back, and a server may recycle its workers."""
+    old = [await register(member, "web", f"old-{number}") for number in range(4)]
+    await member.wait(70, step=10)
+    for number, session in enumerate(old):
+        await register(member, "web", f"new-{number}")
+        await member.node.expire([session])
+        worker = await member.session()
+        await member.call(ServiceRegister(NS, "api", worker, "a", incarnation=["socket"]))
+        await member.wait(2)
+    for number in range(4):
+        await member.call(ServiceDeregister(NS, "web", f"new-{number}"))
+        await member.wait(2)
+    await member.wait(7)
+    await member.assert_never_reported(*KINDS)

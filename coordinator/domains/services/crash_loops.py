@@ -1,0 +1,90 @@
+"""Recognize services whose instances keep exiting soon after they start.
+
+Each new process may register under a new instance ID, so the exits are counted for the service.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from coordinator.api.monitoring.object_scan import Name
+    from coordinator_sdk.protocol.services import Instance
+
+EXITS_MIN: Final = 3
+SPACING_MS: Final = 1000
+"""Exits that are closer together count as one."""
+STABLE_MS: Final = 90_000
+"""An instance or a service that has not failed for this long is stable."""
+
+
+class Exit(NamedTuple):
+    """One way in which an instance's process ends.
+
+    Attributes:
+        text: Describes it, after the name of the instance.
+        early_ms: An exit is early if the process has run for less than this.
+        delay_ms: How long after the end of the process the exit is usually noticed.
+    """
+
+    text: str
+    early_ms: int
+    delay_ms: int = 0
+
+
+EXPIRED: Final = Exit("expired", 60_000, delay_ms=10_000)
+REPLACED: Final = Exit("was registered again by a new process", 60_000)
+DEREGISTERED: Final = Exit("deregistered", 20_000)
+"""An unhandled exception ends an instance in this way, but so does a deployment."""
+
+
+@dataclass(slots=True)
+class Loop:
+    """A series of early exits, each of a process that started after the previous exit."""
+
+    first_ms: int
+    last_ms: int
+    instance: str
+    exit: Exit
+    count: int
+
+
+class CrashLoops:
+    """Follows the early exits of each service."""
+
+    def __init__(self) -> None:
+        self._loops: dict[Name, Loop] = {}
+
+    def __contains__(self, service: Name) -> bool:
+        return service in self._loops
+
+    def note(self, instance: Instance, exit: Exit, now_ms: int) -> None:
+        """Note that the process of an instance has ended."""
+        service, started_ms = (instance.namespace, instance.service), instance.registered_ms
+        loop = self._current(service, now_ms)
+        if loop is not None and (loop.instance, loop.exit) == (instance.instance, REPLACED):
+            started_ms = max(started_ms, loop.last_ms)  # A replacement keeps the first time.
+        is_early = now_ms - started_ms < exit.early_ms
+        if loop is None:
+            if is_early or exit is REPLACED:
+                self._loops[service] = Loop(now_ms, now_ms, instance.instance, exit, int(is_early))
+        elif (
+            is_early
+            and started_ms >= loop.last_ms - loop.exit.delay_ms
+            and now_ms - loop.last_ms >= SPACING_MS
+        ):
+            first_ms = loop.first_ms if loop.count else now_ms
+            self._loops[service] = Loop(first_ms, now_ms, instance.instance, exit, loop.count + 1)
+
+    def of(self, service: Name, now_ms: int) -> Loop | None:
+        """Return the crash loop that a service is in, if any."""
+        loop = self._current(service, now_ms)
+        return loop if loop is not None and loop.count >= EXITS_MIN else None
+
+    def _current(self, service: Name, now_ms: int) -> Loop | None:
+        loop = self._loops.get(service)
+        if loop is not None and now_ms - loop.last_ms >= STABLE_MS:
+            del self._loops[service]
+            return None
+        return loop
