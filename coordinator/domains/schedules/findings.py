@@ -99,15 +99,12 @@ class ScheduleScan(ObjectScan):
         self, place: Name, schedule: ScheduleRecord, runs: list[ScheduledRunInfo], since_ms: int
     ) -> ClusterFinding | None:
         unstarted = list(takewhile(lambda run: run.state in (WAITING, MISSED, SKIPPED), runs))
-        late = [
-            run
-            for run in unstarted
-            if run.state == MISSED or (run.state == WAITING and not schedule.is_running)
-        ]
+        late = [run for run in unstarted if run.state != SKIPPED]
         if not late:
             return None
         if len(unstarted) < len(runs):
-            since_ms = max(late[-1].planned_ms, runs[len(unstarted)].ended_ms)
+            previous = runs[len(unstarted)]
+            since_ms = max(late[-1].planned_ms, previous.started_ms, previous.ended_ms)
         else:
             since_ms = min(late[-1].planned_ms, since_ms or self.now_ms)
         self._missed_since_ms[place] = since_ms

@@ -112,3 +112,17 @@ async def test_a_deploy_and_one_slow_run_are_no_findings(member: Monitored) -> N
     for _ in range(25):
         await run(member, session)
     await member.assert_never_reported(*KINDS)
+
+
+async def test_a_hung_run_keeps_later_runs_waiting(member: Monitored) -> None:
+    """With ``overlap="wait"`` nothing is skipped, but the waiting runs become overdue."""
+    await member.call(ScheduleSet(NS, "export", "10s", overlap="wait"))
+    session = await member.session()
+    token = await start_run(member, session)
+    await member.wait(50)
+    [finding] = await member.findings()
+    assert finding.found.endswith("The previous run is still in progress")
+    await member.call(ScheduleFinish(NS, "export", session, "me", token))
+    await start_run(member, session)
+    await member.wait(7)
+    assert await member.found() == []
