@@ -172,3 +172,22 @@ async def test_the_last_acknowledgement(member: Monitored) -> None:
     assert await last_ms() >= first_ms + 5000 > 5000
     with pytest.raises(NotFound):
         await member.call(ConsumerActivityGet(NS, "unknown"))
+
+
+@pytest.mark.parametrize("acknowledges_some", [False, True])
+async def test_a_backlog_of_failed_messages(member: Monitored, acknowledges_some: bool) -> None:
+    """Messages that await a retry are a growing backlog if the group acknowledges none."""
+    session = await member.session()
+    for _ in range(45):
+        await publish(member, 1)
+        await fail(member, session, GivenBack(0, delay_ms=100_000))
+        if acknowledges_some:
+            await publish(member, 1)
+            await handle(member, session)
+        await member.wait(1)
+    if acknowledges_some:
+        await member.assert_never_reported(*KINDS)
+    else:
+        [finding] = await member.findings()
+        assert finding.kind == "backlog_growing"
+        assert "Its consumers fail or postpone messages and acknowledge none" in finding.found

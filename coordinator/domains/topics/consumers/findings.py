@@ -173,19 +173,21 @@ class ConsumerScan(ObjectScan):
         self._follow_overdue(place, group, load, seen)
         is_behind = bool(load.waiting_ms) and now_ms - load.waiting_ms >= NOTICED_MS
         is_slow = any(now_ms - held.since_ms >= NOTICED_MS for held in load.held)
-        if not (is_behind or is_slow or seen.overdue):
+        acknowledged_ms = self._acknowledgements.last_ms(*place, group.created_revision)
+        is_retrying = bool(group.waiting) and now_ms - acknowledged_ms >= INTERVAL_MS
+        if not (is_behind or is_slow or is_retrying or seen.overdue):
             return None
         self._observations[place] = seen
         self.watch(*place)
         seen.idle_since_ms = 0 if load.held or not is_behind else seen.idle_since_ms or now_ms
-        if not is_behind:
+        if not (is_behind or is_retrying):
             seen.sizes.clear()
         elif not seen.sizes or now_ms - seen.sizes[-1][0] >= INTERVAL_MS:
             seen.sizes.append((now_ms, load.messages))
         elif load.messages < seen.sizes[-1][1]:
             seen.sizes[-1] = seen.sizes[-1][0], load.messages
         stall = self._hung(place, group, load, seen) or self._unattended(place, group, load, seen)
-        if stall is not None or not is_behind:
+        if stall is not None or not (is_behind or is_retrying):
             return stall
         return self._behind(place, group, load, seen)
 
@@ -287,7 +289,8 @@ class ConsumerScan(ObjectScan):
                 and sizes[-1] >= BACKLOG_MIN
                 and seen.sizes[0][0] >= self.observed_since_ms
             )
-        if not is_growing and self.now_ms - load.waiting_ms <= BACKLOG_AGE_MS:
+        is_old = bool(load.waiting_ms) and self.now_ms - load.waiting_ms > BACKLOG_AGE_MS
+        if not (is_growing or is_old):
             return None
         if is_growing:
             since_ms, earlier = seen.sizes[0]
@@ -297,12 +300,17 @@ class ConsumerScan(ObjectScan):
             )
         else:
             since_ms, trend = load.waiting_ms, "is old"
+        if load.waiting_ms:
+            cause, advice = self._backlog(load), "Add consumers, or find out what slows them down"
+        else:
+            cause = "Its consumers fail or postpone messages and acknowledge none"
+            advice = "Check their logs for errors"
         return self.finding(
             GROWING,
             place,
             max(since_ms, group.created_ms),
-            f"The backlog of consumer group {_named(place)} {trend}. {self._backlog(load)}",
-            "Add consumers, or find out what slows them down. Show the backlog by topic",
+            f"The backlog of consumer group {_named(place)} {trend}. {cause}",
+            f"{advice}. Show the backlog by topic",
             coordctl("consumer show", *place),
         )
 
