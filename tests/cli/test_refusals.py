@@ -11,6 +11,7 @@ from coordinator_sdk import NoSpace, Password
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running
 from tests.support.ctl import Ctl
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.process
 
@@ -48,6 +49,21 @@ def test_a_missing_permission_is_named(ctl: Ctl, command: str) -> None:
     printed = done.stdout + done.stderr
     assert (done.returncode, "needs cluster:read" in printed) == (1, True), printed
     assert not any(words in printed for words in OUTAGE)
+
+
+@pytest.mark.slow
+async def test_doctor_shows_a_team_its_own_findings(ctl: Ctl) -> None:
+    """Findings about readable objects do not require ``cluster:read``."""
+    with Client(ctl.endpoint, auth=Password("root", "secret")) as root:
+        root.namespaces.add("shop", max_objects=1)
+        root.auth.add_user("clerk", "secret")
+        root.auth.grant_role("clerk", "shop-read")
+        root.kv.put("shop/only", "1")
+        await until(root.cluster.findings, interval=0.2)
+        done = ctl.run("--user", "clerk:secret", "doctor")
+        root.kv.delete("shop/only")
+    assert (done.returncode, "needs cluster:read" in done.stdout) == (1, True)
+    assert "Namespace 'shop' has used 100% of its quota" in done.stdout
 
 
 @pytest.mark.parametrize("command", ["doctor", "endpoint status", "endpoint health"])

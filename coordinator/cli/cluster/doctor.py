@@ -23,7 +23,7 @@ from coordinator_sdk.protocol.maintenance import Alarm
 from coordinator_sdk.protocol.monitoring import BAD, ClusterFinding
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from coordinator.cli.command import CommandSet, Context
     from coordinator_sdk import Client
@@ -139,7 +139,8 @@ async def doctor(context: Context) -> int:
         reports = await asyncio.gather(*(ask_member(context, url) for url in urls))
     except REFUSALS as error:
         remedy = hint(error) or "Use a credential that has the cluster:read permission."
-        findings = [Finding("fail", "access", f"nothing was checked: {message_of(error)}", remedy)]
+        refusal = f"The cluster was not checked: {message_of(error)}"
+        findings = [Finding("fail", "access", refusal, remedy), *await _readable_findings(context)]
     else:
         findings = [*advice, *run_checks(list(reports), members, time.time())]
     if context.is_json:
@@ -148,6 +149,15 @@ async def doctor(context: Context) -> int:
         findings.sort(key=lambda finding: LEVELS.index(finding.level))
         tables.show(context, TITLES, [astuple(finding) for finding in findings], None)
     return ERROR if any(finding.level == "fail" for finding in findings) else 0
+
+
+async def _readable_findings(context: Context) -> list[Finding]:
+    """Return the findings about the user's own objects, which do not require ``cluster:read``."""
+    try:
+        async with context.client() as client:
+            return list(_reported(await client.cluster.findings()))
+    except CoordinatorError:
+        return []
 
 
 async def _urls(context: Context) -> tuple[list[str], list[MemberInfo], list[Finding]]:
@@ -221,17 +231,15 @@ def run_checks(
     yield _check_shared_log(statuses) if _is_shared(statuses) else _check_leader(statuses)
     yield _check_clocks(reports)
     yield from _check_backups(statuses, now)
-    yield from _found_by_members(reports)
+    yield from _reported(each for report in reports for each in report.findings)
     if members and not _is_shared(statuses):
         yield _check_quorum(reports, [member for member in members if not member.is_learner])
 
 
-def _found_by_members(reports: list[MemberReport]) -> Iterator[Finding]:
+def _reported(found: Iterable[ClusterFinding]) -> Iterator[Finding]:
     """Yield the problems that members detected themselves, each once, as the dashboard does."""
     findings = {
-        (each.kind, each.member, each.domain, each.namespace, each.name): each
-        for report in reports
-        for each in report.findings
+        (each.kind, each.member, each.domain, each.namespace, each.name): each for each in found
     }
     for each in findings.values():
         since = f" (since {moment(each.since_ms)})" if each.since_ms else ""
