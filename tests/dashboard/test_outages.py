@@ -128,7 +128,8 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
         survivor, other = (member for member in cluster.members if member is not leader)
         with Client(*cluster.urls) as client:
             client.kv.put("known", b"1")
-            client.topics.publish("kept", b"1")
+            client.topics.publish("kept", b"stored before")
+            client.services.register_permanent("db", instance="primary", address="10.0.0.9")
         with tab_of(browser, survivor.url) as tab, tab_of(browser, survivor.url) as late:
             tab.open("topics")
             tab.shows("kept")
@@ -142,6 +143,10 @@ def test_a_lost_quorum_is_shown_with_the_survivors_data(browser: Browser) -> Non
             late.open("topics")
             expect(late.page.locator("[data-outage='leaderless']")).to_be_visible()
             late.shows("kept")
+            late.go("services", "db")
+            late.shows("10.0.0.9")
+            late.go("topics", "kept")
+            late.shows("stored before")
             late.go("overview")
             late.shows("1 of 3 members is reachable. The cluster has no quorum.")
             assert late.violations() == []

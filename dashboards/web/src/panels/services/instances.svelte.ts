@@ -60,6 +60,23 @@ function follow(instances: Resource<Instance[]>, namespace: string, service: str
     instances.isFresh = true;
   }
 
+  function replace(all: Instance[]): void {
+    byId = new Map(all.map((instance) => [instance.instance, instance]));
+    show();
+  }
+
+  /** A watch requires a leader, but a member without one still answers reads. */
+  async function readLocalState(): Promise<void> {
+    if (byId.size) return;
+    try {
+      const request = { namespace, service, statuses: ["*"], serializable: true };
+      const answer = await cluster.client.call("services.discover", request);
+      if (!isOver && !byId.size) replace(answer.instances);
+    } catch (error) {
+      if (!isOver) instances.error = error as Error;
+    }
+  }
+
   function begin(): void {
     instances.error = null;
     stream = cluster.client.stream(
@@ -68,8 +85,7 @@ function follow(instances: Resource<Instance[]>, namespace: string, service: str
       {
         item: (item) => {
           if (item.type === "snapshot") {
-            byId = new Map(item.instances.map((instance) => [instance.instance, instance]));
-            show();
+            replace(item.instances);
             return;
           }
           for (const instance of item.changed) byId.set(instance.instance, instance);
@@ -78,7 +94,8 @@ function follow(instances: Resource<Instance[]>, namespace: string, service: str
         },
         ended: (error) => {
           if (isOver || error.code === "connection_lost") return;
-          instances.error = error;
+          if (error.code === "no_leader") void readLocalState();
+          else instances.error = error;
           if (error.code !== "permission_denied") timer = window.setTimeout(begin, AGAIN_MS);
         },
       },

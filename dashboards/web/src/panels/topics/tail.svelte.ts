@@ -47,19 +47,21 @@ export class TopicTail {
         {
           item: (item) => {
             this.error = "";
-            if (item.type === "messages") this.#take(item.messages);
-            else if (item.type === "truncated") this.#sequence = item.first_sequence - 1;
+            if (item.type === "messages") {
+              this.#owed += item.messages.length;
+              this.#take(item.messages);
+            } else if (item.type === "truncated") this.#sequence = item.first_sequence - 1;
           },
           ended: (error) => {
             if (isOver || error.code === "connection_lost") return;
             this.error = error.message;
-            if (error.code !== "permission_denied") {
-              again = window.setTimeout(() => begin("latest"), AGAIN_MS);
-            }
+            if (error.code === "no_leader" && this.#sequence < last()) void this.#readLocalState();
+            if (error.code !== "permission_denied") again = window.setTimeout(resume, AGAIN_MS);
           },
         },
       );
     };
+    const resume = (): void => begin(last() ? "sequence" : "latest");
     const pace = (): void => {
       this.#show();
       if (!this.#owed) return;
@@ -75,7 +77,7 @@ export class TopicTail {
     };
     // Start with the newest stored messages, so that there is something to see.
     this.#sequence ||= Math.max(0, last() - EARLIER);
-    begin(last() ? "sequence" : "latest");
+    resume();
     const timer = window.setInterval(pace, PACE_MS);
     return () => {
       isOver = true;
@@ -85,8 +87,14 @@ export class TopicTail {
     };
   }
 
+  /** A subscription requires a leader, but a member without one still answers reads. */
+  async #readLocalState(): Promise<void> {
+    const request = { namespace: this.namespace, topic: this.topic, first: this.#sequence + 1, serializable: true };
+    const answer = await cluster.client.call("topics.read", request).catch(() => undefined);
+    this.#take(answer?.messages.filter(({ sequence }) => sequence > this.#sequence) ?? []);
+  }
+
   #take(messages: TopicMessage[]): void {
-    this.#owed += messages.length;
     this.#sequence = messages.at(-1)?.sequence ?? this.#sequence;
     if (this.isPaused) this.dropped += messages.length;
     else this.#waiting.push(...messages);
