@@ -509,7 +509,7 @@ CORE_RULES: dict[type[Any], Rule] = {
     auth.RoleDelete: _ABOUT_ROLE,
     auth.RoleGrant: _ABOUT_ROLE,
     auth.RoleRevoke: _ABOUT_ROLE,
-    auth.RoleGet: Rule("the role itself; or `auth:admin`", _may_see_role),
+    auth.RoleGet: Rule("membership in the role; or `auth:admin`", _may_see_role),
     auth.RoleList: _ADMIN,
     auth.RoleRuleAdd: _ABOUT_ROLE,
     auth.RoleRuleDelete: _ABOUT_ROLE,
@@ -519,7 +519,8 @@ CORE_RULES: dict[type[Any], Rule] = {
         _may_create_key,
     ),
     auth.ApiKeyRevoke: Rule(
-        "the key itself; or an unrestricted login as its user; or " + _ADMIN_OR_ROOT,
+        "authentication with that key; or an unrestricted login as the key's user; or "
+        + _ADMIN_OR_ROOT,
         _may_revoke_key,
     ),
     auth.ApiKeyList: Rule("a login as the user; or `auth:admin`", _may_see_user),

@@ -314,8 +314,8 @@ REMOVE: Final = Rule(
     _of_group(_may_remove),
 )
 SET: Final = Rule(
-    f"{_ALL_TOPICS}; also `topic:operate` to enable `hold`; only `topic:publish` to enable "
-    "`hold` for the group named after a topic",
+    f"{_ALL_TOPICS}; also `topic:operate` to enable `hold`; if the group has the same name as "
+    "its topic, `topic:publish` alone is enough to enable `hold`",
     _of_group(_may_set),
 )
 COMPLETE: Final = Rule(f"{_OWN_TOPICS}; permission for each write", _of_group(_may_complete))
