@@ -104,9 +104,10 @@ def page_part(costs: Costs, expected: Load, measured: Load, facts: str) -> str:
         f"The measured usage was {measured.leader:.0%} and {measured.memory_mb:.0f} MB."
     )
     room = (
-        f"These estimates keep each member below {BUSY_MAX:.0%} of a core and "
-        f"{MEMORY_MB_MAX / 1000:g} GB, which leaves headroom for bursts and failover. "
-        "They are calculated from the following costs:"
+        f"In these configurations, each member uses less than {BUSY_MAX:.0%} of one core and "
+        f"less than {MEMORY_MB_MAX / 1000:g} GB of memory, "
+        "which leaves headroom for bursts and failover. "
+        "The estimates are calculated from the following costs:"
     )
     parts = [BEGIN, "", *fleet_table(costs), "", room, "", *cost_table(costs), "", facts]
     return "\n".join([*parts, "", compared, "", END])
@@ -129,8 +130,8 @@ def main(argv: list[str]) -> int:
         expected, measured = check(scratch, each, arguments.part)
     others = idleness.others_percent(0.0)
     facts = (
-        f"The costs were measured on {machine['cores']} cores of {machine['cpu']}, "
-        f"{machine['system']}, {machine['python']}."
+        f"The costs were measured on {machine['cores']} cores of an {machine['cpu']} processor, "
+        f"with {machine['system']} and {machine['python']}."
     )
     part = page_part(each, expected, measured, facts)
     print(part)
