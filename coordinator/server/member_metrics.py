@@ -29,7 +29,7 @@ def register(metrics: Metrics, serving: Serving) -> None:
     gauge, counter = metrics.gauge, metrics.counter
     gauge(
         "etcd_server_has_leader",
-        "Whether a leader is known.",
+        "Whether this member knows of a leader.",
         lambda: float(node.status().leader != 0),
     )
     gauge(
@@ -101,12 +101,12 @@ def _register_states(metrics: Metrics, node: Node) -> None:
     )
     metrics.gauge(
         "coordinator_states_differing",
-        "Members whose state differs from the majority's; all voters if no state has a majority.",
+        "Members whose state differs from the majority's, or all voters if no majority agrees.",
         lambda: node.cluster.comparison.differing,
     )
     metrics.counter(
         "coordinator_states_rebuilt_total",
-        "Rebuilds of this member after its state diverged.",
+        "Times that this member's state was rebuilt after diverging.",
         lambda: node.cluster.comparison.times_diverged,
     )
 

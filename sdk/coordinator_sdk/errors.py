@@ -223,7 +223,7 @@ class GuardFailed(Conflict, code="guard_failed", http=412):
 
 
 class SequenceDiffers(Conflict, code="sequence_differs", http=412):
-    """The topic's last sequence, ``details["last_sequence"]``, is not the expected one."""
+    """The topic's last sequence number is not as expected; see ``details["last_sequence"]``."""
 
 
 class GenerationChanged(Conflict, code="generation_changed"):
@@ -235,7 +235,7 @@ class UpgradeNeeded(Conflict, code="upgrade_needed"):
 
 
 class RequestReused(Conflict, code="request_reused"):
-    """A request ID was reused for a different command, or is below the client's floor."""
+    """A request ID was reused for a different command, or is below the client's ``floor`` value."""
 
 
 class Gone(NotApplied, code="gone", http=410):
@@ -300,7 +300,7 @@ class AnswerFailed(CoordinatorError, code="answer_failed", http=502):
 
 
 class ClusterMismatch(CoordinatorError, code="cluster_mismatch", http=421):
-    """The endpoint belongs to a different cluster than the client's previous connection."""
+    """The endpoint is not in the cluster to which the client was previously connected."""
 
 
 class Internal(CoordinatorError, code="internal", http=500):
@@ -336,7 +336,7 @@ class JobLost(SessionLost, code="job_lost"):
 
 
 class MessageLost(SessionLost, code="message_lost"):
-    """The message returned to its group during handling; another consumer may receive it."""
+    """The message was returned to its group during handling; another consumer may receive it."""
 
 
 class MembershipLost(SessionLost, code="membership_lost"):
@@ -356,7 +356,7 @@ class UnreadableConfig(ClientError, code="unreadable_config"):
 
 
 class NoInstance(ClientError, code="no_instance"):
-    """No instance of the service is available; the message gives the reason for each."""
+    """No instance of the service is available; the message says why each one is unavailable."""
 
 
 class ClientClosed(ClientError, code="client_closed"):

@@ -64,7 +64,7 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
 
     metrics.gauge(
         "coordinator_holders",
-        "Holders of locks, leaderships, permits, job runs and group places.",
+        "Lock and permit holders, election leaders, running jobs and group participants.",
         by_domain(grants, lambda tally: tally.count("holder")),
         ("domain",),
     )
@@ -88,7 +88,7 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
     )
     metrics.gauge(
         "coordinator_waiter_oldest_seconds",
-        "Age of the oldest wait.",
+        "Age of the oldest queued request.",
         by_domain(queues, lambda tally: age(tally.first("waiter"))),
         ("domain",),
     )

@@ -46,7 +46,7 @@ def register(metrics: Metrics, node: Node) -> None:
     )
     metrics.gauge(
         "coordinator_quota_fullest_ratio",
-        "Highest namespace or key prefix quota usage; writes are rejected at 1.",
+        "Fraction used of the fullest namespace or key prefix quota; writes are rejected at 1.",
         fullest,
         ("scope",),
     )

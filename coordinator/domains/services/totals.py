@@ -86,7 +86,7 @@ class ServiceTally(NamedTally):
         )
         metrics.gauge(
             "coordinator_services_unavailable",
-            "Services that have a critical instance, and none that takes traffic.",
+            "Services that have a critical instance and no instance that accepts traffic.",
             lambda: self.unavailable,
         )
 
