@@ -263,7 +263,7 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     add("--debug", action="store_true", help="show a traceback with an error")
     add("--cacert", metavar="FILE", help="CA certificates to trust")
     add("--cert", metavar="FILE", help="client certificate")
-    add("--key", metavar="FILE", help="private key of --cert")
+    add("--key", metavar="FILE", help="private key for the client certificate")
     add(
         "--insecure-skip-tls-verify",
         action="store_true",
@@ -280,16 +280,20 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
         action="store_false",
         help=argparse.SUPPRESS,
     )
-    add("--user", metavar="NAME[:PASSWORD]", help="user to log in as; prompts for the password")
-    add("--password", metavar="TEXT", help="password of --user; visible in the process list")
+    add(
+        "--user",
+        metavar="NAME[:PASSWORD]",
+        help="user to log in as; you are prompted if the password is omitted",
+    )
+    add("--password", metavar="TEXT", help="password for --user; visible in the process list")
     add("--token", metavar="TOKEN", help="bearer token to use instead of --user")
     add("--api-key", metavar="KEY", help="API key to use instead of --user")
-    add("-d", "--discovery-srv", metavar="DOMAIN", help="domain whose SRV records list members")
+    add("-d", "--discovery-srv", metavar="DOMAIN", help="domain whose SRV records list the members")
     add("--discovery-srv-name", metavar="NAME", help="suffix of the SRV service name")
     add(
         "--insecure-discovery",
         action=argparse.BooleanOptionalAction,
-        help="also use SRV records without TLS; the default",
+        help="also use SRV records for non-TLS endpoints [true]",
     )
     for name in ("--keepalive-time", "--keepalive-timeout"):
         add(

@@ -26,13 +26,13 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
         return await at(context, build())
 
     parser = command_set.command(
-        "at", run, USAGE, "run a listing as of a revision or a time in the past"
+        "at", run, USAGE, "run a get, ls or show command at a past revision or time"
     )
     parser.is_raw = True
     parser.epilog = (
-        "A plain number is a revision, and a duration such as 10m means that long ago. A date and "
-        "time is local unless it includes a time zone. This works with get, and with the ls and "
-        "show commands for stored state, such as lock ls or service show."
+        "A plain number is a revision, and a duration is relative to now (10m means 10 minutes "
+        "ago). A timestamp is in local time unless it includes a time zone. You can run get, or "
+        "any ls or show command that reads stored state, such as lock ls or service show."
     )
 
 

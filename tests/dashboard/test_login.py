@@ -320,7 +320,7 @@ def test_the_overview_of_a_team_has_no_empty_cards(tab: Tab, guarded: ClusterPro
     tab.page.goto(f"{tab.url}/?namespace=pay")
     log_in(tab, "cashier", VIEWER_PASSWORD)
     tab.shows("require the cluster:read permission", "No services are registered")
-    for title in ("Other contents", "Cluster traffic"):
+    for title in ("Other data", "Cluster traffic"):
         expect(tab.content).not_to_contain_text(title)
 
 

@@ -33,7 +33,7 @@ def test_a_killed_leader_is_seen_and_survived(browser: Browser) -> None:
             leads = tab.page.locator('[data-role="leader"][data-reached="true"]')
             expect(leads).to_have_attribute("data-member", re.compile("|".join(others)))
             tab.go("overview")
-            tab.shows("2 of 3 members are reachable. One more failure causes an outage.")
+            tab.shows("2 of 3 members are reachable. One more failure would cause an outage.")
             tab.shows("became the leader in term", f"Member '{leader.name}' is not responding")
             tab.go("locks")
             tab.shows("No locks are held")

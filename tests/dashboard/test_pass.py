@@ -175,7 +175,7 @@ def test_a_lock_is_handed_over(tab: Tab, client: Client) -> None:
         tab.open("locks", "baton")
         tab.page.get_by_role("button", name="Hand over…").click()
         dialog = tab.page.get_by_role("dialog")
-        expect(dialog).to_contain_text("first is asked to hand over to second")
+        expect(dialog).to_contain_text("first will be asked to hand over to second")
         dialog.get_by_label("Reason").fill("lunch")
         dialog.get_by_role("button", name="Request handover").click()
         tab.shows("Handover requested: lunch")

@@ -31,7 +31,7 @@ def add(command_set: CommandSet) -> None:
         "disable", disable, "", "disable authentication, which gives every client full access"
     )
     group.command("status", status, "", "show whether authentication is enabled")
-    group.command("login", login, "", "log in, and print the token for other programs")
+    group.command("login", login, "", "log in and print a token that other programs can use")
     group.command("whoami", whoami, "", "show the current user and its roles")
 
 

@@ -25,7 +25,7 @@ KINDS = {**NOUNS, "consumer": "consumers", "auth": "auth"}
 def add(command_set: CommandSet) -> None:
     """Add the command."""
     words = f"<key> | {'|'.join(KINDS)} <name>"
-    summary = "show who changed something, newest first"
+    summary = "show who changed a key or object, most recent change first"
     command = command_set.command("blame", blame, words, summary, 0, formats=tables.FORMATS)
     command.add_argument("--limit", type=integer, default=0, help="number of changes to show")
     command.add_argument(

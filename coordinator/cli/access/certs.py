@@ -40,7 +40,7 @@ def add(command_set: CommandSet) -> None:
     parser.epilog = EPILOG
     parser.set_defaults(connects=False)
     parser.add_argument(
-        "--dir", default="certs", metavar="FOLDER", help="certificate folder [certs]"
+        "--dir", default="certs", metavar="FOLDER", help="certificate directory [certs]"
     )
     parser.add_argument(
         "--host",
@@ -52,9 +52,19 @@ def add(command_set: CommandSet) -> None:
     parser.add_argument(
         "--client", action="append", default=[], metavar="NAME", help="a client's name [client]"
     )
-    parser.add_argument("--days", type=integer, default=365, metavar="N", help="validity [365]")
     parser.add_argument(
-        "--ca-days", type=integer, default=3650, metavar="N", help="validity of the CAs [3650]"
+        "--days",
+        type=integer,
+        default=365,
+        metavar="N",
+        help="days until the certificates expire [365]",
+    )
+    parser.add_argument(
+        "--ca-days",
+        type=integer,
+        default=3650,
+        metavar="N",
+        help="days until the CAs expire [3650]",
     )
     parser.add_argument("--force", action="store_true", help="overwrite existing files")
 

@@ -29,7 +29,10 @@ NAMED = ("lock", "service", "topic", "election")
 """Kinds of action whose permissions require a namespace and a name."""
 GRANT_USAGE = "<role> <read|write|readwrite> <key> [range_end] | <role> <action> [namespace name]"
 REVOKE_USAGE = "<role> <key> [range_end] | <role> <action> [namespace name]"
-EPILOG = "An action has the form lock:acquire, or lock:* for all lock actions. See docs/reference."
+EPILOG = (
+    "An action has the form lock:acquire, or lock:* for all lock actions. See "
+    "docs/reference/permissions.md."
+)
 
 
 def add(command_set: CommandSet) -> None:

@@ -15,7 +15,9 @@ _NEEDS = "role-rule {} command requires a role, an issuer and a pattern as its a
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("role-rule", "grant roles to pods and other users of an OIDC issuer")
+    group = command_set.group(
+        "role-rule", "grant roles to pods and other identities authenticated by an OIDC issuer"
+    )
     group.command("add", add_rule, USAGE, "grant a role to users whose names match a pattern")
     group.command("delete", delete, USAGE, "delete a rule")
     group.command("list", list_all, "", "list the rules")

@@ -49,7 +49,7 @@ def add_interactive(parser: Parser) -> None:
         "--interactive",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help="prompt for the password twice; otherwise read one line of standard input",
+        help="prompt for the password twice; if disabled, read the password from standard input",
     )
 
 

@@ -56,11 +56,13 @@ _NAMES = {"small": "s", "medium": "m", "large": "l", "xlarge": "xl"}
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("check", "run load tests against the cluster")
-    timed = group.command("perf", perf, "", "write for a minute; report throughput and latency")
+    timed = group.command(
+        "perf", perf, "", "write keys for a minute and report throughput and latency"
+    )
     timed.add_argument(
         "--duration", type=int, default=DURATION_SECONDS, help="number of seconds to write for"
     )
-    sized = group.command("datascale", datascale, "", "write many keys; report the memory used")
+    sized = group.command("datascale", datascale, "", "write many keys and report memory usage")
     for parser, prefix in ((timed, "/etcdctl-check-perf/"), (sized, "/etcdctl-check-datascale/")):
         parser.add_argument("--prefix", default=prefix, help="prefix of the keys to write")
         parser.add_argument("--load", default="s", help="workload size: s, m, l or xl")

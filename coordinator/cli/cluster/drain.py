@@ -56,15 +56,17 @@ def add(command_set: CommandSet) -> None:
     parser = command_set.command("hand-over", hand_over, "<lock|election> <name>", summary)
     parser.add_argument("--to", default="", metavar="HOST", help="the successor [the next waiter]")
     _add_flags(parser)
-    summary = "move leaderships, locks and traffic off a host, and report when it can be stopped"
+    summary = (
+        "move leadership, locks and traffic off a host, and report when the host can be stopped"
+    )
     parser = command_set.command("drain", drain, "<host>", summary)
     parser.epilog = (
         "Use the host name that `coordctl session ls` shows. A lock or leadership can be moved "
-        "only if a process on another host is waiting for it. Permits, group memberships, runs, "
-        "and requests and messages in flight cannot be moved. If anything remains on the host, "
-        "the command lists it and fails. It also fails if you lack permission to see everything "
-        "on the host. An instance stays drained until its server restarts or you run this command "
-        "with --off."
+        "only if a process on another host is waiting for it. Permits, group memberships and "
+        "runs cannot be moved. Requests and messages that are in flight also stay on the host. "
+        "If anything remains on the host, the command lists it and fails. It also fails if you "
+        "lack permission to see everything on the host. An instance stays drained until its "
+        "server restarts or you run this command with --off."
     )
     _add_flags(parser)
     parser.add_argument("--off", action="store_true", help="return the host's instances to service")

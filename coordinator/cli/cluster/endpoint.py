@@ -37,10 +37,10 @@ def add(command_set: CommandSet) -> None:
     group = command_set.group("endpoint", "check the health and status of members")
     for name, run, summary in (
         ("health", health, "check each endpoint with a linearizable read"),
-        ("status", status, "show version, size, term and indexes of each endpoint"),
+        ("status", status, "show each endpoint's version, size, term and indexes"),
     ):
         cluster_flag(group.command(name, run, "", summary, formats=tables.FORMATS))
-    summary = "print a hash of the keys of each endpoint"
+    summary = "print a hash of each endpoint's keys"
     hashes = group.command("hashkv", hashkv, "", summary, formats=tables.FORMATS)
     hashes.add_argument("--rev", type=integer, default=0, help="hash the keys as of this revision")
     cluster_flag(hashes)

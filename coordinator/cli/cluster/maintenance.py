@@ -22,17 +22,17 @@ _NUMBERS = {"NOSPACE": 1, "CORRUPT": 2}
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     command = command_set.command(
-        "compaction", compact, "<revision>", "discard the history below a revision"
+        "compaction", compact, "<revision>", "discard the history before a revision"
     )
     command.add_argument(
         "--physical", action="store_true", help="wait until the disk space has been reclaimed"
     )
     group = command_set.group("alarm", "list or clear disk space and corruption alarms")
     group.command("list", list_alarms, "", "list the alarms", formats=fields.FORMATS)
-    summary = "clear all alarms; an alarm whose cause persists is raised again"
+    summary = "clear all alarms; an alarm is raised again if its cause persists"
     group.command("disarm", disarm, "", summary, formats=fields.FORMATS)
     command = command_set.command(
-        "defrag", defragment, "", "release the unused disk space of each endpoint"
+        "defrag", defragment, "", "reclaim unused disk space on each endpoint"
     )
     endpoint.cluster_flag(command)
     command.add_argument(

@@ -19,24 +19,32 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.cluster import MemberChangeResult, MemberInfo
 
 TITLES = ("ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER")
-_PEER_URLS = "comma-separated URLs at which the other members reach it"
+_PEER_URLS = "comma-separated URLs at which the other members reach this member"
 
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("member", "manage the members of the cluster")
     group.command("list", list_all, "", "list the members", formats=tables.FORMATS)
-    parser = group.command("add", add_one, "NAME", "add a member; run this before starting it")
+    parser = group.command(
+        "add", add_one, "NAME", "add a member; run this command before you start the member"
+    )
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
     parser.add_argument(
         "--learner",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help="add it as a learner, which does not vote until it is promoted (the default)",
+        help=(
+            "add the member as a learner, which does not vote until it is promoted (the default)"
+        ),
     )
-    parser.add_argument("--promote", action="store_true", help="promote it once it has caught up")
+    parser.add_argument(
+        "--promote", action="store_true", help="promote the member once it has caught up"
+    )
     group.command("remove", remove, "ID", "remove a member permanently")
-    group.command("promote", promote, "ID", "promote a learner that has caught up to a voter")
+    group.command(
+        "promote", promote, "ID", "make a learner a voter; the learner must have caught up"
+    )
     parser = group.command("update", update, "ID", "change the peer URLs of a member")
     parser.add_argument("--peer-urls", metavar="URLS", default="", help=_PEER_URLS)
     command_set.command("move-leader", move_leader, "ID", "transfer leadership to another member")

@@ -19,11 +19,11 @@ METRIC_TITLES = ("METRIC", "NOW", "LEAST", "MOST", "SAMPLES")
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    summary = "show the events of the last hour"
+    summary = "show events from the last hour"
     command = command_set.command("events", events, "", summary, 0, formats=tables.FORMATS)
     command.add_argument("--follow", action="store_true", help="keep printing new events")
     command.add_argument("--interval", type=seconds, default=1.0, help="time between polls")
-    summary = "show the metrics of a member over the last hour"
+    summary = "show a member's metrics for the last hour"
     command_set.command("metrics", metrics, "[name...]", summary, 0, formats=tables.FORMATS)
 
 

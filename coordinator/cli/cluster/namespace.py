@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group(
-        "namespace", "manage team namespaces with their roles, key prefix and quota"
+        "namespace", "manage team namespaces and their roles, key prefixes and quotas"
     )
     adding = group.command("add", add_team, "<name>", "create a team's roles, key prefix and quota")
     adding.epilog = (
@@ -28,10 +28,10 @@ def add(command_set: CommandSet) -> None:
     )
     adding.add_argument("--prefix", default="", help="the team's key prefix [<name>/]")
     quota.limit_flags(adding)
-    summary = "list the namespaces with their usage and quota"
+    summary = "list the namespaces with their usage and quotas"
     group.command("ls", ls, "[prefix]", summary, formats=tables.FORMATS)
     group.command("show", show, "[name]", "show a namespace's usage, quota and roles")
-    removing = group.command("rm", remove, "<name>", "remove a namespace with all its contents")
+    removing = group.command("rm", remove, "<name>", "remove a namespace and all its contents")
     removing.epilog = (
         "This also deletes its keys, configuration documents, quota and roles. The cluster "
         "completes the removal even if this command is interrupted."

@@ -51,11 +51,13 @@ def add(command_set: CommandSet) -> None:
         "--to",
         default="",
         metavar="WHEN",
-        help="point to restore: a revision, an age such as 10m, or a time such as "
-        "2030-01-31T12:00; the latest by default",
+        help=(
+            "point to restore to: a revision, an age such as 10m, or a time such as "
+            "2030-01-31T12:00; the latest by default"
+        ),
     )
     restoring.add_argument(
-        "--dry-run", action="store_true", help="show what would change; write nothing"
+        "--dry-run", action="store_true", help="show what would change, without writing anything"
     )
     restoring.add_argument(
         "--data-dir",

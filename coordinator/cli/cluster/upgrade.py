@@ -38,8 +38,10 @@ def add(command_set: CommandSet) -> None:
         "--restart",
         default="",
         metavar="COMMAND",
-        help="shell command that restarts a member, given $MEMBER, $HOST and $URL; without "
-        "this flag, restart each member manually",
+        help=(
+            "shell command that restarts a member; it can use $MEMBER, $HOST and $URL. If you "
+            "omit this flag, you restart each member manually"
+        ),
     )
     add_flag(
         "--to",
@@ -48,7 +50,7 @@ def add(command_set: CommandSet) -> None:
         help="target release; members that already run it are skipped. The version of "
         f"coordctl is {__version__}",
     )
-    add_flag("--all", action="store_true", help="restart every member, e.g. for new settings")
+    add_flag("--all", action="store_true", help="restart every member, e.g. to apply new settings")
     add_flag("--within", type=seconds, default=600.0, help="timeout for each member [10m]")
     parser.epilog = (
         "Install the new release on each machine beforehand, or as part of the restart command: "

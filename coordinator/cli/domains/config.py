@@ -58,9 +58,9 @@ def add(command_set: CommandSet) -> None:
     usage = "<name> [revision | file] [revision]"
     difference = group.command("diff", diff, usage, "show what changed, or what is on trial")
     difference.epilog = (
-        "Given only a name, this command compares the trial version with the current document, or "
-        "shows the last change if there is no trial. Given a revision or a file, it compares that "
-        "version with the current document."
+        "If you specify only a name, this command compares the trial version with the current "
+        "document, or shows the last change if there is no trial. If you also specify a revision "
+        "or a file, the command compares that version with the current document."
     )
     summary = "show who changed a document, and why"
     versions = group.command("history", history, "<name>", summary, formats=tables.FORMATS)
@@ -70,7 +70,7 @@ def add(command_set: CommandSet) -> None:
     rolling = group.command("rollback", rollback, usage, "end a trial, or undo the last change")
     for parser in (putting, promoting, rolling):
         parser.add_argument("--reason", default="", help="reason to record in the history")
-        summary = "only if the document is still at this revision; 0 if it must not exist"
+        summary = "write only if the document is still at this revision; 0 if it must not exist"
         parser.add_argument("--if-revision", type=integer, metavar="REV", help=summary)
     group.command("rm", remove, "<name>", "delete a document; rollback can restore it")
 

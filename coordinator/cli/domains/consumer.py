@@ -33,11 +33,11 @@ def add(command_set: CommandSet) -> None:
     parser = group.command("run", run, "<group> <pattern> -- <command> [arguments]", summary, 2)
     parser.epilog = (
         "The command receives the payload on standard input. Its environment contains "
-        "COORD_TOPIC, COORD_SEQUENCE, COORD_TRIES, the fencing token COORD_MESSAGE_TOKEN, and one "
-        "variable per header, such as COORD_HEADER_CUSTOMER_ID for customer-id. Exit code 0 "
-        "acknowledges the message. Otherwise the message is redelivered with backoff, and becomes "
-        "a dead letter after --tries attempts. Any number of workers can run. After SIGTERM, "
-        "running commands have the --grace period to finish."
+        "COORD_TOPIC, COORD_SEQUENCE, COORD_TRIES, the fencing token COORD_MESSAGE_TOKEN, and "
+        "one variable per header, such as COORD_HEADER_CUSTOMER_ID for the customer-id header. "
+        "Exit code 0 acknowledges the message. Otherwise the message is redelivered with "
+        "backoff, and becomes a dead letter after --tries attempts. Any number of workers can "
+        "run. After SIGTERM, running commands have the --grace period to finish."
     )
     parser.add_argument(
         "--workers", type=integer, default=1, help="maximum number of commands to run at once"
@@ -51,11 +51,11 @@ def add(command_set: CommandSet) -> None:
         "--prefetch-bytes", type=integer, default=DEFAULT_PREFETCH_BYTES, help=summary
     )
     _add_settings(parser)
-    summary = "create a group without workers, or change its settings"
+    summary = "create a group without starting a worker, or change a group's settings"
     _add_settings(group.command("set", change, "<group> [pattern]", summary))
     listing.tabular(group.command("ls", ls, "[prefix]", "list the consumer groups"))
     reads(group.command("show", show, "<group>", "show the state and the backlog of a group"))
-    summary = "list the messages that consumers hold, with host and age"
+    summary = "list the messages in flight, with each message's host and age"
     listing.tabular(group.command("in-flight", in_flight, "<group>", summary))
     listing.tabular(
         group.command(
@@ -90,9 +90,9 @@ def _add_settings(parser: Parser) -> None:
     add_flag(
         "--ordered-by",
         metavar="HEADER",
-        help="handle messages with the same value of this header in order",
+        help="process messages in order if they have the same value for this header",
     )
-    summary = "protect unhandled messages from retention"
+    summary = "retain messages until this group has processed them"
     add_flag("--hold", action=argparse.BooleanOptionalAction, help=summary)
     messages.add_header_filter(parser)
 
@@ -103,7 +103,9 @@ def _add_start(parser: Parser) -> None:
     summary = "start with all messages, or only with new ones"
     add_flag("--start", choices=("earliest", "latest"), default="earliest", help=summary)
     add_flag(
-        "--since", type=messages.since, help="start at a given time, or a duration ago such as 1h"
+        "--since",
+        type=messages.since,
+        help="start this long ago (e.g. 1h) or at this time (e.g. 2030-01-31T12:00)",
     )
 
 

@@ -46,7 +46,7 @@ def add(command_set: CommandSet) -> None:
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
     group.command("observe", observe, "<name>", "print the current leader, then every new leader")
     reads(group.command("show", show, "<name>", "show the leader and the candidates, in order"))
-    summary = "show what the leader is waiting for, and who holds it"
+    summary = "show which resources the leader is waiting for, and who holds those resources"
     group.command("why", partial(waits.why, "elections"), "<name>", summary)
 
 

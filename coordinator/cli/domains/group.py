@@ -23,7 +23,10 @@ def add(command_set: CommandSet) -> None:
     listing.tabular(group.command("ls", ls, "[prefix]", "list the groups that have participants"))
     reads(
         group.command(
-            "show", show, "<name>", "show the participants, and which are waiting at the barrier"
+            "show",
+            show,
+            "<name>",
+            "list the participants and show which of them are waiting at the barrier",
         )
     )
     removing = group.command(

@@ -27,13 +27,13 @@ TIMED_OUT = 124
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    summary = "run a command once in the whole cluster; other callers wait for it"
+    summary = "run a command once across the cluster, while other callers wait for it to finish"
     parser = command_set.command("once", once, "<name> -- <command> [arguments]", summary, 1)
     parser.epilog = (
-        "The first caller runs the command; the others wait, and exit with 0 if it succeeds. Later "
-        "calls exit at once. If the command fails, the waiting callers fail too, and the "
-        "next call runs it again. The command gets the fencing token in COORD_JOB_TOKEN. "
-        "`coordctl job rm <name>` lets a job run again."
+        "The first caller runs the command while the other callers wait. If the command "
+        "succeeds, they exit with status 0, and later calls exit immediately. If the command "
+        "fails, the waiting callers fail too, and the next call runs it again. The command gets "
+        "the fencing token in COORD_JOB_TOKEN. `coordctl job rm <name>` lets a job run again."
     )
     add_flag = parser.add_argument
     add_flag(
@@ -42,7 +42,11 @@ def add(command_set: CommandSet) -> None:
         default=10.0,
         help="how long the job stays claimed after this process dies",
     )
-    add_flag("--timeout", type=seconds, help="how long to wait for others; forever by default")
+    add_flag(
+        "--timeout",
+        type=seconds,
+        help="how long to wait for another caller's run; forever by default",
+    )
     add_flag(
         "--expire-after", type=seconds, help="how long to keep the outcome; forever by default"
     )

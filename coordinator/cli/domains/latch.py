@@ -20,20 +20,24 @@ if TYPE_CHECKING:
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group("latch", "use latches, which open once all parties have arrived")
-    listing.tabular(group.command("ls", ls, "[prefix]", "list the latches with arrivals"))
+    listing.tabular(
+        group.command("ls", ls, "[prefix]", "list the latches at which a party has arrived")
+    )
     reads(group.command("show", show, "<name>", "show who has arrived, and who is missing"))
     usage = "<name> <count, or comma-separated names>"
     arriving = group.command(
         "arrive", arrive, f"{usage} [party]", "record that a party has arrived"
     )
-    arriving.epilog = "The party is this host by default. A party that arrives twice counts once."
+    arriving.epilog = (
+        "The party is this host by default. A party that arrives twice is counted once."
+    )
     arriving.add_argument(
         "--expire-after", type=seconds, help="remove the latch this long after its last arrival"
     )
     waiting = group.command("wait", wait, usage, "wait until all parties have arrived")
     waiting.add_argument("--timeout", type=seconds, help="how long to wait; forever by default")
     group.command("reset", reset, "<name>", "clear the arrivals, which closes the latch")
-    group.command("rm", remove, "<name>", "remove a latch with its arrivals")
+    group.command("rm", remove, "<name>", "remove a latch and its arrivals")
 
 
 def _row(info: LatchInfo) -> tuple[object, ...]:

@@ -33,15 +33,21 @@ def add(command_set: CommandSet) -> None:
     )
     taking.add_argument("--rate", type=integer, required=True, help="units per period")
     taking.add_argument("--timeout", type=seconds, help="how long to wait; forever by default")
-    setting = group.command("set", change, "<name> <rate>", "set the units per period")
+    setting = group.command(
+        "set", change, "<name> <rate>", "set the number of units allowed per period"
+    )
     for parser in (taking, setting):
         parser.add_argument("--per", type=seconds, default=1.0, help="the period of the rate")
-        parser.add_argument("--burst", type=integer, help="units that can accumulate [the rate]")
+        parser.add_argument(
+            "--burst",
+            type=integer,
+            help="maximum number of units that can accumulate; defaults to the rate",
+        )
     group.command(
         "rm",
         remove,
         "<name>",
-        "remove a rate limit that is not in use, including its configured rate",
+        "remove an unused rate limit and its configured rate",
     )
 
 

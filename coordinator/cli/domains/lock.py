@@ -27,15 +27,17 @@ WORDS = ("ls", "show", "why", "release", "force-release")
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    summary = "hold a lock until interrupted or while a command runs; also ls, show, release"
+    summary = (
+        "hold a lock while a command runs or until interrupted, or list, inspect and release locks"
+    )
     parser = command_set.command("lock", hold, "<name> [[--] command [arguments]]", summary, 1)
     parser.epilog = (
         "`lock ls [prefix]` lists the locks that are held. `lock show <name>` shows the holder "
-        "and the queue. `lock why <name>` shows what the holders are waiting for, and who holds "
-        "it. `lock force-release <name> --reason <why>` releases the lock from its holders. To "
-        "acquire a lock named ls, show, why, release or force-release, use `lock --name`. If "
-        "ETCDCTL_API=3 is set in the environment, the lock is a key, as it is in etcdctl, and the "
-        "exit code is 1 if the command fails."
+        "and the queue. `lock why <name>` shows which resources the holders are waiting for, and "
+        "who holds those resources. `lock force-release <name> --reason <why>` forcibly releases "
+        "the lock. To acquire a lock named ls, show, why, release or force-release, use `lock "
+        "--name`. If ETCDCTL_API=3 is set in the environment, the lock is stored as a key, as it "
+        "is in etcdctl, and the exit code is 1 if the command fails."
     )
     add_flag = parser.add_argument
     add_flag("--name", help="name of the lock; all arguments then form the command")
@@ -56,7 +58,7 @@ def add(command_set: CommandSet) -> None:
         action="append",
         default=[],
         metavar="NAME",
-        help="also acquire this lock, atomically with the others; may be repeated",
+        help="additional lock to acquire in the same atomic operation; may be repeated",
     )
     add_flag(
         "--permits",
@@ -73,7 +75,9 @@ def add(command_set: CommandSet) -> None:
         release_flag = parser.add_word(word, release, "<name> --reason <why>").add_argument
         release_flag("--reason", default="", help="reason to record and to show to the holder")
         release_flag(
-            "--ticket", default="", help="release only this holder; all holders by default"
+            "--ticket",
+            default="",
+            help="release only the holder with this ticket; all holders by default",
         )
 
 

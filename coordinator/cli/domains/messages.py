@@ -22,7 +22,7 @@ def add_header_flag(parser: Parser, summary: str = "message header; may be repea
 
 def add_header_filter(parser: Parser) -> None:
     """Add ``--header`` to a command that receives messages."""
-    add_header_flag(parser, "only messages with this header; may be repeated")
+    add_header_flag(parser, "receive only messages with this header; may be repeated")
 
 
 def since(text: str) -> datetime | timedelta:

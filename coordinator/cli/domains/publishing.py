@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 
 def add(group: CommandSet) -> None:
     """Add the commands to the ``topic`` group."""
-    summary = "append a message; without a payload, read it from standard input"
+    summary = "append a message; if the payload is omitted, it is read from standard input"
     parser = group.command("publish", publish, "<topic> [payload]", summary, 1)
     messages.add_header_flag(parser)
     add_flag = parser.add_argument
-    add_flag("--id", default="", help="deduplication id, which makes a retry safe")
+    add_flag("--id", default="", help="deduplication ID, which makes retries safe")
     add_flag("--delay", type=seconds, default=0.0, help="publish after this delay, e.g. 10m")
-    add_flag("--at", default="", metavar="TIME", help="publish at this time: 2030-01-31T12:00")
+    add_flag("--at", default="", metavar="TIME", help="publish at this time, e.g. 2030-01-31T12:00")
     add_flag(
         "--expect",
         type=integer,
@@ -38,9 +38,9 @@ def add(group: CommandSet) -> None:
         action="store_true",
         help="publish each line of standard input as a message, atomically",
     )
-    summary = "list the planned messages"
+    summary = "list the delayed messages"
     listing.tabular(group.command("planned", planned, "[pattern]", summary))
-    group.command("cancel", cancel, "<topic> <id>", "cancel a planned message")
+    group.command("cancel", cancel, "<topic> <id>", "cancel a delayed message")
 
 
 async def publish(context: Context) -> None:

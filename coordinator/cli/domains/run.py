@@ -30,8 +30,8 @@ def add(command_set: CommandSet) -> None:
     )
     add_flag = parser.add_argument
     add_flag("--port", type=integer, help="the port that the command listens on")
-    add_flag("--address", default="", help="address to register; by default this host's")
-    summary = "time for clients to notice that it is draining"
+    add_flag("--address", default="", help="address to register; defaults to this host's address")
+    summary = "how long to wait for clients to notice that the instance is draining"
     add_flag("--drain", type=seconds, default=DRAIN_SECONDS, help=summary)
     add_flag(
         "--required",

@@ -20,14 +20,20 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group("schedule", "manage schedules, which run periodic work on one worker")
+    group = command_set.group(
+        "schedule", "manage schedules, which assign each run of a periodic task to one worker"
+    )
     summary = "list schedules, each with its last run"
     listing.tabular(group.command("ls", ls, "[prefix]", summary))
-    reads(group.command("show", show, "<name>", "show the timing, the workers and the last runs"))
-    group.command("run", run, "<name>", "run a schedule now, in addition to its planned times")
-    group.command("pause", pause, "<name>", "skip planned runs until the schedule is resumed")
-    group.command("resume", resume, "<name>", "resume at the next planned time")
-    group.command("rm", remove, "<name>", "remove a schedule with its history")
+    reads(
+        group.command("show", show, "<name>", "show a schedule's timing, workers and recent runs")
+    )
+    group.command("run", run, "<name>", "start a run now, in addition to the scheduled runs")
+    group.command("pause", pause, "<name>", "skip scheduled runs until the schedule is resumed")
+    group.command(
+        "resume", resume, "<name>", "resume a schedule, starting with its next scheduled run"
+    )
+    group.command("rm", remove, "<name>", "remove a schedule and its history")
 
 
 def _row(schedule: ScheduleInfo) -> tuple[object, ...]:

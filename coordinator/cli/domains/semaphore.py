@@ -26,10 +26,12 @@ def add(command_set: CommandSet) -> None:
     group = command_set.group("semaphore", "inspect and resize semaphores")
     listing.tabular(group.command("ls", ls, "[prefix]", "list the semaphores in use"))
     reads(group.command("show", show, "<name>", "show the permit holders and the queue"))
-    summary = "show what the holders are waiting for, and who holds it"
+    summary = "show which resources the holders are waiting for, and who holds those resources"
     group.command("why", partial(waits.why, "semaphores"), "<name>", summary)
     group.command("resize", resize, "<name> <permits>", "change the number of permits")
-    group.command("rm", remove, "<name>", "remove a resized semaphore that is not in use")
+    group.command(
+        "rm", remove, "<name>", "remove a semaphore that has been resized and is no longer in use"
+    )
     taking = group.command(
         "force-release",
         force_release,

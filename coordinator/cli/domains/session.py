@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
     group = command_set.group(
-        "session", "manage the sessions behind locks, leaderships and instances"
+        "session", "manage the sessions that own locks, election leadership and service instances"
     )
     group.command("ls", list_all, "", "list sessions and what they hold", formats=tables.FORMATS)
     group.command("end", end, "<session>", "close a session and release everything it holds")

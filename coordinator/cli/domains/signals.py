@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 def add(group: CommandSet) -> None:
     """Add the commands."""
-    summary = "send a signal to the current listeners; it is not stored"
+    summary = "send a signal to the current listeners without storing it"
     messages.add_header_flag(group.command("signal", send, "<topic> [payload]", summary, 1))
     listen_flag = group.command(
         "listen", listen, "<pattern>", "print signals as they arrive"
@@ -33,10 +33,10 @@ def add(group: CommandSet) -> None:
     summary = "reply to each request with the output of a command"
     serve_parser = group.command("serve", serve, "<pattern> -- <command> [arguments]", summary, 1)
     serve_parser.epilog = (
-        "The command receives the payload on standard input. Its environment contains COORD_TOPIC "
-        "and one variable per header, such as COORD_HEADER_CURRENCY for currency. If the exit "
-        "code is not 0, the caller receives an error. Any number of servers can run, and each "
-        "request goes to one of them."
+        "The command receives the payload on standard input. Its environment contains "
+        "COORD_TOPIC and one variable per header, such as COORD_HEADER_CURRENCY for the currency "
+        "header. If the exit code is not 0, the caller receives an error. Any number of servers "
+        "can run, and each request goes to one of them."
     )
     serve_parser.add_argument(
         "--workers", type=integer, default=1, help="maximum number of commands to run at once"

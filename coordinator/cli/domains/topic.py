@@ -42,7 +42,7 @@ def add(command_set: CommandSet) -> None:
     add_flag(
         "--since",
         type=messages.since,
-        help="start a duration ago, such as 1h, or at a time, such as 2030-01-31T12:00",
+        help="start this long ago (e.g. 1h) or at this time (e.g. 2030-01-31T12:00)",
     )
     add_flag("--after-revision", type=integer, help="start after this revision instead")
     add_flag("--count", type=integer, default=0, help="exit after this many messages")
@@ -52,8 +52,8 @@ def add(command_set: CommandSet) -> None:
     last_parser = group.command("last", last, "[pattern]", "print the last message of each topic")
     last_parser.add_argument("--payload-only", action="store_true", help="print only payloads")
     messages.add_header_filter(last_parser)
-    listing.tabular(group.command("ls", ls, "[pattern]", "list the topics that match"))
-    group.command("rm", remove, "<topic>", "delete a topic with its messages")
+    listing.tabular(group.command("ls", ls, "[pattern]", "list the topics that match a pattern"))
+    group.command("rm", remove, "<topic>", "delete a topic and its messages")
     signals.add(group)
 
 

@@ -59,8 +59,16 @@ def put_flags(parser: Parser) -> None:
     add_flag = parser.add_argument
     add_flag("--lease", default="0", metavar="ID", help="lease to attach the key to (in hex)")
     add_flag("--prev-kv", action="store_true", help="print the previous key and value")
-    add_flag("--ignore-value", action="store_true", help="keep the value, change the lease")
-    add_flag("--ignore-lease", action="store_true", help="keep the lease, change the value")
+    add_flag(
+        "--ignore-value",
+        action="store_true",
+        help="keep the current value and change only the lease",
+    )
+    add_flag(
+        "--ignore-lease",
+        action="store_true",
+        help="keep the current lease and change only the value",
+    )
 
 
 def get_flags(parser: Parser) -> None:

@@ -22,17 +22,17 @@ SHORTEST_SECONDS = 2
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    group = command_set.group(
-        "lease", "manage leases, whose keys expire unless the lease is renewed"
-    )
+    group = command_set.group("lease", "manage leases; a lease's keys are deleted when it expires")
     command = partial(group.command, formats=fields.FORMATS)
     command("grant", grant, "<ttl>", "create a lease with a TTL of <ttl> seconds")
     command("revoke", revoke, "<id>", "revoke a lease and delete its keys")
-    show = command("timetolive", timetolive, "<id>", "show the remaining time of a lease")
-    show.add_argument("--keys", action="store_true", help="also list the keys attached to it")
+    show = command("timetolive", timetolive, "<id>", "show the time until a lease expires")
+    show.add_argument(
+        "--keys", action="store_true", help="also list the keys attached to the lease"
+    )
     command("list", list_all, "", "list the leases")
     keep = command("keep-alive", keep_alive, "<id>", "keep renewing a lease")
-    keep.add_argument("--once", action="store_true", help="renew it once")
+    keep.add_argument("--once", action="store_true", help="renew the lease once and exit")
 
 
 def _id(context: Context, complaint: str) -> int:

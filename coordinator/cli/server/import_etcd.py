@@ -51,7 +51,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--cacert", default="", metavar="FILE", help="CA certificates to trust")
     parser.add_argument("--cert", default="", metavar="FILE", help="client certificate")
-    parser.add_argument("--key", default="", metavar="FILE", help="private key of --cert")
+    parser.add_argument(
+        "--key", default="", metavar="FILE", help="private key for the client certificate"
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--interactive",
         action=argparse.BooleanOptionalAction,
         default=True,
-        help="prompt for the password twice; otherwise read one line of standard input",
+        help="prompt for the password twice; if disabled, read the password from standard input",
     )
     parser.add_argument(
         "--timeout", type=seconds, default=30.0, help="how long to wait for the member"

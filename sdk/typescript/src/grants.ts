@@ -216,7 +216,7 @@ export class Ticket {
 
   #onStreamEnd(error: CoordinatorError): void {
     if (this.#state === "ended") return;
-    if (error.code === "not_found") this.#onGone("the cluster does not know the ticket any more");
+    if (error.code === "not_found") this.#onGone("the ticket no longer exists in the cluster");
     else if (this.#state === "waiting" && !error.retryable && (this.#failures || error.code !== "unauthenticated")) {
       this.#outcome.reject(error);
     } else this.#timer = after(backoff(++this.#failures), () => this.#follow());
@@ -343,14 +343,14 @@ async function sharedSession(context: Context, ttlMs: number | undefined, deadli
 
 /** Unlike `acquire_timeout`, this error does not claim that somebody else holds the grant. */
 function noAnswer(connection: Connection): CoordinatorError {
-  return connection.obstacle ?? new CoordinatorError("connect_failed", "the cluster did not answer in time");
+  return connection.obstacle ?? new CoordinatorError("connect_failed", "the cluster did not respond in time");
 }
 
 /** Send a write with the guard of a grant, if there is one. A refused guard also ends the grant. */
 export async function guarded<T>(grant: Grant | undefined, write: (guard?: Guard) => Promise<T>): Promise<T> {
   if (grant === undefined) return write();
   const ticket = grant && tickets.get(grant.signal);
-  if (!ticket) throw invalid("guard", "must be a lock or a leadership");
+  if (!ticket) throw invalid("guard", "must be a Lock or Leadership object");
   if (!ticket.grant.held) {
     const cause = grant.signal.reason as Error;
     throw new CoordinatorError("guard_failed", cause.message, { name: grant.name }, { cause });

@@ -108,7 +108,7 @@ export class KV {
       );
       return { revision, deleted };
     }
-    if (options.prefix) throw invalid("ifRevision", "can't be combined with prefix");
+    if (options.prefix) throw invalid("ifRevision", "cannot be combined with prefix");
     const { revision } = await this.#changeIf(key, [{ type: "delete", key }], options);
     return { revision, deleted: options.ifRevision ? 1 : 0 };
   }
@@ -150,7 +150,7 @@ export class KV {
       this.#context.connection.call("kv.txn", { compare, success, guard }, options),
     );
     if (result.succeeded) return result;
-    const problem = options.ifRevision ? `is not at revision ${options.ifRevision}` : "exists already";
+    const problem = options.ifRevision ? `is not at revision ${options.ifRevision}` : "already exists";
     throw new CoordinatorError("conflict", `key ${JSON.stringify(key)} ${problem}`, { key });
   }
 }

@@ -64,7 +64,7 @@ export class Locks {
     const [options, callback] = optionsAndCallback<LockOptions, Callback<Lock, T>>(second, third);
     const { mode = "exclusive", ifAvailable, reason } = options;
     if (mode !== "exclusive" && mode !== "shared") throw invalid("mode", 'must be "exclusive" or "shared"');
-    if (ifAvailable && options.timeoutMs) throw invalid("ifAvailable", "can't be combined with timeoutMs");
+    if (ifAvailable && options.timeoutMs) throw invalid("ifAvailable", "cannot be combined with timeoutMs");
     let ticket: Ticket;
     try {
       const waiting = ifAvailable ? { ...options, timeoutMs: 0 } : options;

@@ -242,7 +242,7 @@ export class KeptRegistration implements Registration {
   /** Find out whether the instance has ended with its session, or was removed. */
   async #checkRemoval(session: RenewedSession): Promise<void> {
     if ((await session.verify()) && session === this.#session) {
-      this.#end(new CoordinatorError("not_found", `somebody has removed ${this.#title}`));
+      this.#end(new CoordinatorError("not_found", `${this.#title} was removed from the cluster`));
     }
   }
 

@@ -129,7 +129,7 @@ export class RenewedSession implements Session {
       const options = { signal: this.signal, timeoutMs: Infinity };
       const answer = await this.connection.call("leases.keepalive", { leases: [this.id] }, options).catch(ignore);
       if (answer?.ttls_ms[0]) break;
-      if (answer) this.lose("it has expired or was ended");
+      if (answer) this.lose("it expired or was closed");
       else await sleep(RETRY_MAX_MS, this.signal);
     }
     return this.alive;
@@ -186,12 +186,12 @@ export class RenewedSession implements Session {
       if (!this.alive) return;
       this.#refusal = "";
       if (ttls_ms[0]) this.#trustFrom(sentAt);
-      else this.lose("it has expired or was ended");
+      else this.lose("it expired or was closed");
     } catch (error) {
       if (!this.alive) return;
       this.#renewAt = Math.min(this.#renewAt, now() + Math.min(this.ttlMs / 10, RETRY_MAX_MS));
       if (hasCode(error, "permission_denied", "unauthenticated")) {
-        this.#refusal = `its renewal was refused: ${error.message}`; // No other member would help.
+        this.#refusal = `its renewal was rejected: ${error.message}`; // No other member would help.
       } else if (hello === this.connection.hello) {
         this.connection.failOver();
       }
@@ -202,7 +202,7 @@ export class RenewedSession implements Session {
 /** Return the session that a caller has passed as an option, if any. */
 export function checkSession(session: Session | undefined): RenewedSession | undefined {
   if (session === undefined || session instanceof RenewedSession) return session;
-  throw invalid("session", "must be one from client.sessions.open");
+  throw invalid("session", "must be a session returned by client.sessions.open");
 }
 
 /** The sessions on one connection. */

@@ -117,7 +117,7 @@ class ResumingStream<K extends Operation, T> implements Stream<T> {
     };
     // Only the first opening has a time limit; an established stream outlasts any outage.
     this.#openingTimer = after(connection.timeoutMs, () => {
-      const silence = new CoordinatorError("connection_lost", `no answer within ${connection.timeoutMs} ms`);
+      const silence = new CoordinatorError("connection_lost", `no response within ${connection.timeoutMs} ms`);
       this.#fail(connection.obstacle ?? this.#lastError ?? silence);
     });
     this.#open();

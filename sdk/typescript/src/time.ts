@@ -95,6 +95,6 @@ export function sleep(ms: number, signal: AbortSignal): Promise<void> {
 /** Throw `invalid_request` unless `ms` is a duration or undefined. */
 export function checkDuration(field: string, ms: number | undefined): void {
   if (ms !== undefined && !(typeof ms === "number" && ms >= 0)) {
-    throw invalid(field, `must be a number of milliseconds, 0 or more, got ${String(ms)}`);
+    throw invalid(field, `must be a non-negative number of milliseconds, got ${String(ms)}`);
   }
 }

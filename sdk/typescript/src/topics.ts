@@ -202,7 +202,7 @@ class Subscription implements Source<"topics.subscribe", Message> {
     if (this.#onGap) return this.#onGap(gap);
     const message =
       afterSequence > last
-        ? `topic "${topic}" ends with message ${last}, but ${afterSequence} was seen: it was restored or recreated`
+        ? `topic "${topic}" was restored or recreated: its last message is ${last}, but message ${afterSequence} was already received`
         : `messages ${afterSequence + 1} to ${last} of topic "${topic}" were removed by retention or a restore`;
     const details = { topic, first_sequence: firstSequence, after_sequence: afterSequence };
     throw new CoordinatorError("topic_truncated", message, details);

@@ -36,7 +36,7 @@ export const TRAFFIC: Drawing[] = [
   },
   {
     title: "Errors per second",
-    lines: [{ name: "Unavailable, over a limit or internal", metric: "cluster.errors", per: "second" }],
+    lines: [{ name: "Unavailable, limit exceeded, or internal error", metric: "cluster.errors", per: "second" }],
   },
 ];
 

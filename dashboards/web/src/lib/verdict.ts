@@ -37,6 +37,6 @@ export function verdict(sample: ClusterSample): string {
 
 function tolerance(failures: number): string {
   if (failures < 0) return "The cluster has no quorum.";
-  if (failures === 0) return "One more failure causes an outage.";
+  if (failures === 0) return "One more failure would cause an outage.";
   return `The cluster can tolerate ${plural(failures, "failure")}.`;
 }

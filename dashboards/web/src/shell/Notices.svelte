@@ -25,10 +25,10 @@
   <section class="bad" role="alert" data-outage="leaderless">
     <p class="first">
       <span class="sign" aria-hidden="true">▲</span>
-      <Sentence text="{lost?.found ?? 'No leader. Writes and default reads fail'}." />
+      <Sentence text="{lost?.found ?? 'No leader. Writes and linearizable reads (the default) fail'}." />
     </p>
     <p>
-      Serializable reads and local copies still work, but they can be stale.
+      Serializable reads and local copies still work, but their data may be stale.
       Locks and leadership do not change hands, and watches receive no events.
     </p>
     <p>
@@ -36,7 +36,7 @@
       {#if isRaft}See <a href={DRILL}>how to recover from a lost quorum</a>.{/if}
     </p>
     <p class="small">
-      The outage began at {clock(sinceMs)}. Until it ends, the dashboard is read-only and shows the last state of
+      The outage began at {clock(sinceMs)}. Until it ends, the dashboard is read-only and shows the last known state of
       member '{own}'.
     </p>
   </section>

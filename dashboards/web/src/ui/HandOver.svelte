@@ -39,8 +39,8 @@
     close={() => (leaving = null)}
   >
     <p>
-      <strong class="name">{owner}</strong> is asked to hand over to <strong class="name">{next.owner}</strong>
-      ({process(next)}). If it does not do so within {WITHIN_MS / 1000} seconds, the handover is forced.
+      <strong class="name">{owner}</strong> will be asked to hand over to <strong class="name">{next.owner}</strong>
+      ({process(next)}). If the holder does not hand over within {WITHIN_MS / 1000} seconds, the handover is forced.
     </p>
     <Field maxlength={200} bind:value={reason}>Reason (sent to the holder)</Field>
   </Confirm>

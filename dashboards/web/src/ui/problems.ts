@@ -13,7 +13,7 @@ const LABELS: Record<string, string> = {
   backlog_growing: "Falling behind",
   dead_letters: "New dead letters",
   schedule_failing: "Failing",
-  schedule_missed: "Missing runs",
+  schedule_missed: "Missed runs",
   schedule_skipped: "Skipping runs",
   namespace_near_quota: "Near quota",
   prefix_near_quota: "Near quota",

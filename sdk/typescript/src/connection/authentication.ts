@@ -36,7 +36,7 @@ export class Authentication {
   #retryAt = 0;
 
   constructor({ token, user, password }: Credentials) {
-    if ((user === undefined) !== (password === undefined)) throw invalid("password", "pass it together with user");
+    if ((user === undefined) !== (password === undefined)) throw invalid("password", "user and password must be passed together");
     if (token !== undefined && user !== undefined) throw invalid("token", "pass a token or a password, not both");
     this.#credentials = { token, user, password };
   }
@@ -109,7 +109,7 @@ export class Authentication {
       throw new CoordinatorError("connect_failed", "the token function failed", {}, { cause });
     }
     if (typeof token === "string" && token.trim()) return token.trim();
-    throw new CoordinatorError("unauthenticated", "token: expected a string that is not empty");
+    throw new CoordinatorError("unauthenticated", "token: must be a non-empty string");
   }
 
   #accept(token: string, result: { expires_ms: number; clock_ms: number }, sentAt: number): void {

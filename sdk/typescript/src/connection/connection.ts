@@ -174,7 +174,7 @@ export class Connection {
       return new CoordinatorError("no_leader", `${this.endpoint} has no leader, and no other member reports one`);
     }
     const reason = this.#error ? ` (${this.#error.message})` : "";
-    const message = `no coordinator answers at ${this.endpoints.join(", ")}${reason}`;
+    const message = `no Coordinator server is reachable at ${this.endpoints.join(", ")}${reason}`;
     return new CoordinatorError("connect_failed", message, { endpoints: this.endpoints }, { cause: this.#error });
   }
 
@@ -217,7 +217,7 @@ export class Connection {
   /** Move to another member, if there is one, because this one does not get answers from the cluster. */
   failOver(): void {
     if (this.#hello && !this.#header?.leaderless_ms && this.endpoints.length > 1) {
-      this.#onLost(lost(`${this.endpoint} gets no answer from the cluster`));
+      this.#onLost(lost(`${this.endpoint} is not receiving responses from the cluster`));
     }
   }
 
@@ -309,7 +309,7 @@ export class Connection {
   /** Send a request ahead of all that wait; for the greeting and authentication. */
   #sendNow<K extends Operation>(socket: Socket, op: K, params: Params<K>): Promise<Result<K>> {
     return new Promise((resolve, reject) => {
-      if (socket !== this.#socket) throw lost("the connection broke");
+      if (socket !== this.#socket) throw lost("the connection was lost");
       const request = this.#describe(op, params, { timeoutMs: LOGIN_MS });
       const call = this.#conversation.add({ ...request, mode: "once", resolve: resolve as () => void, reject });
       socket.send(this.#conversation.send(call, 0));
@@ -372,7 +372,7 @@ export class Connection {
     else if (message.type === "closing") this.#learn([this.endpoint, ...message.endpoints]);
     else if (message.type === "error") {
       const { code, message: text, details } = message.error;
-      if (message.id === null) this.#onLost(lost(`${this.endpoint} refused a message: ${text}`));
+      if (message.id === null) this.#onLost(lost(`${this.endpoint} rejected a message: ${text}`));
       else this.#onError(message.id, new CoordinatorError(code, text, details));
     }
     if (socket === this.#socket && previous) this.#onHeaderChange(previous, header);
@@ -438,7 +438,7 @@ export class Connection {
     const time = performance.now();
     const limit = Math.min(SILENCE_MS, this.shortestTtlMs() / 2) / 2;
     if (this.#pingedAt > this.#heardAt) {
-      if (time - this.#pingedAt > limit) this.#onLost(lost(`${this.endpoint} does not answer any more`));
+      if (time - this.#pingedAt > limit) this.#onLost(lost(`${this.endpoint} has stopped responding`));
     } else if (time - this.#heardAt > limit) {
       this.#pingedAt = time;
       this.#sendNow(this.#socket, "ping", {}).catch(ignore);
@@ -502,7 +502,7 @@ export class Connection {
     clearTimeout(this.#timer);
     this.#timer = after(limit, () => {
       this.#timeouts++;
-      this.#onLost(lost(`${this.endpoint} did not answer within ${limit} ms`));
+      this.#onLost(lost(`${this.endpoint} did not respond within ${limit} ms`));
     });
   }
 
@@ -609,6 +609,6 @@ function checkSize(call: Call, text: string, requestBytesMax: number): number {
   if (text.length * 3 <= limit) return text.length * 3;
   const bytes = new TextEncoder().encode(text).length;
   if (bytes <= limit) return bytes;
-  const message = `${call.request.op}: the request has ${bytes} bytes as JSON, the limit is ${requestBytesMax}`;
+  const message = `${call.request.op}: the request is ${bytes} bytes as JSON, but the limit is ${requestBytesMax}`;
   throw new CoordinatorError("request_too_large", message, { limit: requestBytesMax });
 }

@@ -251,7 +251,7 @@ export class Conversation {
   onRegistered(isResumed: boolean): void {
     this.isForgotten = false;
     if (isResumed) return;
-    const error = new CoordinatorError("connection_lost", "the cluster does not know this client any more");
+    const error = new CoordinatorError("connection_lost", "the cluster no longer recognizes this client");
     for (const call of [...this.#changes]) if (call.isInDoubt) this.fail(call, error);
   }
 
@@ -266,7 +266,7 @@ export class Conversation {
     for (const call of this.#pending) {
       if (time < call.deadline) continue;
       const code = call.sentAt === undefined ? "connect_failed" : "connection_lost";
-      const silence = new CoordinatorError(code, `no answer within ${call.request.timeoutMs} ms`);
+      const silence = new CoordinatorError(code, `no response within ${call.request.timeoutMs} ms`);
       this.fail(call, obstacle() ?? call.refusal ?? silence);
     }
   }

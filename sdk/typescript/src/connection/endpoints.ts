@@ -29,7 +29,7 @@ export class Endpoints {
       return url;
     });
     const [first] = this.#given;
-    if (!first) throw invalid("endpoints", "name the URL of at least one member");
+    if (!first) throw invalid("endpoints", "must contain at least one member URL");
     this.current = first;
   }
 

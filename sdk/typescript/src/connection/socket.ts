@@ -34,7 +34,7 @@ export class Socket {
     socket.onmessage = (event) => {
       const message = parse(event.data);
       if (message) handlers.received(message);
-      else fail("the server sent a message that is not of this protocol");
+      else fail("the server sent a message that does not conform to the protocol");
     };
   }
 

@@ -47,7 +47,7 @@ export class Transport {
   }
 
   destroy(): void {
-    this.#socket?.destroy(new Error("the client has given up this connection"));
+    this.#socket?.destroy(new Error("the client closed this connection"));
   }
 }
 

@@ -34,7 +34,7 @@
 <p><a href={href("access")}>← Access</a></p>
 <Head title={name} isName>
   {#snippet summary()}
-    {user.value?.no_password ? "This user has no password, and logs in with a certificate or an API key." : "User"}
+    {user.value?.no_password ? "This user has no password and logs in with a certificate or an API key." : "User"}
   {/snippet}
   {#snippet actions()}
     {#if may && user.value}

@@ -82,7 +82,7 @@
               <td data-label="Role">
                 {#if leads}<span class="accent"><span aria-hidden="true">◆</span> {system ? "active" : "leader"}</span>
                 {:else if !member.is_started}not started yet
-                {:else if member.is_learner}learner{member.promote_when_ready ? ", promoted when ready" : ""}
+                {:else if member.is_learner}learner{member.promote_when_ready ? ", will be promoted when ready" : ""}
                 {:else}{system ? "replica" : "voter"}{/if}
                 {#if standing && member.is_started && !answers}
                   <span class="bad"><span aria-hidden="true">✕</span> unreachable</span>

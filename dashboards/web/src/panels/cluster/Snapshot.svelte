@@ -15,7 +15,7 @@
 <Card title="Snapshot">
   <div class="stack">
     <p>
-      A snapshot is a single file with all stored data. Restore it with <code>coordctl snapshot restore</code>.
+      A snapshot is a single file that contains all stored data. Restore it with <code>coordctl snapshot restore</code>.
       The member keeps serving requests during the download.
       {#if !may}Only users with the <code>root</code> role can download a snapshot.{/if}
     </p>

@@ -103,7 +103,7 @@
       </div>
     </dl>
     <p class="small dim">
-      A message is redelivered after {span(group.ack_within_ms)} without an ack, and becomes a dead letter after
+      A message is redelivered after {span(group.ack_within_ms)} without an acknowledgment, and becomes a dead letter after
       {plural(group.tries, "attempt")}.
       {#if group.ordered_by}Messages with the same <span class="mono">{group.ordered_by}</span> are delivered in order.{/if}
       {#if group.hold}Messages are retained until this group has processed them.{/if}

@@ -89,6 +89,6 @@
 </Listing>
 {#if matching.length > GROUPS_COUNTED}
   <p class="small dim">
-    The backlog is shown and sorted only for the first {GROUPS_COUNTED} groups by name. Use the filter to see others.
+    The backlog is shown and sorted only for the first {GROUPS_COUNTED} groups by name. Use the filter to see other groups.
   </p>
 {/if}

@@ -12,7 +12,7 @@
   const COLUMNS: Column<ConsumerPosition>[] = [
     { title: "Topic", kind: "name", value: ({ topic }) => topic },
     { title: "Unread", kind: "number", width: 100, value: ({ behind }) => behind },
-    { title: "Next sequence", kind: "number", width: 130, value: ({ next_sequence }) => next_sequence, isOptional: true },
+    { title: "Next message", kind: "number", width: 130, value: ({ next_sequence }) => next_sequence, isOptional: true },
   ];
 </script>
 

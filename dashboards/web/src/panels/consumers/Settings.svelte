@@ -28,7 +28,7 @@
 
 <Confirm title="Settings for {group.name}" verb="Save settings" isDanger={false} isReady={isWell} {act} {close}>
   <Field type="number" min="1" step="any" bind:value={seconds}>
-    Seconds without an ack before a message is redelivered
+    Seconds to wait for an acknowledgment before redelivering
   </Field>
   <Field type="number" min="1" bind:value={tries}>Maximum attempts per message</Field>
   <label><input type="checkbox" bind:checked={hold} /> Retain messages until this group has processed them</label>

@@ -77,7 +77,7 @@
   >
     <p>
       {#if deleted.error}
-        This deletes the recorded error. A failed job runs again on the next request either way.
+        This deletes the recorded error. A failed job runs again on the next request, even if you keep the error.
       {:else}
         This deletes the stored result. The next process that requests the job will run it again.
       {/if}

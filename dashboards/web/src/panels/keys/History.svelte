@@ -74,7 +74,7 @@
             {/if}
             {#if !isGone && line.revision !== shown && mayWrite}
               <button type="button" class="small" onclick={() => attempt.run(() => fetchAt(line.revision))}>
-                Restore…<span class="visually-hidden"> the value of revision {line.revision}</span>
+                Restore…<span class="visually-hidden"> the value from revision {line.revision}</span>
               </button>
             {/if}
           </div>

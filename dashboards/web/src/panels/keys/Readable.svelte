@@ -26,7 +26,7 @@
           <a class="name" href={href("keys", [], new URLSearchParams({ prefix }))}>{prefix}…</a>
         {:else}
           <a class="name" href={href("keys", partsOf(base64Of(right, "key")))}>{name}</a>
-          {#if right.range_end}and the range that starts there{/if}
+          {#if right.range_end}(start of a key range){/if}
         {/if}
       </li>
     {/each}

@@ -37,6 +37,6 @@
 </Detail>
 {#if isAsking}
   <Confirm title="Reset {name}?" verb="Reset latch" {name} act={reset} close={() => (isAsking = false)}>
-    <p>This clears all arrivals. Clients that wait for the latch will block until every party has arrived again.</p>
+    <p>This clears all arrivals. Clients that are waiting for the latch will block until every party has arrived again.</p>
   </Confirm>
 {/if}

@@ -32,7 +32,7 @@
 </Head>
 <Charts title="Cluster traffic" drawings={TRAFFIC} />
 <Charts title="Member “{cluster.hello?.member_name}”" drawings={DRAWINGS} hasRange={false} />
-<Card title="All metrics of {location.host}">
+<Card title="All metrics for {location.host}">
   {#snippet aside()}
     {plural(samples.length, "sample")}
     <Filter label="Filter metrics by name or label" />

@@ -59,7 +59,7 @@
     <Timeline />
   </Card>
   {#if seesCluster}
-    <Card title="Other contents">
+    <Card title="Other data">
       {#snippet aside()}{#if place.isPast}at revision {count(place.rev)}{/if}{/snippet}
       <Contents />
     </Card>

@@ -28,7 +28,7 @@
       title: "Run",
       verb: "Run now",
       isDanger: false,
-      words: "This starts an extra run on the worker that has waited longest. The planned runs are not affected.",
+      words: "This starts an extra run on the worker that has waited longest. Scheduled runs are not affected.",
     },
     pause: {
       title: "Pause",
@@ -40,7 +40,7 @@
       title: "Resume",
       verb: "Resume",
       isDanger: false,
-      words: "The schedule continues at its next planned time. Runs that were due during the pause are skipped.",
+      words: "The schedule resumes with its next scheduled run. Runs that were due during the pause are skipped.",
     },
     remove: {
       title: "Delete",
@@ -53,7 +53,7 @@
   let change = $state<Change | null>(null);
 
   const RUN_COLUMNS: Column<ScheduledRunInfo>[] = [
-    { title: "Planned time", kind: "name", width: 170, value: ({ planned_ms }) => planned_ms, text: planned },
+    { title: "Scheduled time", kind: "name", width: 170, value: ({ planned_ms }) => planned_ms, text: planned },
     {
       title: "State",
       width: 140,
@@ -86,7 +86,7 @@
     {#if schedule.value}
       {@const { every, zone } = schedule.value}
       <span data-fact="schedule">
-        Timetable: <code>{every}</code> ({timesZone(every, zone)}). Next run: {next(schedule.value, ticking.now)}.
+        Schedule: <code>{every}</code> ({timesZone(every, zone)}). Next run: {next(schedule.value, ticking.now)}.
       </span>
     {:else if schedule.error}
       This schedule {place.isPast ? "did not exist at this revision" : "does not exist"}.

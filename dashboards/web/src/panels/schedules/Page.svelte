@@ -34,7 +34,7 @@
       value: ({ paused, next_ms }) => (paused ? undefined : next_ms),
       text: (schedule) => next(schedule, ticking.now),
     },
-    { title: "Timetable", kind: "name", width: 170, value: ({ every }) => every, isOptional: true },
+    { title: "Schedule", kind: "name", width: 170, value: ({ every }) => every, isOptional: true },
     { title: "Ready workers", kind: "number", width: 130, value: ({ ready }) => ready, isOptional: true },
   ];
 </script>

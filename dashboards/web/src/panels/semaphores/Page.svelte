@@ -29,7 +29,7 @@
     line: "Holders and queue",
     permission: "lock:force-release",
     verb: "Release permits",
-    question: "Release permits of",
+    question: "Release permits for",
     hasReason: true,
     end: (name, { ticket }, reason) =>
       cluster.client.call("semaphores.cancel", { namespace: place.namespace, name, ticket, reason }),

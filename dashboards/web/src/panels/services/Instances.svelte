@@ -137,6 +137,6 @@
 {#if shown.length > HISTORIES_MAX && !place.isPast}
   <p class="small dim">
     “Time in status” is shown and sorted only for the first {HISTORIES_MAX} instances in the default order. Use the
-    filter to see others.
+    filter to see other instances.
   </p>
 {/if}

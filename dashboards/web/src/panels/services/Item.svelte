@@ -123,7 +123,7 @@
   {/if}
   <Card title="Instances"><Instances service={name} of={instances} {operate} /></Card>
   {#if !place.isPast}
-    <Card title={chosenId ? `Status history of ${chosenId}` : "Status history"}>
+    <Card title={chosenId ? `Status history for ${chosenId}` : "Status history"}>
       {#snippet aside()}
         {#if chosenId}
           <button type="button" class="small" onclick={() => place.filter("instance", "")}>Show all instances</button>

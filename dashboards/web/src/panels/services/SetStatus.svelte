@@ -37,15 +37,15 @@
 >
   <p>
     {#if status === "draining"}
-      Clients that discover <strong class="name">{instance.service}</strong> will no longer receive this
+      Clients that discover <strong class="name">{instance.service}</strong> will no longer see this
       instance. The instance stays registered and can finish its current work.
     {:else if status === "maintenance"}
-      Clients that discover <strong class="name">{instance.service}</strong> will not receive this instance
+      Clients that discover <strong class="name">{instance.service}</strong> will not see this instance
       until you return it to service, even if it reports that it is healthy. The instance stays registered.
     {:else}
-      Clients that discover <strong class="name">{instance.service}</strong> will receive this instance again.
+      Clients that discover <strong class="name">{instance.service}</strong> will see this instance again.
     {/if}
-    The cluster stores the status, so it survives member restarts.
+    The status is stored in the cluster and survives member restarts.
   </p>
   <Field maxlength={200} bind:value={reason}>Reason (shown next to the status)</Field>
 </Confirm>

@@ -30,6 +30,6 @@
   href={({ lease }) => href("sessions", [lease])}
   label="Leases"
   noun="lease"
-  none="There are no leases other than sessions."
+  none="There are no leases other than those used by sessions."
   command="coordctl lease grant 60"
 />

@@ -52,7 +52,7 @@
 
 <Card title="Find messages">
   <div class="row">
-    <label for="{uid}-from">Sequence</label>
+    <label for="{uid}-from">Sequence number</label>
     <input
       id="{uid}-from"
       class="mono"
@@ -95,10 +95,10 @@
     <Loaded of={answer}>
       {#snippet children()}
         {#if from < topic.first_sequence}
-          <p class="dim small">Messages before sequence {count(topic.first_sequence)} are no longer retained.</p>
+          <p class="dim small">Messages before sequence number {count(topic.first_sequence)} are no longer retained.</p>
         {/if}
         {#if messages.length}
-          <ol class="divided" aria-label="Messages from sequence {count(from)}" data-fact="earlier">
+          <ol class="divided" aria-label="Messages from sequence number {count(from)}" data-fact="earlier">
             {#each messages as message (message.sequence)}<Message {message} />{/each}
           </ol>
         {:else}
@@ -106,7 +106,7 @@
             {#if header && next <= topic.last_sequence}
               No message from {count(from)} to {count(next - 1)} has this header. Select Later to keep searching.
             {:else}
-              No messages were found from sequence {count(from)} onward. The latest sequence is {count(topic.last_sequence)}.
+              No messages were found from sequence number {count(from)} onward. The latest sequence number is {count(topic.last_sequence)}.
             {/if}
           </Empty>
         {/if}

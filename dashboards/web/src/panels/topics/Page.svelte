@@ -31,7 +31,7 @@
     { title: "Name", kind: "name", value: ({ topic }) => topic },
     { title: "Rate", kind: "number", width: 80, value: ({ topic }) => rates.get(topic), text: ({ topic }) => perSecond(rates.get(topic)) },
     { title: "Messages", kind: "number", width: 100, value: ({ messages }) => messages },
-    { title: "Sequences", kind: "number", width: 170, value: ({ last_sequence }) => last_sequence, text: sequences, isOptional: true },
+    { title: "Sequence range", kind: "number", width: 170, value: ({ last_sequence }) => last_sequence, text: sequences, isOptional: true },
     { title: "Size", kind: "number", width: 90, value: ({ bytes }) => bytes, text: ({ bytes }) => size(bytes), isOptional: true },
     { title: "Retention", width: 250, text: ({ retention }) => keeps(retention), tone: () => "dim", isOptional: true },
   ];
