@@ -231,7 +231,7 @@ class Config:
         "", "TOML file with additional OIDC issuers, such as Kubernetes.", _AUTH
     )
     cert_file: str = _flag("", "Certificate for https, PEM.", _TLS)
-    key_file: str = _flag("", "Private key of --cert-file, PEM.", _TLS)
+    key_file: str = _flag("", "PEM private key for --cert-file.", _TLS)
     trusted_ca_file: str = _flag("", "CAs of client certificates, PEM.", _TLS)
     client_cert_auth: bool = _flag(False, "Require client certificates.", _TLS, switch)
     client_cert_allowed_hostname: str = _flag(
@@ -246,7 +246,7 @@ class Config:
     )
     initial_advertise_peer_urls: Names = _flag((), "Peer URLs to advertise.", _CLUSTER, names)
     peer_cert_file: str = _flag("", "Certificate for https between members, PEM.", _CLUSTER)
-    peer_key_file: str = _flag("", "Private key of --peer-cert-file, PEM.", _CLUSTER)
+    peer_key_file: str = _flag("", "PEM private key for --peer-cert-file.", _CLUSTER)
     peer_trusted_ca_file: str = _flag("", "CAs of peer certificates, PEM.", _CLUSTER)
     peer_client_cert_auth: bool = _flag(
         False, "Require peer certificates; implied by --peer-trusted-ca-file.", _CLUSTER, switch
@@ -313,7 +313,7 @@ class Config:
     etcd_prefix: str = _flag("coordinator/", "Key prefix in etcd; use one per cluster.", LOG_GROUP)
     etcd_cacert: str = _flag("", "CA certificates for etcd, PEM.", LOG_GROUP)
     etcd_cert: str = _flag("", "Client certificate for etcd, PEM.", LOG_GROUP)
-    etcd_key: str = _flag("", "Private key of --etcd-cert, PEM.", LOG_GROUP)
+    etcd_key: str = _flag("", "PEM private key for --etcd-cert.", LOG_GROUP)
     etcd_user: str = _flag("", "etcd user; password in COORDINATOR_ETCD_PASSWORD.", LOG_GROUP)
     etcd_allow_faulty: bool = _flag(
         False, "Allow an etcd release that may lose acknowledged writes.", LOG_GROUP, switch

@@ -26,7 +26,7 @@ DAY_MS = 86_400_000
 
 @pytest.mark.parametrize("tries", [1, 2])
 @pytest.mark.parametrize("seed", [1, 2])
-@pytest.mark.guarantee("one-run-per-planned-time")
+@pytest.mark.guarantee("one-run-per-scheduled-time")
 def test_a_planned_time_has_one_run(member: AnyMembers, tries: int, seed: int):
     """With changing leaders, clocks that jump by days in both directions, and workers that die, no
     planned time starts more often than it may, and none is handled a second time."""

@@ -119,7 +119,7 @@ ON_ONE: dict[str, Compared] = {
         "20 clients on a semaphore of 4", "grants_per_s", "grants/s", SEMAPHORES, "semaphore_closed"
     ),
     "semaphore_wait": Compared(
-        "wait for a permit of that semaphore", "p99_ms", "ms p99", SEMAPHORES, "semaphore_closed"
+        "wait time for one of 4 permits", "p99_ms", "ms p99", SEMAPHORES, "semaphore_closed"
     ),
     "shared_closed": Compared(
         "9 readers and a writer on one lock",
@@ -129,7 +129,7 @@ ON_ONE: dict[str, Compared] = {
         "shared_closed",
     ),
     "shared_wait": Compared(
-        "wait of that writer", "p50_ms", "ms p50", ("zookeeper",), "shared_closed"
+        "writer wait time with 9 readers", "p50_ms", "ms p50", ("zookeeper",), "shared_closed"
     ),
     "list_1000": Compared(
         "list 1,000 unchanged instances", "lists_per_s", "/s", ("etcd", "redis"), "list_1000"
@@ -165,7 +165,12 @@ ON_ONE: dict[str, Compared] = {
         is_fresh=True,
     ),
     "schedules_wait": Compared(
-        "delay of those runs", "p50_ms", "ms p50", ("apscheduler",), "schedules_due", is_fresh=True
+        "start delay with 100 schedules due",
+        "p50_ms",
+        "ms p50",
+        ("apscheduler",),
+        "schedules_due",
+        is_fresh=True,
     ),
 }
 ON_THREE = {
@@ -195,7 +200,7 @@ NATIVE = {
 FAIRNESS = {
     name: Compared(title, "slowest_ms", "ms", (), name, is_fresh=True)
     for name, title in (
-        ("slowest_lock", "slowest lock and unlock while another client asks for 10,000 locks"),
+        ("slowest_lock", "slowest lock and unlock while another client requests 10,000 locks"),
         ("slowest_put", "slowest put while 10,000 callers queue for a semaphore"),
     )
 }
