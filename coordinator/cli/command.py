@@ -272,7 +272,7 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
     add(
         "--insecure-transport",
         action="store_true",
-        help="set to false to use https for all endpoints",
+        help="allow unencrypted connections; set to false to use HTTPS for all endpoints",
     )
     add(
         "--no-insecure-transport",

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 def add(command_set: CommandSet) -> None:
     """Add the command."""
-    summary = "run a server, register it while its port is open, and drain it before it stops"
+    summary = "run a command as a registered service instance, and drain it before it stops"
     parser = command_set.command(
         "run", run, "<service> --port PORT -- command [arguments]", summary, 1
     )

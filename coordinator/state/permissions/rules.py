@@ -79,7 +79,8 @@ class Rule:
     """The permission that a request needs.
 
     Attributes:
-        needs: The permission in one human-readable phrase.
+        needs: The permission in one human-readable phrase. Refusals quote it, and are stored for
+            retries, so all members of one format must have the same text.
         allows: Returns whether a requester may make a request. None if everybody may, even without
             authentication.
         hide: Removes from a listing's result what the requester may not see. Called with the

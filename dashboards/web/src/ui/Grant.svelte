@@ -117,7 +117,7 @@
               </span>
             {/if}
             {#if holder.asked_to_leave}
-              <span class="small">Handover requested: {holder.asked_to_leave}</span>
+              <span class="small">Hand-over requested: {holder.asked_to_leave}</span>
             {/if}
           </div>
           {#if grant.shared}{@render end(holder)}{/if}

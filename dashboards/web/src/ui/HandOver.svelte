@@ -33,14 +33,14 @@
   {@const { owner, token } = leaving}
   <Confirm
     title="Hand over {name}?"
-    verb="Request handover"
+    verb="Request hand-over"
     isDanger={false}
     act={() => ask(token)}
     close={() => (leaving = null)}
   >
     <p>
       <strong class="name">{owner}</strong> will be asked to hand over to <strong class="name">{next.owner}</strong>
-      ({process(next)}). If the holder does not hand over within {WITHIN_MS / 1000} seconds, the handover is forced.
+      ({process(next)}). If the holder does not hand over within {WITHIN_MS / 1000} seconds, the hand-over is forced.
     </p>
     <Field maxlength={200} bind:value={reason}>Reason (sent to the holder)</Field>
   </Confirm>

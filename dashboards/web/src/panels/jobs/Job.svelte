@@ -77,7 +77,7 @@
   >
     <p>
       {#if deleted.error}
-        This deletes the recorded error. A failed job runs again on the next request, even if you keep the error.
+        This deletes the recorded error. You do not need to delete it to retry, because a failed job runs again the next time it is requested.
       {:else}
         This deletes the stored result. The next process that requests the job will run it again.
       {/if}

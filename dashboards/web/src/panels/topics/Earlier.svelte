@@ -104,7 +104,7 @@
         {:else}
           <Empty>
             {#if header && next <= topic.last_sequence}
-              No message from {count(from)} to {count(next - 1)} has this header. Select Later to keep searching.
+              No messages with sequence numbers {count(from)} to {count(next - 1)} have this header. Select Later to keep searching.
             {:else}
               No messages were found from sequence number {count(from)} onward. The latest sequence number is {count(topic.last_sequence)}.
             {/if}

@@ -38,7 +38,7 @@
 
   function sequences({ messages, first_sequence, last_sequence }: TopicInfo): string {
     if (messages) return `${count(first_sequence)} – ${count(last_sequence)}`;
-    return last_sequence ? `after ${count(last_sequence)}` : "–";
+    return last_sequence ? `Empty (last: ${count(last_sequence)})` : "–";
   }
 </script>
 

@@ -87,7 +87,7 @@
   <Card title="Delayed messages">
     {#snippet aside()}
       {#if isPaged}
-        Pages of {PAGE}, ordered by ID
+        {PAGE} per page, sorted by ID
         <button
           type="button"
           class="small"
