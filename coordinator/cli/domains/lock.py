@@ -27,7 +27,7 @@ WORDS = ("ls", "show", "why", "release", "force-release")
 
 def add(command_set: CommandSet) -> None:
     """Add the commands."""
-    summary = "hold a lock while a command runs or until interrupted; also list, inspect and release locks"
+    summary = "hold a lock, optionally while a command runs; also list, inspect and release locks"
     parser = command_set.command("lock", hold, "<name> [[--] command [arguments]]", summary, 1)
     parser.epilog = (
         "`lock ls [prefix]` lists the locks that are held. `lock show <name>` shows the holder "
