@@ -433,7 +433,8 @@ CORE_RULES: dict[type[Any], Rule] = {
     kv.Progress: OPEN,
     kv.LeaseGrant: Rule(_LEASE_USE, _may_use_leases),
     kv.LeaseRevoke: Rule(
-        f"{_LEASE_USE}, plus {_SHARED} and write access to its keys; for a session, ownership",
+        f"{_LEASE_USE}, plus {_SHARED} and write access to the lease's keys; "
+        "for a session, session ownership suffices",
         _may_revoke,
     ),
     kv.LeaseKeepAlive: Rule(
@@ -441,10 +442,11 @@ CORE_RULES: dict[type[Any], Rule] = {
         _may_keep_alive,
     ),
     kv.LeaseTimeToLive: Rule(
-        f"{_LEASE_USE}, plus {_SHARED}; `keys` requires read access to its keys", _may_see_lease
+        f"{_LEASE_USE}, plus {_SHARED}; `keys` requires read access to the lease's keys",
+        _may_see_lease,
     ),
     kv.LeaseList: Rule(
-        _LEASE_USE + " (lists the caller's leases and those whose keys it can read)",
+        _LEASE_USE + " (lists the caller's leases and those whose keys the caller can read)",
         _may_use_leases,
         _hide_leases,
     ),

@@ -169,7 +169,10 @@ def details(run: Run, goals: Goals) -> str:
 
 def parts(run: Run, goals: Goals) -> dict[Path, dict[str, str]]:
     """Return the generated parts of each page, by name."""
-    disk = f"A disk sync took {median(run.sync_ms):.2f} ms. Writes take longer on slower disks."
+    disk = (
+        f"On the benchmark machine, syncing to disk took {median(run.sync_ms):.2f} ms. "
+        "Writes take longer on slower disks."
+    )
     return {
         PAGE: {
             "headline figures": headline(run),

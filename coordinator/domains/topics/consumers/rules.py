@@ -310,7 +310,8 @@ TAKE: Final = Rule(_OWN_TOPICS, _of_group(_may_take))
 CONSUME: Final = Rule(_OWN_TOPICS, _of_group(_may_consume))
 OPERATE: Final = Rule("`topic:operate` on all topics of the group", _of_group(_may_operate))
 REMOVE: Final = Rule(
-    f"{OPERATE.needs}; or `topic:subscribe` for its creator, unless another user enabled `hold`",
+    f"{OPERATE.needs}; or `topic:subscribe` if the caller created the group and no other user "
+    "enabled `hold`",
     _of_group(_may_remove),
 )
 SET: Final = Rule(
