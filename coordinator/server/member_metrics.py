@@ -57,10 +57,10 @@ def register(metrics: Metrics, serving: Serving) -> None:
     )
     gauge(
         "etcd_mvcc_db_total_size_in_bytes",
-        "Bytes that count against the quota.",
+        "Bytes that count toward the cluster's storage quota.",
         lambda: node.status().bytes_used,
     )
-    gauge("etcd_server_quota_backend_bytes", "Quota in bytes.", lambda: node.status().bytes_quota)
+    gauge("etcd_server_quota_backend_bytes", "Storage quota.", lambda: node.status().bytes_quota)
     gauge("etcd_debugging_mvcc_watcher_total", "Open watches.", lambda: node.status().watches)
     _register_states(metrics, node)
     gauge("coordinator_leases", "Leases and sessions.", lambda: node.status().leases)
@@ -82,7 +82,7 @@ def _register_log(metrics: Metrics, node: Node) -> None:
     )
     metrics.gauge(
         "coordinator_engine",
-        "Engine that stores the log.",
+        "Storage engine for the log, named in the label.",
         lambda: by_label("engine", {node.cluster.engine: 1}),
         ("engine",),
     )

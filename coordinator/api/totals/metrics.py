@@ -100,7 +100,7 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
     )
     metrics.counter(
         "coordinator_waits_given_up_total",
-        "Waits that ended without a grant.",
+        "Queued requests that ended without being granted.",
         by_domain(queues, lambda tally: tally.given_up),
         ("domain",),
     )

@@ -46,7 +46,7 @@ def register(metrics: Metrics, node: Node) -> None:
     )
     metrics.gauge(
         "coordinator_quota_fullest_ratio",
-        "Fraction used of the fullest namespace or key prefix quota; writes are rejected at 1.",
+        "Highest ratio of usage to quota for any namespace or key prefix; writes fail at 1.",
         fullest,
         ("scope",),
     )

@@ -56,7 +56,7 @@ class TopicTally(NamedTally):
         )
         metrics.gauge(
             "coordinator_subscription_lag_seconds",
-            "Longest current subscription lag.",
+            "Current lag of the subscription that is furthest behind.",
             lambda: _lag_seconds(node),
         )
         exchange_of(node).register(metrics)
