@@ -207,15 +207,15 @@ class AlreadyExists(Conflict, code="already_exists"):
 
 
 class WouldDeadlock(Conflict, code="would_deadlock"):
-    """The owner already holds or awaits this grant, or waiting would cause a deadlock."""
+    """The caller already holds or awaits this resource, or waiting would cause a deadlock."""
 
 
 class LimitDiffers(Conflict, code="limit_differs"):
-    """The semaphore, group or rate limit has a different size; see ``details["limit"]``."""
+    """The semaphore, group or rate limit exists with another size; see ``details["limit"]``."""
 
 
 class NotHeld(Conflict, code="not_held"):
-    """The caller does not hold the lock or other grant."""
+    """The caller does not hold the lock or other resource."""
 
 
 class GuardFailed(Conflict, code="guard_failed", http=412):
@@ -235,7 +235,7 @@ class UpgradeNeeded(Conflict, code="upgrade_needed"):
 
 
 class RequestReused(Conflict, code="request_reused"):
-    """A request ID was reused for a different command, or is below the client's ``floor`` value."""
+    """A request ID was reused for another command, or is below the ``floor`` the client sent."""
 
 
 class Gone(NotApplied, code="gone", http=410):
@@ -247,7 +247,7 @@ class Compacted(Gone, code="compacted"):
 
 
 class TopicTruncated(Gone, code="topic_truncated"):
-    """Retention removed messages before the subscription received them."""
+    """The retention policy removed messages before the subscription received them."""
 
 
 class Exhausted(NotApplied, code="exhausted", http=429):
@@ -259,11 +259,11 @@ class NoSpace(Exhausted, code="no_space", http=507):
 
 
 class TopicFull(Exhausted, code="topic_full", http=507):
-    """The topic is full: consumer group ``details["group"]`` still needs its oldest messages."""
+    """The topic is full, and consumer group ``details["group"]`` needs the oldest messages."""
 
 
 class AcquireTimeout(NotApplied, code="acquire_timeout", http=408):
-    """The wait timed out, and the ticket has left the queue."""
+    """The request timed out while waiting and was removed from the queue."""
 
     @property
     def retry_after(self) -> Any:
@@ -332,19 +332,19 @@ class LeadershipLost(SessionLost, code="leadership_lost"):
 
 
 class JobLost(SessionLost, code="job_lost"):
-    """The job's grant was lost during the run; another process may now run the job."""
+    """The process lost ownership of the running job; another process may now run the job."""
 
 
 class MessageLost(SessionLost, code="message_lost"):
-    """The message was returned to its group during handling; another consumer may receive it."""
+    """The consumer lost the message while handling it; another consumer may receive it."""
 
 
 class MembershipLost(SessionLost, code="membership_lost"):
-    """The participant was removed from its group while its code was running."""
+    """The participant was removed from the group while the participant's code was running."""
 
 
 class JobFailed(ClientError, code="job_failed"):
-    """The job ran and failed with ``details["error"]``. The next call runs it again."""
+    """The job ran and failed with ``details["error"]``. The next call runs the job again."""
 
 
 class Stale(ClientError, code="stale"):
@@ -356,7 +356,7 @@ class UnreadableConfig(ClientError, code="unreadable_config"):
 
 
 class NoInstance(ClientError, code="no_instance"):
-    """No instance of the service is available; the message says why each one is unavailable."""
+    """No service instance is available; the error message gives the reason for each instance."""
 
 
 class ClientClosed(ClientError, code="client_closed"):
