@@ -260,7 +260,7 @@ def _add_globals(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         help="namespace for services, locks, topics and other objects [default]",
     )
-    add("--debug", action="store_true", help="show a traceback with an error")
+    add("--debug", action="store_true", help="show a traceback when an error occurs")
     add("--cacert", metavar="FILE", help="CA certificates to trust")
     add("--cert", metavar="FILE", help="client certificate")
     add("--key", metavar="FILE", help="private key for the client certificate")

@@ -133,8 +133,8 @@ def test_the_program_about_semaphores_runs(
     """The program about semaphores serves a large request, then a small one."""
     assert files_of(repository / "docs/reference/semaphores.md", tmp_path) == ["semaphore.py"]
     assert run(tmp_path, environment, "semaphore.py").splitlines() == [
-        "large has 4, 4 of 4 are taken",
-        "small has 1, 1 of 4 are taken",
+        "large holds 4 of 4 permits (4 in use)",
+        "small holds 1 of 4 permits (1 in use)",
     ]
 
 

@@ -111,7 +111,10 @@ async def boot(
         log, contents = await directory.open_log(asyncio.get_running_loop().call_soon_threadsafe)
         opened.push_async_callback(asyncio.to_thread, log.close)
         for segment in contents.strays:
-            _log.error("the disk altered unused space of log segment %s: replace the disk", segment)
+            _log.error(
+                "corruption detected in the unused space of log segment %s: replace the disk",
+                segment,
+            )
         origin: Origin | None = None
         if directory.identity is None:
             origin = await _first_origin(config, environment, inquire)

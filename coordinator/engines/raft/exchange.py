@@ -234,7 +234,7 @@ class Peers:
             )
         if self._was_replaced(hello):
             return (
-                f"{TWO_PROCESSES}: member {member:016x} runs elsewhere by now, from a copy "
+                f"{TWO_PROCESSES}: member {member:016x} is already running elsewhere, from a copy "
                 "of its data directory or machine; stop one of the two, empty its directory, and "
                 "add it as a new member"
             )
@@ -267,9 +267,9 @@ class Peers:
         ):
             self.on_refused(reason)
         else:
-            is_other_cluster = "this is " in reason and ", not " in reason
-            remedy = _OTHER_CLUSTER_REMEDY if is_other_cluster else ""
-            _log.warning("no link to member %016x: %s%s", member, reason, remedy)
+            if "this is " in reason and ", not " in reason:
+                reason = f"ID mismatch ({reason}){_OTHER_CLUSTER_REMEDY}"
+            _log.warning("cannot connect to member %016x: %s", member, reason)
 
     def describe(self) -> bytes:
         """Return the member list for a peer that wants to join."""

@@ -258,18 +258,20 @@ ERRORS = [
     *refused("the address 0.0.0.0", Address="0.0.0.0"),
     *refused("a weight of 0", Weights={"Passing": 0, "Warning": 0}),
     *refused("a tag that starts with !", Tags=["!blue"]),
-    *refused("a tag above 256 bytes", Tags=["x" * 257]),
+    *refused("a tag longer than 256 bytes", Tags=["x" * 257]),
     *refused("an empty tag", Tags=[""]),
     *refused("more than 64 tags", Tags=[f"tag-{number}" for number in range(65)]),
-    *refused("64 entries of Meta", Meta={f"key-{number}": "" for number in range(64)}),
+    *refused("64 Meta entries", Meta={f"key-{number}": "" for number in range(64)}),
     *refused("a Meta key with a dot", Meta={"shop.team": "a"}),
     *refused("a malformed TTL", Check={"TTL": "soon"}),
     *refused("an unknown status", Check={**TTL, "Status": "fine"}),
     *refused("a check without an interval", Check={"TCP": "127.0.0.1:{port}"}),
-    Step("GET catalog/datacenters", label="a foreign Host", headers={"Host": "shop.example"}),
+    Step(
+        "GET catalog/datacenters", label="a non-local Host header", headers={"Host": "shop.example"}
+    ),
     Step(
         "GET catalog/datacenters",
-        label="a foreign Origin",
+        label="a non-local Origin header",
         headers={"Origin": "http://shop.example"},
     ),
 ]
@@ -279,7 +281,7 @@ UNSUPPORTED = [
     Step("PUT txn", [{"KV": {"Verb": "get-tree", "Key": "shopping"}}]),
     Step("PUT kv/flagged?flags=1", b"1"),
     Step("PUT catalog/register", {"Node": "outside", "Address": "127.0.0.3"}),
-    Step("PUT agent/check/register", {"Name": "disk", **TTL}, "a check of a node"),
+    Step("PUT agent/check/register", {"Name": "disk", **TTL}, "a node check"),
     Step("GET catalog/datacenters", label="X-Consul-Token", headers={"X-Consul-Token": "a-token"}),
     *steps(
         "PUT kv/lock?acquire=unknown",

@@ -18,7 +18,17 @@ def listed() -> set[str]:
     section = PAGE.read_text().partition("\n## Differences from Consul\n")[2].partition("\n## ")[0]
     rows = [line.split(" | ") for line in section.splitlines() if line.startswith("| ")][2:]
     assert all(len(cells) == 4 and cells[3].strip(" |") for cells in rows), "a reason is missing"
-    return {name.replace("`", "") for cells in rows for name in cells[0][2:].split(", ")}
+    return {
+        difference_name(name.replace("`", ""), agent=cells[2])
+        for cells in rows
+        for name in cells[0][2:].split(", ")
+    }
+
+
+def difference_name(name: str, agent: str) -> str:
+    """Return the comparison's name for an entry: ``no KIND.FIELD`` if the agent omits the field."""
+    is_omitted = agent == "Absent" or agent.startswith("Absent under ")
+    return f"no {name}" if is_omitted and name.count(".") == 1 else name
 
 
 async def test_the_manual_lists_exactly_the_differences(agent: str, consul: str) -> None:

@@ -343,6 +343,7 @@ def test_a_cluster_mismatch_logs_how_to_join(caplog: pytest.LogCaptureFixture, r
     other."""
     one = One()
     one.peers.refused(2, reason or one.peers.admit(one.hello(cluster=6)))
+    assert f"cannot connect to member {2:016x}: ID mismatch (" in caplog.text
     assert "empty its data directory, and start it with --initial-cluster-state exi" in caplog.text
 
 

@@ -19,7 +19,7 @@
   act={() => session.changePassword(current, password)}
   {close}
 >
-  <p>You will be logged out everywhere else. Your API keys remain valid.</p>
+  <p>You will be logged out everywhere else. Your API keys will remain valid.</p>
   <Field type="password" autocomplete="current-password" bind:value={current}>Current password</Field>
   <Field type="password" autocomplete="new-password" bind:value={password}>New password</Field>
   <Field type="password" autocomplete="new-password" bind:value={repeated}>Confirm password</Field>

@@ -40,7 +40,7 @@
   >
     <p>
       <strong class="name">{owner}</strong> will be asked to hand over to <strong class="name">{next.owner}</strong>
-      ({process(next)}). If the holder does not hand over within {WITHIN_MS / 1000} seconds, the hand-over is forced.
+      ({process(next)}). If the holder does not hand over within {WITHIN_MS / 1000} seconds, the hand-over will be forced.
     </p>
     <Field maxlength={200} bind:value={reason}>Reason (sent to the holder)</Field>
   </Confirm>

@@ -82,8 +82,8 @@
     close={() => (revoked = null)}
   >
     <p>
-      The key{revoked.label ? ` “${revoked.label}”` : ""} stops working immediately, and its open streams are
-      closed. Programs that use it will need a new key.
+      The key{revoked.label ? ` “${revoked.label}”` : ""} will stop working immediately, and its open streams
+      will be closed. Programs that use it will need a new key.
     </p>
   </Confirm>
 {/if}

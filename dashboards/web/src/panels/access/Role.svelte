@@ -98,6 +98,6 @@
     }}
     close={() => (dialog = "")}
   >
-    <p>All users lose this role immediately. Streams that depend on its permissions are closed.</p>
+    <p>All users will lose this role immediately. Streams that depend on its permissions will be closed.</p>
   </Confirm>
 {/if}

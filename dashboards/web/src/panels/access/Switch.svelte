@@ -41,11 +41,11 @@
     {#if isOn}
       <p>
         Any client that can reach a member will have full access until you turn authentication on again.
-        Users and roles are kept.
+        Users and roles will be kept.
       </p>
     {:else}
       <p>
-        This creates the <code>root</code> user and role. Clients will need credentials, and can do only what
+        This creates the <code>root</code> user and role. Clients will need credentials, and will be able to do only what
         their roles permit. You will be logged in as <code>root</code>.
       </p>
       <Field type="password" autocomplete="new-password" bind:value={password}>Password for root</Field>

@@ -99,8 +99,8 @@
     close={() => (dialog = "")}
   >
     <p>
-      The user's password, tokens and API keys stop working immediately, and the user's open streams are
-      closed. Anything that the user holds is released when the user's sessions expire.
+      The user's password, tokens and API keys will stop working immediately, and the user's open streams will
+      be closed. Anything that the user holds will be released when the user's sessions expire.
     </p>
   </Confirm>
 {:else if dialog === "password"}

@@ -22,7 +22,7 @@
 <Confirm title="Add a member" verb="Add member" isDanger={false} isReady={peers.length > 0} {act} {close}>
   <p>
     After you add the member, start it with <code>--join</code>, or with an empty data directory and
-    <code>--initial-cluster-state existing</code>. It joins as a learner, which receives all data but does not
+    <code>--initial-cluster-state existing</code>. It will join as a learner, which receives all data but does not
     vote. The cluster currently has {plural(voters, "voter")}.
   </p>
   <Field class="mono" placeholder="http://10.0.0.4:2380" bind:value={urls}>

@@ -49,7 +49,7 @@
     }}
     close={() => (ended = null)}
   >
-    <p>The cluster resumes accepting the requests that the alarm blocked. The alarm is raised again if its cause persists.</p>
+    <p>The cluster will accept the requests that this alarm is blocking. The alarm will be raised again if its cause persists.</p>
   </Confirm>
 {/if}
 

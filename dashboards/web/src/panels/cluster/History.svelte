@@ -43,8 +43,9 @@
     close={() => (isAsking = false)}
   >
     <p>
-      Current data is not affected. Earlier revisions can no longer be read, compared or restored, and watches
-      that are behind this revision must restart. Compaction cannot be undone.
+      Current data will not be affected. After compaction, you will not be able to read, compare or restore
+      revisions older than the one that you enter below. Watches that have not reached that revision will have
+      to restart. Compaction cannot be undone.
     </p>
     <Field type="number" class="mono" min={(own?.compact_revision ?? 0) + 1} max={cluster.revision} bind:value={wanted}>
       Oldest revision to keep

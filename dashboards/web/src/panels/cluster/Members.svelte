@@ -135,21 +135,21 @@
   >
     {#if chosen.act === "promote"}
       <p>
-        The learner becomes a voter, and a quorum then requires {count(quorum(voters + 1))} of
-        {count(voters + 1)} voters. The promotion is rejected if the learner has not caught up.
+        The learner will become a voter, and a quorum will then require {count(quorum(voters + 1))} of
+        {count(voters + 1)} voters. The promotion will be rejected if the learner has not caught up.
       </p>
     {:else if chosen.act === "lead"}
       <p>
-        The leader pauses writes until member <strong class="name">{named(chosen.member)}</strong> has caught up,
-        and then transfers leadership. Writes are delayed briefly, but none are lost.
+        The leader will pause writes until member <strong class="name">{named(chosen.member)}</strong> has caught up,
+        and then transfer leadership. Writes will be delayed briefly, but none will be lost.
       </p>
     {:else}
       <p>
-        The member is removed permanently: its process stops, and its ID is never accepted again. To
+        The member will be removed permanently. Its process will stop, and its ID cannot be reused. To
         reuse the machine, add it as a new member with an empty data directory.
         {#if !chosen.member.is_learner}
           {#if voters > 1}
-            A quorum then requires {count(quorum(voters - 1))} of {plural(voters - 1, "voter")}.
+            A quorum will then require {count(quorum(voters - 1))} of {plural(voters - 1, "voter")}.
           {:else}
             This member is the only voter.
           {/if}

@@ -139,8 +139,8 @@
     close={() => (dialog = "")}
   >
     <p>
-      This deletes the group, its positions and {plural(group.dead, "dead letter")}. Its consumers receive an
-      error. The messages remain in their topics.
+      This deletes the group, its positions and {plural(group.dead, "dead letter")}. Its consumers will receive an
+      error. The messages will remain in their topics.
     </p>
   </Confirm>
 {/if}

@@ -101,6 +101,6 @@
     act={() => changeAll("consumers.drop")}
     close={() => (isDeleting = false)}
   >
-    <p>If a topic no longer retains one of these messages, the message is lost permanently.</p>
+    <p>If a topic no longer retains one of these messages, the message will be lost permanently.</p>
   </Confirm>
 {/if}

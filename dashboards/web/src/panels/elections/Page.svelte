@@ -63,6 +63,6 @@
     {:else}
       There are no other candidates, so the election will have no leader.
     {/if}
-    The former leader is notified and can campaign again.
+    The former leader will be notified and can campaign again.
   {/snippet}
 </Grants>

@@ -18,7 +18,7 @@
       .filter(({ rank }) => rank >= 0)
       .map((participant) => ({
         ...participant,
-        barrier: !arrived ? "" : `${participant.has_arrived ? "waiting" : "missing"} at barrier ${barrier}`,
+        barrier: !arrived ? "" : `${participant.has_arrived ? "waiting at" : "has not reached"} barrier ${barrier}`,
       }));
     const shared = { limit: size || members, taken: members, holders };
     const queue = places
@@ -37,7 +37,7 @@
     free: "has no participants",
     command: 'async with client.groups.join("training") as participant: ...',
     token: "Participants",
-    line: "Participants and reserve",
+    line: "Active and reserve participants",
     holder: "Participant",
     held: "Active for",
     waiting: "In reserve for",
@@ -80,7 +80,7 @@
   {/snippet}
   {#snippet loss(participant)}
     <strong class="name">{participant.owner}</strong> ({process(participant)}) will lose rank
-    {count(participant.rank)}. The other participants are notified, and the first participant in reserve,
-    if there is one, takes over.
+    {count(participant.rank)}. The other participants will be notified, and the first participant in reserve,
+    if there is one, will take over the rank.
   {/snippet}
 </Grants>

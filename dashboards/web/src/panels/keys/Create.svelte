@@ -22,5 +22,5 @@
   <Field class="mono" bind:value={name}>Key</Field>
   <label for="{uid}-value">Value</label>
   <textarea id="{uid}-value" class="mono" rows="6" spellcheck="false" bind:value></textarea>
-  <p class="small dim">The key is created only if it does not already exist.</p>
+  <p class="small dim">The key will be created only if it does not already exist.</p>
 </Confirm>

@@ -45,9 +45,9 @@
 >
   <p class="small dim">
     {#if base}
-      The value is saved only if the key is still at revision {count(base.mod_revision)}. The key's lease is not changed.
+      The value will be saved only if the key is still at revision {count(base.mod_revision)}. The key's lease will not change.
     {:else}
-      The value is saved only if the key still does not exist.
+      The value will be saved only if the key still does not exist.
     {/if}
   </p>
   <label for="{uid}-value">{isText ? "Value" : "Value (hexadecimal)"}</label>

@@ -111,7 +111,7 @@
     close={() => (deleted = null)}
   >
     <p>
-      The key is deleted only if it is still at revision {count(deleted.mod_revision)}. You can restore
+      The key will be deleted only if it is still at revision {count(deleted.mod_revision)}. You can restore
       earlier values from its history until they are compacted.
     </p>
   </Confirm>

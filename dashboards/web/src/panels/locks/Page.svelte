@@ -85,6 +85,6 @@
     {:else}
       No clients are waiting, so the lock will be free.
     {/if}
-    The former holder keeps running and may not notice immediately.
+    The former holder will keep running and may not notice immediately.
   {/snippet}
 </Grants>

@@ -28,19 +28,19 @@
       title: "Run",
       verb: "Run now",
       isDanger: false,
-      words: "This starts an extra run on the worker that has waited longest. Scheduled runs are not affected.",
+      words: "This starts an extra run on the worker that has waited longest. Scheduled runs will not be affected.",
     },
     pause: {
       title: "Pause",
       verb: "Pause",
       words:
-        "No runs start until the schedule is resumed. A run in progress continues.",
+        "No runs will start until the schedule is resumed. A run in progress will continue.",
     },
     resume: {
       title: "Resume",
       verb: "Resume",
       isDanger: false,
-      words: "The schedule resumes with its next scheduled run. Runs that were due during the pause are skipped.",
+      words: "The schedule will resume with its next scheduled run. Runs that were due during the pause will be skipped.",
     },
     remove: {
       title: "Delete",

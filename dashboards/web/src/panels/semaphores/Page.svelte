@@ -58,7 +58,7 @@
   {/snippet}
   {#snippet loss(holder)}
     <strong class="name">{holder.owner}</strong> ({process(holder)}) will lose
-    {plural(holder.permits, "permit")}, which waiting clients can then acquire. The former holder keeps
-    running and may not notice immediately.
+    {plural(holder.permits, "permit")}, which waiting clients can then acquire. The former holder will
+    keep running and may not notice immediately.
   {/snippet}
 </Grants>

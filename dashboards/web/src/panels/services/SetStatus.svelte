@@ -38,10 +38,10 @@
   <p>
     {#if status === "draining"}
       Clients that discover <strong class="name">{instance.service}</strong> will no longer see this
-      instance. The instance stays registered and can finish its current work.
+      instance. The instance will stay registered and can finish its current work.
     {:else if status === "maintenance"}
       Clients that discover <strong class="name">{instance.service}</strong> will not see this instance
-      until you return it to service, even if it reports that it is healthy. The instance stays registered.
+      until you return it to service, even if it reports that it is healthy. The instance will stay registered.
     {:else}
       Clients that discover <strong class="name">{instance.service}</strong> will see this instance again.
     {/if}

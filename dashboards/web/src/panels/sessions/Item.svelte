@@ -122,8 +122,8 @@
     {#if info}
       <p>
         This immediately releases everything that <strong class="name">{process(info)}</strong> holds in this
-        session. Its locks pass to the next waiters, its elections choose new leaders, and its instances are
-        deregistered. The process itself keeps running.
+        session. Its locks will pass to the next waiters, its elections will choose new leaders, and its instances
+        will be deregistered. The process itself will keep running.
       </p>
       {#if info.holds.length}
         <p class="small">Currently held: {info.holds.slice(0, 10).join(", ")}{info.holds.length > 10 ? " …" : ""}</p>

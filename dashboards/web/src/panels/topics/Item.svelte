@@ -82,7 +82,7 @@
   >
     <p>
       This deletes the topic, its {plural(topic.value.messages, "stored message")} and any delayed messages.
-      Subscribers are notified. Publishing to the topic creates it again.
+      Subscribers will be notified. Publishing to the topic will create it again.
     </p>
   </Confirm>
 {/if}

@@ -41,7 +41,7 @@
   {close}
 >
   {#if topic}
-    <p>If you lower a limit, the oldest messages are deleted immediately. Enter 0 for no limit.</p>
+    <p>If you lower a limit, the oldest messages will be deleted immediately. Enter 0 for no limit.</p>
   {:else}
     <Field class="mono" bind:value={name}>
       Name (words separated by dots, such as <code>orders.created</code>)

@@ -16,7 +16,7 @@
     synced: "up to date",
     waiting: "waiting for a future revision",
     ready: "sending events",
-    blocked: "client has granted no credit",
+    blocked: "waiting for the client to request more events",
     stalled: "client is not reading",
   };
   const LAG = 1_000;
@@ -49,7 +49,7 @@
 <Head title="Watchers and subscriptions">
   {#snippet summary()}
     {#if answer.value}
-      Member <code>{cluster.hello?.member_name}</code> serves {plural(answer.value.total, "client stream")}.
+      Member <code>{cluster.hello?.member_name}</code> is serving {plural(answer.value.total, "client stream")}.
       {#if answer.value.others}
         It also has {plural(answer.value.others, "gRPC or internal watch")}.
       {/if}

@@ -11,7 +11,7 @@ export function rangeOf(stream: StreamInfo): string {
   if (stream.operation !== "watch.create") {
     return [stream.namespace, stream.name].filter(Boolean).join("/") || "the cluster";
   }
-  const kind = stream.space === SYSTEM ? "records " : "";
+  const kind = stream.space === SYSTEM ? "system records " : "";
   const name = (bound: Bytes) =>
     stream.space === SYSTEM ? unpack(fromBase64(bound)).join("/") : shown(fromBase64(bound));
   const key = base64Of(stream, "key");
