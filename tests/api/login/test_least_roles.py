@@ -69,7 +69,7 @@ async def _discover(user: Client, root: Client) -> None:
         assert (await user.cluster.blame(domain="services", name=NAME)).lines
 
 
-@feature("services", "manage permanent or other users' instances")
+@feature("services", "manage permanent instances or other users' instances")
 async def _operate_services(user: Client, root: Client) -> None:
     await user.services.register_permanent(NAME, instance="db", address="127.0.0.1")
     await user.services.deregister(NAME, "db")
@@ -182,7 +182,7 @@ async def _operate_letters(user: Client, root: Client) -> None:
     assert await user.consumers.drop("g") == 1
 
 
-@feature("publishing", "publish, plan and cancel messages")
+@feature("publishing", "publish messages and cancel delayed messages")
 async def _plan(user: Client, root: Client) -> None:
     await user.topics.publish_many([(NAME, "1"), (f"{NAME}.other", "2")])
     await user.topics.publish(NAME, b"3", delay=3600, id="later")
@@ -288,7 +288,7 @@ async def _serve_schedule(serving: Client, operating: Client) -> None:
     await has_run.wait()
 
 
-FEATURES["schedules", "serve a schedule"] = _serve_schedule
+FEATURES["schedules", "act as a schedule's worker"] = _serve_schedule
 
 
 @feature("schedules", "inspect schedules and their history")
@@ -354,7 +354,7 @@ async def _join_token(user: Client, root: Client) -> None:
     await user.discovery.get(token)
 
 
-@feature("keys", "get, watch and blame keys")
+@feature("keys", "get and watch keys, and see who changed them (`blame`)")
 async def _read_keys(user: Client, root: Client) -> None:
     async with user.kv.watch(prefix=NAME) as watch:
         await root.kv.put(NAME, "1")
