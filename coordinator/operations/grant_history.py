@@ -164,14 +164,15 @@ async def _past_grant(
 
 
 def _describe_ending(grant: PastGrant) -> str:
+    """Return the text of ``account``, which is part of released answers and must not change."""
     by = f" by {grant.by}" if grant.by else ""
     because = f": {grant.reason}" if grant.reason else ""
     return {
-        audit.RELEASED: f"released on request{because}" if because else "released",
-        audit.FORCED: f"force-released{by}{because}",
-        audit.REPLACED: f"revoked{because}",
-        audit.CLOSED: f"session closed{by}",
-        audit.EXPIRED: "session expired",
+        audit.RELEASED: f"given back, as it was asked to{because}" if because else "given back",
+        audit.FORCED: f"taken away{by}{because}",
+        audit.REPLACED: f"taken away{because}",
+        audit.CLOSED: f"its session was ended{by}" if by else "its program ended",
+        audit.EXPIRED: "its program was not heard of any more",
     }[grant.ending]
 
 

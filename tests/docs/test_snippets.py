@@ -419,6 +419,6 @@ def test_getting_started(repository: Path, tmp_path: Path, environment: dict[str
             run(tmp_path, environment, "-m", "coordinator.cli.coordctl", *command.split())
             for command in re.findall(r"^\$ coordctl (.+)$", page, re.MULTILINE)
         ]
-        expected = (str(port), "orders-worker", "orders/position\n2", "bread")
+        expected = (str(port), "session expired", "orders/position\n2", "bread")
         assert all(part in text for part, text in zip(expected, printed, strict=True)), printed
         assert "Finished" in service.stop()

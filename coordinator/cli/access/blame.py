@@ -12,12 +12,12 @@ from coordinator.cli.errors import UsageError
 from coordinator.cli.keys import kv
 from coordinator.cli.values import integer
 from coordinator_sdk.errors import UnknownOperation
-from coordinator_sdk.protocol.audit import HELD
+from coordinator_sdk.protocol.audit import CLOSED, EXPIRED, FORCED, HELD, RELEASED, REPLACED
 from coordinator_sdk.protocol.tickets import GRANT_DOMAINS
 
 if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
-    from coordinator_sdk.protocol.audit import GrantHistoryResult
+    from coordinator_sdk.protocol.audit import GrantHistoryResult, PastGrant
 
 KINDS = {**NOUNS, "consumer": "consumers", "auth": "auth"}
 
@@ -89,12 +89,25 @@ def _print_grants(result: GrantHistoryResult) -> None:
             held = f"has held it for {output.since(grant.since_ms)}"
         else:
             seconds = max(0, grant.until_ms - grant.since_ms) / 1000
-            held = f"held {output.span(seconds) if seconds >= 1 else 'under 1s'}, {grant.account}"
+            held = f"held {output.span(seconds) if seconds >= 1 else 'under 1s'}, {_ending(grant)}"
         output.say(output.clean(f"{_moment(grant.since_ms)[:19]} {who} acquired it, {held}"))
     if result.more:
         output.say(f"older holders: --before {result.grants[-1].token}")
     elif not result.grants:
         output.say("it has had no holder within the retained history")
+
+
+def _ending(grant: PastGrant) -> str:
+    """Describe how a grant ended."""
+    by = f" by {grant.by}" if grant.by else ""
+    because = f": {grant.reason}" if grant.reason else ""
+    return {
+        RELEASED: f"released on request{because}" if because else "released",
+        FORCED: f"force-released{by}{because}",
+        REPLACED: f"revoked{because}",
+        CLOSED: f"session closed{by}",
+        EXPIRED: "session expired",
+    }.get(grant.ending, grant.account)
 
 
 def _moment(milliseconds: int) -> str:

@@ -39,7 +39,7 @@ def test_each_grant_records_how_long_it_was_held(server: EmbeddedCoordinator, ne
     with near.locks.lock("passed", owner="second"):
         now, before = told(near, "locks", "passed")
     assert (now.owner, now.ending, now.until_ms, now.account) == ("second", "held", 0, "")
-    assert (before.owner, before.ending, before.account) == ("first", "released", "released")
+    assert (before.owner, before.ending, before.account) == ("first", "released", "given back")
     assert before.token == token
     assert 239 <= (before.until_ms - before.since_ms) // 1000 < 300
     assert before.host
@@ -53,7 +53,7 @@ def test_a_forced_release_records_who_and_why(near: Client) -> None:
     (grant,) = told(near, "locks", "forced")
     assert (grant.ending, grant.reason) == ("forced", "it hangs")
     assert grant.by.startswith("127.0.0.1")
-    assert grant.account == f"force-released by {grant.by}: it hangs"
+    assert grant.account == f"taken away by {grant.by}: it hangs"
     with near.locks.semaphore("permits", limit=2, owner="one", permits=2):
         (held,) = told(near, "semaphores", "permits")
         assert (held.owner, held.ending) == ("one", "held")
@@ -94,7 +94,7 @@ def test_closed_expired_and_ended_sessions_are_distinguished(
         server.session(lock).expire()
         assert lock.lost.wait(10)
     (expired,) = told(near, "locks", "led")
-    assert (expired.ending, expired.account) == ("expired", "session expired")
+    assert (expired.ending, expired.account) == ("expired", "its program was not heard of any more")
     with Client(server.url) as ended:
         lock = ended.locks.lock("ended", owner="c").acquire()
         holder = near.locks.get("ended").holder
@@ -104,7 +104,7 @@ def test_closed_expired_and_ended_sessions_are_distinguished(
         assert lock.lost.wait(10)
     (by_others,) = told(near, "locks", "ended")
     assert by_others.ending == "closed"
-    assert by_others.account.startswith("session closed by 127.0.0.1")
+    assert by_others.account.startswith("its session was ended by 127.0.0.1")
 
 
 def test_each_holder_of_a_shared_lock_has_its_own_grant(
