@@ -64,9 +64,9 @@ def _findings(monitor: Monitor, connection: Connection, id: int, op: ClusterFind
     requester = authorize(node, connection.caller, op)
     result = ClusterFindingsResult(monitor.findings(), node.replica.wall_ms)
     readable = redact(node, requester, op, result).findings
-    result.findings = worst_first(
-        [each for each in readable if requester is None or monitor.is_readable(requester, each)]
-    )
+    if requester is not None:
+        readable = [each for each in readable if monitor.is_readable(requester, each)]
+    result.findings = worst_first(monitor.shorten(readable))
     connection.answer(id, node.revision, result)
 
 

@@ -126,6 +126,12 @@ class Monitor:
                 findings += report.findings
         return findings
 
+    def shorten(self, visible: list[ClusterFinding]) -> list[ClusterFinding]:
+        """Replace long runs of one kind of finding by a count."""
+        for scan in self._scans:
+            visible = scan.shorten(visible)
+        return visible
+
     def is_readable(self, requester: Requester, item: ClusterFinding | ClusterEvent) -> bool:
         """Apply a domain's own rule, if it has one, to a finding or an event."""
         may_read = self._readers.get(item.domain)

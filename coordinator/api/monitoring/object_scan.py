@@ -29,8 +29,9 @@ SWEEP_MS: Final = 5000
 RECHECK_MS: Final = 1000
 """The shortest intervals between the starts of two passes."""
 LISTED_MAX: Final = 25
-"""Most findings of one kind that are listed for a namespace; the others are only counted."""
+"""Most findings of one kind that an answer lists for a namespace; the others are only counted."""
 FINDINGS_MAX: Final = 500
+"""Most findings that are kept. A user may be allowed to see only some, so it exceeds the above."""
 OUTAGE_MS: Final = 5000
 """After this long without a leader, the lack of progress says nothing about an application."""
 
@@ -180,17 +181,39 @@ class ObjectScan:
 
     def _of(self, kind: str, namespace: str) -> Iterator[ClusterFinding]:
         listed = self._listed[kind, namespace]
-        if more := len(self._failing[kind, namespace]) - len(listed):
-            yield ClusterFinding(
-                kind,
-                WARNING,
-                f"The same problem ({kind.replace('_', ' ')}) affects "
-                f"{counted(more, f'more {self.noun}')} in namespace {namespace!r}",
-                "Look for a cause that they share with the listed ones.",
-                domain=self.domain,
-                namespace=namespace,
-            )
+        if (more := len(self._failing[kind, namespace]) - LISTED_MAX) > 0:
+            yield self._summary(kind, namespace, more)
         yield from (listed[name] for name in sorted(listed))
+
+    def shorten(self, visible: list[ClusterFinding]) -> list[ClusterFinding]:
+        """Replace this scan's findings beyond `LISTED_MAX` by a count, and keep all others.
+
+        This follows the permission check, so that hidden findings displace no visible ones.
+        """
+        kept, groups = [], dict[tuple[str, str], dict[str, ClusterFinding]]()
+        for finding in visible:
+            if finding.kind in self._kinds:
+                groups.setdefault((finding.kind, finding.namespace), {})[finding.name] = finding
+            else:
+                kept.append(finding)
+        for place, by_name in groups.items():
+            if summary := by_name.pop("", None):  # The user may see the whole namespace.
+                kept.append(summary)
+            elif len(by_name) > LISTED_MAX:
+                kept.append(self._summary(*place, len(by_name) - LISTED_MAX))
+            kept += [by_name[name] for name in sorted(by_name)[:LISTED_MAX]]
+        return kept
+
+    def _summary(self, kind: str, namespace: str, more: int) -> ClusterFinding:
+        return ClusterFinding(
+            kind,
+            WARNING,
+            f"The same problem ({kind.replace('_', ' ')}) affects "
+            f"{counted(more, f'more {self.noun}')} in namespace {namespace!r}",
+            "Look for a cause that they share with the listed ones.",
+            domain=self.domain,
+            namespace=namespace,
+        )
 
     def _visit(self, names: Iterable[Name | None]) -> Iterator[None]:
         for name in names:
@@ -225,7 +248,7 @@ class ObjectScan:
         if (earlier := listed.get(finding.name)) is not None and earlier.since_ms:
             finding.since_ms = min(finding.since_ms or earlier.since_ms, earlier.since_ms)
         listed[finding.name] = finding
-        if len(listed) > LISTED_MAX:
+        if len(listed) > FINDINGS_MAX:
             del listed[max(listed)]
 
 

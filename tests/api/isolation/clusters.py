@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from coordinator.api.monitoring.monitor import DEEP_CHECK_MS, Monitor
 from coordinator.api.registry import Change, ListQuery, Query
 from coordinator.domains import apis
 from coordinator_sdk.protocol import auth
@@ -288,6 +289,19 @@ def _flat(items: list[Any]) -> list[Any]:
     return [each for each in singles if list(each) != ["revision"]]
 
 
+def _check_once(monitor: Monitor) -> None:
+    """Look for problems now. On its timer, one cluster would find them before the other."""
+    for scan in monitor._scans:
+        scan._restart()
+        scan.step()
+        while scan._sweep.steps is not None:
+            scan.step()
+    now_ms = monitor._node.replica.now_ms
+    monitor._deep_checked_ms = now_ms - DEEP_CHECK_MS
+    monitor._check(now_ms)
+    assert monitor.findings()
+
+
 @contextlib.asynccontextmanager
 async def pair(folder: Path, is_shared: bool) -> AsyncIterator[Pair]:
     """Run both clusters, with the teams in one namespace or in two."""
@@ -298,5 +312,8 @@ async def pair(folder: Path, is_shared: bool) -> AsyncIterator[Pair]:
                 guarded(folder / str(is_rich), domains=apis(), listen_peer_urls=FREE_PORT)
             )
             clusters.append(Cluster(house, stack, is_shared, is_rich))
+            monitor = house.member.app.state.monitor
+            house.member.node.on_tick.remove(monitor._tick)
             await clusters[-1].fill()
+            _check_once(monitor)
         yield Pair(*clusters)

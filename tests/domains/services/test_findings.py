@@ -188,6 +188,12 @@ async def test_many_findings_of_one_kind_are_counted(member: Monitored) -> None:
     assert "affects 3 more services" in by_name[""].found
     assert by_name["-z"].command == "coordctl service show --namespace=team -- -z"
     assert await member.events("service_unavailable_over") == []
+    # A user who may read only some of the services gets a count of those alone.
+    monitor = member.member._server.config.app.state.monitor
+    visible = [each for each in monitor.findings() if each.name in names[1:]]
+    summary, *kept = monitor.shorten(visible)
+    assert "affects 2 more services" in summary.found
+    assert [each.name for each in kept] == names[1 : object_scan.LISTED_MAX + 1]
 
 
 async def test_the_history_of_an_instance(member: Monitored) -> None:
