@@ -1,4 +1,4 @@
-"""Runs a scheduler in the elected process while the others stand by."""
+"""Runs a scheduler in the elected process while the other processes stand by."""
 
 import signal
 import sys

@@ -97,7 +97,7 @@ def test_hovering_over_a_synchronous_call_explains_it(tmp_path: Path) -> None:
         editor.close()
     expected = [
         ["shared: bool = False", "-> Lock", "Name of the lock."],
-        ["-> Leadership", "Stand for election"],
+        ["-> Leadership", "Create a candidacy"],
         ["-> Registration", "with client.services.register("],
         ["-> PutResult", "Write one key."],
     ]
