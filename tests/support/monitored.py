@@ -36,6 +36,8 @@ class Monitored:
         self.member = EmbeddedMember(self._options)
         await self.member.start()
         self.node = self.member.node
+        app: Any = self.member._server.config.app
+        self.monitor = app.state.monitor
 
     async def restart(self) -> None:
         """Stop the member, and start it again at the same time of day."""

@@ -189,7 +189,7 @@ async def test_many_findings_of_one_kind_are_counted(member: Monitored) -> None:
     assert by_name["-z"].command == "coordctl service show --namespace=team -- -z"
     assert await member.events("service_unavailable_over") == []
     # A user who may read only some of the services gets a count of those alone.
-    monitor = member.member._server.config.app.state.monitor
+    monitor = member.monitor
     visible = [each for each in monitor.findings() if each.name in names[1:]]
     summary, *kept = monitor.shorten(visible)
     assert "affects 2 more services" in summary.found
