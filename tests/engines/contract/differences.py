@@ -12,11 +12,18 @@ NO_LEADER: Final = "every replica takes changes: there is no leader to lose, to 
 NO_PEERS: Final = "replicas have no links that could be cut"
 NO_LOG: Final = "a data directory made of a backup is for a member that keeps a log of its own"
 SIZE: Final = "a change has to fit into a batch of 1 MiB, so that other systems take it"
+SKIPS_TIME: Final = "the test skips time, which a replica takes for an outage of its log"
 BEGINS_ANEW: Final = (
     "a replica whose state is wrong stops, and takes it from the log when it starts again"
 )
 
 DIFFERENCES: Final[dict[str, str]] = {
+    "tests/api/monitoring/test_application_findings.py::test_quotas_that": SKIPS_TIME,
+    "tests/api/monitoring/test_application_findings.py::test_users_see_only": SKIPS_TIME,
+    "tests/api/monitoring/test_object_scan.py::test_a_step_costs_the_same": SKIPS_TIME,
+    "tests/domains/schedules/test_findings.py": SKIPS_TIME,
+    "tests/domains/services/test_findings.py": SKIPS_TIME,
+    "tests/domains/topics/test_consumer_findings.py": SKIPS_TIME,
     "tests/operations/test_backups.py::test_a_member_that_is_cut_off": NO_PEERS,
     "tests/operations/test_cluster.py::"
     "test_a_retried_member_removal_cannot_break_quorum": NO_MEMBERS,
