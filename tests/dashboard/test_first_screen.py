@@ -49,6 +49,8 @@ def test_a_lost_quorum_is_explained(browser: Browser) -> None:
         with Client(*cluster.urls) as client:
             client.topics.publish("kept", b"1")
             members = client.cluster.members()
+        with Client(survivor.url) as client:  # After a linearizable read, it has the message.
+            assert client.topics.list()
         addresses = [member.peer_urls[0] for member in members if member.name != survivor.name]
         leader.kill()
         other.kill()

@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -43,9 +43,11 @@ def own_ports(ports: Iterable[int]) -> Iterator[None]:
 
     The test skips if another program has one of them.
     """
-    first, *_ = ports = list(ports)
-    with open(Path(tempfile.gettempdir(), f"coordinator-page-{first}"), "a") as turn:
-        fcntl.flock(turn, fcntl.LOCK_EX)
+    ports = sorted(set(ports))  # Pages share some ports; one order of locking avoids deadlocks.
+    with ExitStack() as stack:
+        for port in ports:
+            path = Path(tempfile.gettempdir(), f"coordinator-page-{port}")
+            fcntl.flock(stack.enter_context(path.open("a")), fcntl.LOCK_EX)
         need_free(ports)
         yield
 

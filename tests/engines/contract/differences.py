@@ -12,7 +12,7 @@ NO_LEADER: Final = "every replica takes changes: there is no leader to lose, to 
 NO_PEERS: Final = "replicas have no links that could be cut"
 NO_LOG: Final = "a data directory made of a backup is for a member that keeps a log of its own"
 SIZE: Final = "a change has to fit into a batch of 1 MiB, so that other systems take it"
-SKIPS_TIME: Final = "the test skips time, which a replica takes for an outage of its log"
+SKIPS_TIME: Final = "replicas take the time that this test skips for an outage of their log"
 BEGINS_ANEW: Final = (
     "a replica whose state is wrong stops, and takes it from the log when it starts again"
 )
