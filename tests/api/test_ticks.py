@@ -8,7 +8,6 @@ import pytest
 
 from coordinator.api.monitoring import monitor
 from coordinator.domains import apis
-from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.latches import LatchArrive
@@ -19,25 +18,13 @@ from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
 from tests.domains.small_node import TestedConnection, turns
+from tests.support.copied_records import copy_records
 from tests.support.member import Running, running
 from tests.support.steps import steps_of
 
 NS, NAME, SESSION = "default", "n00000", 1
 FEW, MANY = 100, 3000
 TICKS = 12
-
-
-def copy_records(member: Running, first: int, end: int) -> None:
-    """Copy all system records of one thing, under many other names."""
-    keyspace, name = member.node.keyspace, NAME.encode()
-    stored = [record for key, record in keyspace.stores[SYSTEM].live.items() if name in key]
-    txn = keyspace.begin()
-    for number in range(first, end):
-        other = b"n%05d" % number
-        for record in stored:
-            key, value = record.key.replace(name, other), record.value.replace(name, other)
-            txn.put(SYSTEM, key, value, record.lease)
-    member.node.hub.publish(txn.revision, txn.commit().events)
 
 
 def costliest_tick(member: Running, monkeypatch: pytest.MonkeyPatch) -> int:
@@ -73,7 +60,7 @@ async def test_tick_cost_does_not_grow_with_load(
         connection = TestedConnection(node, member.serving.dispatcher.table)
         steps, made = [], 1
         for count in (FEW, MANY):
-            copy_records(member, made, count)
+            copy_records(member.node, NAME, made, count)
             for number in range(made, count):
                 connection.send_request(Watch(b"%d" % number, progress=True))
                 connection.send_request(TopicSubscribe(NS, f"n{number:05}"))

@@ -8,29 +8,16 @@ import pytest
 
 from coordinator.domains.services.findings import ServiceScan
 from coordinator.domains.topics.consumers.findings import ConsumerScan
-from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet
 from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.topics import TopicPublish
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import embedded_cluster
-from tests.support.monitored import NS, Monitored, monitored
+from tests.support.copied_records import copy_records
+from tests.support.monitored import NS, monitored
 from tests.support.steps import steps_of
 
 NAME = "n00000"
-
-
-def copy_records(member: Monitored, first: int, end: int) -> None:
-    """Copy the records that contain `NAME`, under other names."""
-    keyspace, name = member.node.keyspace, NAME.encode()
-    stored = [record for key, record in keyspace.stores[SYSTEM].live.items() if name in key]
-    txn = keyspace.begin()
-    for number in range(first, end):
-        other = b"n%05d" % number
-        for record in stored:
-            key, value = record.key.replace(name, other), record.value.replace(name, other)
-            txn.put(SYSTEM, key, value, record.lease)
-    txn.commit()
 
 
 async def test_a_step_costs_the_same_however_much_fails(tmp_path: Path) -> None:
@@ -42,7 +29,7 @@ async def test_a_step_costs_the_same_however_much_fails(tmp_path: Path) -> None:
         await member.call(TopicPublish(NS, NAME, b"x"))
         replica, costs, made = member.node.replica, [], 1
         for count in (500, 3000):
-            copy_records(member, made, count)
+            copy_records(member.node, NAME, made, count)
             made = count
             scans = ServiceScan(member.node), ConsumerScan(member.node)
             costliest = 0
