@@ -14,7 +14,7 @@ from coordinator.node.containment import Containment
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.engines.contract import differences
-from tests.support import forked
+from tests.support import forked, production
 
 # `ci` gives the same examples on every run; `soak` looks further: HYPOTHESIS_PROFILE=soak.
 settings.register_profile(
@@ -42,6 +42,12 @@ FIRST = {"contract": -2.0, "simulation": -1.0}
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add the options for what tests run on."""
     parser.addoption("--engine", default="raft", help="raft, memory, etcd, postgres")
+    parser.addoption(
+        "--profile",
+        default="plain",
+        choices=["plain", "production"],
+        help="production: TLS on both ports, a login that is not root's, and scraped metrics",
+    )
     parser.addoption("--forked", action="store_true", help="fork the servers of slow tests, too")
 
 
@@ -56,6 +62,15 @@ def pytest_configure(config: pytest.Config) -> None:
         shared.use(config.getoption("engine"))
     if config.getoption("markexpr") == "not slow" or config.getoption("forked"):
         setattr(CoordinatorProcess, "_launch", forked.launch)  # noqa: B010 - a method, for mypy
+    if config.getoption("profile") == "production":
+        production.use()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Decide whether the profile enables authentication, before any fixture starts a server."""
+    if production.is_chosen:
+        production.begin_test(with_login=not item.get_closest_marker("own_authentication"))
 
 
 @pytest.hookimpl(wrapper=True)

@@ -11,7 +11,9 @@ from websockets.asyncio.server import ServerConnection, serve
 from websockets.exceptions import ConnectionClosed
 
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_MSGPACK
+from tests.sdk.gate import Gate
 from tests.sdk.model import Cluster, ModelConnection
+from tests.support import production
 
 
 class FakeServer:
@@ -27,7 +29,7 @@ class FakeServer:
 
     def __init__(self, cluster: Cluster, port: int) -> None:
         self.cluster = cluster
-        self.url = f"http://127.0.0.1:{port}"
+        self.url = production.url(port)
         self.port = port
         self.hold = asyncio.Event()
         self.hold.set()
@@ -88,6 +90,12 @@ async def fake_server(
 ) -> AsyncIterator[FakeServer]:
     """Run an endpoint of the model cluster."""
     fake = FakeServer(cluster or Cluster(), port)
+    if production.is_chosen:
+        context = context or production.server_context()
+    if production.has_login and fake.cluster.gate is None:
+        fake.cluster.gate = Gate()
+        fake.cluster.gate.passwords[production.USER] = production.PASSWORD
+        fake.cluster.gate.life_ms = 3_600_000
     async with serve(
         fake.serve,
         "127.0.0.1",
@@ -100,7 +108,7 @@ async def fake_server(
         close_timeout=0.1,
     ) as server:
         fake.port = next(iter(server.sockets)).getsockname()[1]
-        fake.url = f"http://127.0.0.1:{fake.port}"
+        fake.url = production.url(fake.port)
         try:
             yield fake
         finally:

@@ -20,6 +20,7 @@ from coordinator.node.environment import SystemEnvironment
 from coordinator.node.node import Node
 from coordinator.server.server import Server, listen
 from tests.net.peers.memory import MemoryNetwork, MemorySwitchboard
+from tests.support import production
 from tests.support.member import Running
 from tests.support.users import PASSWORD, Guarded
 from tests.support.waiting import until
@@ -70,7 +71,7 @@ class Together:
 
     def url(self, name: str) -> str:
         """Return the client URL of a member."""
-        return f"http://127.0.0.1:{self.members[name].port}"
+        return self.members[name].url
 
 
 async def guard(members: Iterable[Running]) -> list[Guarded]:
@@ -93,10 +94,13 @@ async def _run(
     limits: Limits | None,
     settings: dict[str, Any],
 ) -> Running:
+    if production.is_chosen:  # The members' own links are in memory, so they have no TLS.
+        client_port = {k: v for k, v in production.settings().items() if "peer" not in k}
+        settings = client_port | settings
     config = Config(
         name=name,
         data_dir=str(folder / name),
-        listen_client_urls=("http://127.0.0.1:0",),
+        listen_client_urls=(production.url(0),),
         initial_advertise_peer_urls=(f"http://{name}:2380",),
         listen_peer_urls=("http://127.0.0.1:2380",),
         initial_cluster=CLUSTER,
@@ -104,7 +108,7 @@ async def _run(
     )
     sockets = listen(config)
     port = sockets[0][0].getsockname()[1]
-    config = replace(config, advertise_client_urls=(f"http://127.0.0.1:{port}",))
+    config = replace(config, advertise_client_urls=(production.url(port),))
     node = Node(config, DOMAINS, RaftEngine(), Machine(switchboard))
     await node.start()
     app = build_app(node, domains, limits)
@@ -146,4 +150,6 @@ async def together(
             )
         )
         stack.callback(switchboard.mend_all)
+        for one in created:
+            await one.prepare()
         yield cluster

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ssl
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -21,6 +22,7 @@ from coordinator.node.node import Node
 from coordinator.server.server import Server, listen, listen_for_probes
 from coordinator.server.serving import Serving
 from coordinator_sdk.protocol.codec import MSGPACK, Codec
+from tests.support import production
 from tests.support.raw_clients import Answer, Raw, Socket
 from tests.support.waiting import until
 
@@ -36,6 +38,7 @@ class Running:
         server: What accepts connections.
         task: The server's run.
         app: The application.
+        token: The token that `ask` and `web_socket` present; empty for none.
     """
 
     def __init__(
@@ -48,6 +51,22 @@ class Running:
         self.task = task
         self.app = app
         self.serving: Serving = app.state.serving
+        self.token = ""
+
+    @property
+    def url(self) -> str:
+        """Its first client URL."""
+        return production.url(self.port)
+
+    async def prepare(self) -> None:
+        """Enable authentication and scrape the metrics, if the production profile is chosen."""
+        if production.is_chosen:
+            self.token = await asyncio.to_thread(
+                production.prepare, self.url, with_login=production.has_login
+            )
+
+    def _credential(self) -> list[tuple[str, str]]:
+        return [("authorization", f"Bearer {self.token}")] if self.token else []
 
     async def quiet_index(self) -> int:
         """Log the goodbyes of earlier clients now, and return the index of the last entry.
@@ -65,12 +84,14 @@ class Running:
     @contextlib.asynccontextmanager
     async def raw(self) -> AsyncIterator[Raw]:
         """Open a bare connection."""
-        reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
+        reader, writer = await asyncio.open_connection(
+            "127.0.0.1", self.port, ssl=production.context()
+        )
         try:
             yield Raw(reader, writer)
         finally:
             writer.close()
-            with contextlib.suppress(ConnectionError):
+            with contextlib.suppress(ConnectionError, ssl.SSLError):
                 await writer.wait_closed()
 
     async def ask(
@@ -82,14 +103,16 @@ class Running:
     ) -> Answer:
         """Make one HTTP request on a connection of its own."""
         async with self.raw() as raw:
-            return await raw.ask(method, target, body, headers)
+            return await raw.ask(method, target, body, [*self._credential(), *headers])
 
     @contextlib.asynccontextmanager
     async def web_socket(
         self, codec: Codec = MSGPACK, *, greet: bool = True, **options: Any
     ) -> AsyncIterator[Socket]:
         """Open a WebSocket and greet."""
-        url = f"ws://127.0.0.1:{self.port}/v1/ws"
+        url = f"{self.url.replace('http', 'ws')}/v1/ws"
+        options.setdefault("ssl", production.context())
+        options.setdefault("additional_headers", self._credential())
         options.setdefault("subprotocols", [codec.name])
         async with connect(
             url, compression=None, max_size=None, ping_interval=None, **options
@@ -109,9 +132,10 @@ async def running(
     **settings: Any,
 ) -> AsyncIterator[Running]:
     """Run a member in a folder, with limits and settings of the test's choice."""
-    settings.setdefault("listen_client_urls", ("http://127.0.0.1:0",))
-    settings.setdefault("advertise_client_urls", ("http://127.0.0.1:0",))
-    settings.setdefault("listen_peer_urls", ("http://127.0.0.1:0",))
+    for name in ("listen_client_urls", "advertise_client_urls", "listen_peer_urls"):
+        settings.setdefault(name, (production.url(0),))
+    if production.is_chosen:
+        settings = production.settings() | settings
     config = Config(data_dir=str(folder), **settings)
     sockets = listen(config)
     node = Node(config, [domain.domain for domain in domains], RaftEngine())
@@ -125,6 +149,7 @@ async def running(
     try:
         started = Running(port, node, server, task, app)
         started.ports = [one.getsockname()[1] for one, _ in (*sockets, *probe_sockets)]
+        await started.prepare()
         yield started
     finally:
         server.stop()

@@ -3,6 +3,7 @@
 Members advertise the address of their proxy, so every byte between two of them passes here. Who
 dials is read from its hello, which is the first thing on every connection. A cut is silent, as a
 network's is: bytes stop in one direction or both without any error, and resume when it heals.
+Under the production profile, the proxy terminates TLS on both sides, so that it can read the hello.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ from coordinator.net.peers.frames import FrameReader, Kind
 from coordinator.net.peers.hello import decode_hello
 from coordinator.node.membership.initial_cluster import InitialCluster
 from coordinator_sdk.testing import ClusterProcess
+from coordinator_sdk.trust import dialling_context
+from tests.support import production
 
 TOKEN = "coordinator"
 """The cluster token that a member has unless it is told another."""
@@ -39,6 +42,11 @@ class Network:
         self._names: dict[int, str] = {}
         self._cuts: set[tuple[str, str]] = set()
         self._changed = asyncio.Event()
+        self._accepting = self._dialing = None
+        if production.is_chosen:
+            self._accepting = production.server_context("peer")
+            self._dialing = dialling_context(production.certificate("peer-ca"))
+            self._dialing.load_cert_chain(*map(production.certificate, ("peer", "peer-key")))
 
     # ------------------------------------------------------------ set up
 
@@ -48,7 +56,7 @@ class Network:
         proxy.setblocking(False)
         proxy.bind(("127.0.0.1", 0))
         self._sockets.append((proxy, listens))
-        return f"http://127.0.0.1:{proxy.getsockname()[1]}"
+        return production.url(proxy.getsockname()[1])
 
     def between(self, cluster: ClusterProcess) -> Network:
         """Say whose links these are."""
@@ -62,7 +70,8 @@ class Network:
         for (one, listens), name in zip(self._sockets, self._members, strict=True):
             port = urlsplit(listens).port
             assert port is not None
-            self._servers.append(await asyncio.start_server(self._accept(name, port), sock=one))
+            accept = self._accept(name, port)
+            self._servers.append(await asyncio.start_server(accept, sock=one, ssl=self._accepting))
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -123,7 +132,9 @@ class Network:
     ) -> None:
         start, source = await self._greeting(reader)
         await self._passable(source, target)
-        inner_reader, inner_writer = await asyncio.open_connection("127.0.0.1", port)
+        inner_reader, inner_writer = await asyncio.open_connection(
+            "127.0.0.1", port, ssl=self._dialing
+        )
         known = self._writers.setdefault((source, target), [])
         known += (writer, inner_writer)
         try:
