@@ -22,7 +22,7 @@ from coordinator.api.limits.settings import Limits
 from coordinator.api.login.authorization import authorize
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
-from coordinator.api.operation_times import Clocks, stop
+from coordinator.api.operation_times import Clocks, record
 from coordinator.api.trace import TRACE
 from coordinator.node.containment import Subject
 from coordinator_sdk.errors import (
@@ -130,8 +130,8 @@ class Responder:
         """Refuse request ``id``, or end stream ``id``; an unexpected exception is logged."""
         raise NotImplementedError
 
-    def unanswered(self) -> None:
-        """Count a request as finished without answering it."""
+    def end_request(self, id: int) -> None:
+        """Free all that belongs to request ``id``; call it for a request that gets no answer."""
         raise NotImplementedError
 
     def answer_store(self, shared: AnswerStore) -> AnswerStore | None:
@@ -158,7 +158,7 @@ class Responder:
         if error is not None:
             self.fail(id, error)
         elif self.is_closed:
-            self.unanswered()
+            self.end_request(id)
         else:
             try:
                 work()
@@ -251,8 +251,20 @@ class Connection(Responder):
 
     # Shared by all kinds of connection.
 
+    def end_request(self, id: int) -> None:
+        """Free all that belongs to request ``id``, whether it is answered, refused or neither."""
+        self.in_flight -= 1
+        if self.clocks and id in self.clocks:
+            record(*self.clocks.pop(id))
+        if id in self.opening:
+            self.opening.remove(id)
+            self._release_bytes(id)
+
+    def _release_bytes(self, id: int) -> None:
+        """Release the bytes that are counted for a large change, on connections that count them."""
+
     def suspend_request(self, id: int) -> None:
-        """Stop counting and timing a request whose duration another client decides.
+        """Stop counting and timing a request while it waits for something else, such as a client.
 
         Call `resume_request` before answering it.
         """
@@ -447,10 +459,6 @@ class Connection(Responder):
             self.quota_use.hold(len(self.streams))
         return stream
 
-    def unanswered(self) -> None:
-        """Count a request as finished without answering it."""
-        self.in_flight -= 1
-
     def spawn(self, id: int, work: Coroutine[Any, Any, None]) -> None:
         """Serve request ``id`` in a task, and answer it with the error if that fails."""
         if self.is_closed:
@@ -528,14 +536,12 @@ class OneCall(Connection):
 
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
         """Resolve `done` with the answer."""
-        if self.clocks:
-            stop(self.clocks, id)
+        self.end_request(id)
         if not self.done.done():
             self.done.set_result((revision, result))
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
-        if self.clocks:
-            stop(self.clocks, id)
+        self.end_request(id)
         if not self.done.done():
             self.done.set_exception(error)
 

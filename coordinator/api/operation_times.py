@@ -97,12 +97,9 @@ def _timed(serve: Serve, timer: Timer) -> Serve:
     return timed
 
 
-def stop(clocks: Clocks, id: int) -> None:
-    """Record the duration of a request that is being answered, if it is timed."""
-    started = clocks.pop(id, None)
-    if started is not None:
-        began, timer, caller, body = started
-        seconds = perf_counter() - began
-        timer.times.observe(seconds)
-        if seconds >= SLOW_SECONDS:
-            timer.slow.note(timer.operation, body, caller, seconds)
+def record(began: float, timer: Timer, caller: Caller, body: Any) -> None:
+    """Record the duration of a request that has ended, given its entry of `Clocks`."""
+    seconds = perf_counter() - began
+    timer.times.observe(seconds)
+    if seconds >= SLOW_SECONDS:
+        timer.slow.note(timer.operation, body, caller, seconds)

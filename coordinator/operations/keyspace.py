@@ -221,7 +221,7 @@ def _answer_range(
         connection.fail(id, error)
         return
     if connection.is_closed:
-        connection.unanswered()
+        connection.end_request(id)
         return
     if connection.defer(partial(_answer_range, connection, id, op, None)):
         return

@@ -70,7 +70,7 @@ def _check_credit(op: Credit) -> None:
 
 
 def _credit(connection: Connection, id: int, op: Credit) -> None:
-    connection.unanswered()
+    connection.end_request(id)
     stream = connection.streams.get(op.stream)
     if stream is not None:
         stream.credit(op.amount)

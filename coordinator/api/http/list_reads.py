@@ -21,7 +21,6 @@ from coordinator.api.http.errors import JSON_TYPE, NOSNIFF
 from coordinator.api.http.headers import member_headers
 from coordinator.api.http.list_cache import JsonList
 from coordinator.api.long_answers import long_list_of
-from coordinator.api.operation_times import stop
 from coordinator.api.reading import resolve
 from coordinator_sdk.errors import CoordinatorError
 from coordinator_sdk.protocol.codec import MSGPACK
@@ -128,8 +127,7 @@ class ListRead(Connection):
     def answer(self, id: int, revision: int, result: Struct | None) -> None:
         """Respond with a cached answer, or encode a new one."""
         assert result is not None
-        if self.clocks:
-            stop(self.clocks, id)
+        self.end_request(id)
         if isinstance(result, JsonList):
             self._respond(result, revision, revision)
         elif long_list_of(result):
@@ -138,8 +136,7 @@ class ListRead(Connection):
             self._encode(revision, to_json(result))
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
-        if self.clocks:
-            stop(self.clocks, id)
+        self.end_request(id)
         self._finish(error)
 
     def _finish(self, outcome: ListResponse | CoordinatorError) -> None:

@@ -253,7 +253,7 @@ class GatewayCall(Call):
             self.error = status_for(error, self.served.method.path)
             self.finish()
 
-    def unanswered(self) -> None:
+    def end_request(self, id: int) -> None:
         """Do nothing: the gateway does not count requests in flight."""
 
     def defer(self, work: Callable[[], None]) -> bool:

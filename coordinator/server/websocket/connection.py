@@ -30,7 +30,6 @@ from coordinator.api.limits.quotas import QuotaUse
 from coordinator.api.login.authentication import final_error
 from coordinator.api.login.caller import Caller
 from coordinator.api.long_answers import encoded_in_turns
-from coordinator.api.operation_times import stop
 from coordinator.api.retries import retry_error
 from coordinator.node.clients.shares import AT_ONCE_MAX, FEW, SHARE
 from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
@@ -503,6 +502,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if id is not None:
             self.opening.add(id)  # Answers check this one set, which is usually empty.
 
+    def _release_bytes(self, id: int) -> None:
+        self._large.answered(id)
+
     def pump(self) -> None:
         """Start the waiting requests that may start now, and queue for a share if others could."""
         backlog = self._backlog
@@ -595,7 +597,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._awaits_greeting is None:
             self.answer(id, revision, result)
             return
-        self.in_flight -= 1
+        self.suspend_request(id)  # It is counted again when it leaves the backlog.
         self._backlog.put_back(*self._awaits_greeting)
         self._awaits_greeting = None
         self._sent_members_version = self.node.machine.members_version
@@ -605,12 +607,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
 
     def answer(self, id: int, revision: int, result: Struct | Raw | None) -> None:
         """Answer request ``id``."""
-        self.in_flight -= 1
-        if self.clocks:
-            stop(self.clocks, id)
-        if self.opening:
-            self.opening.discard(id)
-            self._large.answered(id)
+        self.end_request(id)
         self.put(self.codec.encode_result(id, revision, result))
 
     async def answer_long(self, id: int, revision: int, result: Struct) -> None:
@@ -630,14 +627,11 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             for id, _, _ in answers:
                 self.fail(id, error)
             return
-        self.in_flight -= len(answers)
-        if self.clocks:
+        if self.clocks or self.opening:
             for id, _, _ in answers:
-                stop(self.clocks, id)
-        if self.opening:
-            for id in self.opening.intersection([id for id, _, _ in answers]):
-                self.opening.discard(id)
-                self._large.answered(id)
+                self.end_request(id)
+        else:
+            self.in_flight -= len(answers)  # None of them holds anything else.
         self.put(items[0])
         if self._items and not self.parts.waiting:
             self._items += items[1:]
@@ -647,13 +641,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self.put(item)
 
     def _fail(self, id: int, error: CoordinatorError) -> None:
-        if self.clocks:
-            stop(self.clocks, id)
         stream = self.close_stream(id)
         if stream is None or id in self.opening:
-            self.in_flight -= 1
-            self.opening.discard(id)
-            self._large.answered(id)
+            self.end_request(id)
         if stream is not None:
             stream.cancel()
         self.put(self.codec.encode_failure(id, error))

@@ -302,7 +302,7 @@ class GrpcStream(Call):
     def reply(self, payload: bytes) -> None:
         """Answer a unary call."""
         connection = self._connection
-        self.unanswered()
+        self.end_request(0)
         if self.is_closed:
             return
         body = len(payload) + 5
@@ -326,7 +326,7 @@ class GrpcStream(Call):
         if len(parts) == 1:
             self.reply(parts[0])
             return
-        self.unanswered()
+        self.end_request(0)
         self._queue((sum(map(len, parts)).to_bytes(5, "big"), *parts))
         self.finish()
 
@@ -396,7 +396,7 @@ class GrpcStream(Call):
             self._connection.leader_wait, error
         ):
             return
-        self.unanswered()
+        self.end_request(0)
         self.node.traffic.count_failure(error)
         self._end(status_for(error, self.served.method.path))
 
@@ -440,7 +440,7 @@ class GrpcStream(Call):
         """Run a coroutine in a task that is cancelled with the call, and whose error fails it."""
         if self.is_closed:
             work.close()
-            self.unanswered()
+            self.end_request(0)
             return
         if self._tasks is None:
             self._tasks = set()
@@ -452,9 +452,9 @@ class GrpcStream(Call):
         assert self._tasks is not None
         self._tasks.discard(task)
         if self.is_closed and not self._tasks:
-            self.unanswered()
+            self.end_request(0)
 
-    def unanswered(self) -> None:
+    def end_request(self, id: int) -> None:
         """Mark the service as done with the call; the stream may be closed already."""
         if self.is_in_flight:
             self.is_in_flight = False
