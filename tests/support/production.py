@@ -30,10 +30,25 @@ from coordinator_sdk.trust import dialling_context
 
 USER = "application"
 PASSWORD = "the password of the application"
+STRANGER = "stranger"
+"""The name in a client certificate that belongs to no user."""
 ROOT_PASSWORD = "the password of root"
 PASSWORD_COST = 10
 """A hash takes 1 MiB and some milliseconds, so that thousands of logins fit into a test run."""
 REQUEST_SECONDS = 30.0
+TESTS = (
+    "tests/agent/",
+    "tests/chaos/test_both_sdks.py",
+    "tests/chaos/test_cluster_faults.py",
+    "tests/chaos/test_kill.py",
+    "tests/chaos/test_one_kill.py",
+    "tests/chaos/test_outage.py",
+    "tests/chaos/test_paused.py",
+    "tests/promises/",
+    "tests/sdk/connection/",
+    "tests/sdk/typescript/",
+)
+"""The tests that get the mark ``production``; CI runs them under the profile."""
 _CREDENTIAL = {"COORDINATOR_USER": USER, "COORDINATOR_PASSWORD": PASSWORD}
 _SETUP: Sequence[tuple[str, str, Mapping[str, Any] | None]] = (
     ("POST", "/v1/users", {"user": USER, "password": PASSWORD, "certificate_names": [USER]}),
@@ -63,12 +78,12 @@ _tokens: dict[str, str] = {}
 
 @cache
 def certificates() -> Path:
-    """Return a folder with the files of ``coordctl certs --client application``."""
+    """Return a folder with the files of ``coordctl certs``, for `USER` and `STRANGER`."""
     from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 
     folder = Path(tempfile.mkdtemp(prefix="certs-"))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    CertificateFolder(folder).create(CertificateRequest([], [USER], 365, 3650))
+    CertificateFolder(folder).create(CertificateRequest([], [USER, STRANGER], 365, 3650))
     return folder
 
 
@@ -118,7 +133,8 @@ def prepare(url: str, *, with_login: bool = True) -> str:
     token = ""
     with contextlib.closing(_connect(url)) as connection:
         if with_login:
-            if _request(connection, "GET", "/v1/auth/status", allowed=(200, 401))[0] == 200:
+            status, answer = _request(connection, "GET", "/v1/auth/status", allowed=(200, 401))
+            if status == 200 and not json.loads(answer)["enabled"]:
                 for method, path, body in _SETUP:
                     _request(connection, method, path, body)
             token = _log_in(connection)

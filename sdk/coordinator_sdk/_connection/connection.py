@@ -219,8 +219,7 @@ class ClusterConnection(LoopBound):
     def _flush(self) -> None:
         self._flushing = False
         socket, conversation = self._socket, self.conversation
-        if self._ticker is None:
-            self._set_timer(TICK_SECONDS)
+        self._check_within(TICK_SECONDS)
         if self._demand is not None and conversation.queue and not self._demand.done():
             self._demand.set_result(None)
         if (socket is not None and not socket.can_send) or not conversation.wants_flush():
@@ -291,20 +290,26 @@ class ClusterConnection(LoopBound):
 
     # ------------------------------------------------------------- time
 
-    def _set_timer(self, delay: float) -> None:
-        if self._loop is not None and not self._loop.is_closed() and not self.closed:
-            if self._ticker is not None:
-                self._ticker.cancel()
-            self._ticker = self._loop.call_later(delay, self.run_due)
+    def _check_within(self, delay: float) -> None:
+        """Make sure that `run_due` runs within ``delay`` seconds.
+
+        Retries, timeouts, renewals and the next login share one timer. Only this method arms it,
+        and never for a later time, so that a distant deadline cannot hide a near one.
+        """
+        loop, ticker = self._loop, self._ticker
+        if loop is None or (ticker is not None and ticker.when() <= loop.time() + delay):
+            return
+        if not (self.closed or loop.is_closed()):
+            if ticker is not None:
+                ticker.cancel()
+            self._ticker = loop.call_later(max(TIMER_SECONDS_MIN, delay), self.run_due)
 
     def schedule_check_by(self, moment: float) -> None:
         """Make sure that the timer fires by ``moment``; call this after adding a deadline.
 
         Unlike `run_due` it takes constant time, however many deadlines there are.
         """
-        delay = max(TIMER_SECONDS_MIN, moment - now())
-        if self._ticker is None or self._ticker.when() > self.own_loop.time() + delay:
-            self._set_timer(min(delay, TICK_SECONDS))
+        self._check_within(min(moment - now(), TICK_SECONDS))
 
     def run_due(self) -> None:
         """Run the retries, timeouts and renewals that are due, and set the timer for the next."""
@@ -327,7 +332,7 @@ class ClusterConnection(LoopBound):
         if is_active or len(renewals):
             moments.append(at + TICK_SECONDS)
         if moments:
-            self._set_timer(max(TIMER_SECONDS_MIN, min(moments) - at))
+            self._check_within(min(moments) - at)
 
     def _renew(self, at: float) -> None:
         due = self.renewals.due(at)
