@@ -6,7 +6,6 @@ the state machine when they are applied; before the log, only anonymous ones are
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from coordinator.state.permissions import authorize as access
@@ -41,7 +40,7 @@ def authorize(
     machine = node.machine
     if not machine.auth.enabled:
         return None
-    clock_ms = max(machine.clock_ms, time.time_ns() // 1_000_000)
+    clock_ms = machine.clock_at(node.replica.wall_ms)
     return access.authorize(machine, caller, request, clock_ms, rule=rule)
 
 

@@ -121,7 +121,7 @@ class ObjectScan:
     @property
     def now_ms(self) -> int:
         """The current Unix time, which is not before any time in the state."""
-        return max(self.node.replica.wall_ms, self.node.machine.clock_ms)
+        return self.node.machine.clock_at(self.node.replica.wall_ms)
 
     def watch(self, namespace: str, name: str) -> None:
         """Have an object examined once more, soon."""

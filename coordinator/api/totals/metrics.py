@@ -59,7 +59,7 @@ def _register_grants(metrics: Metrics, node: Node, grants: Sequence[GrantTally])
         record = None if key is None else node.keyspace.get(SYSTEM, key)
         if record is None:
             return 0.0
-        now_ms = max(node.machine.clock_ms, node.replica.wall_ms)
+        now_ms = node.machine.clock_at(node.replica.wall_ms)
         return max(0, now_ms - decode_head(record.value).since_ms) / 1000
 
     metrics.gauge(

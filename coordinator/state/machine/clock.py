@@ -59,10 +59,14 @@ class ClockJump:
             if self.worked_ms > JUMP_FINAL_MS:
                 self.begin_ms = self.end_ms
             return stamp_ms
-        if step_ms < -SLACK_MS and self.begin_ms <= stamp_ms < self.end_ms:
+        if self.is_correction(clock_ms, stamp_ms):
             self.end_ms = stamp_ms
             return stamp_ms
         return clock_ms
+
+    def is_correction(self, clock_ms: int, stamp_ms: int) -> bool:
+        """Whether an entry with this timestamp would set the clock back."""
+        return stamp_ms - clock_ms < -SLACK_MS and self.begin_ms <= stamp_ms < self.end_ms
 
     def _jump(self, clock_ms: int, stamp_ms: int) -> None:
         length_ms = self.end_ms - self.begin_ms

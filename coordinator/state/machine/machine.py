@@ -368,6 +368,16 @@ class Machine:
         """Return the timestamp for a new command. In format 1 it never goes backwards."""
         return wall_ms if self.format >= _CLOCK_FORMAT else max(wall_ms, self.clock_ms)
 
+    def clock_at(self, wall_ms: int) -> int:
+        """Return the time that the cluster's clock would show after an entry stamped ``wall_ms``.
+
+        Use it to judge time between entries. `clock_ms` alone stands still in a quiet cluster, and
+        stays ahead after a wrong wall clock has been corrected.
+        """
+        if self.clock_jump.is_correction(self.clock_ms, wall_ms):
+            return wall_ms
+        return max(self.clock_ms, wall_ms)
+
     def advance_clock(self, stamp_ms: int) -> None:
         """Move the cluster's clock to an entry's timestamp; backwards only to correct a jump."""
         clock_ms = self.clock_ms

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from coordinator.api.login.api_key_expiry import EXPIRED_MS, ExpiredKeys
 from coordinator.api.login.authentication import now_ms
+from coordinator.node.environment import SystemEnvironment
 from coordinator.state.permissions.records import ApiKeyRecord
 from coordinator_sdk.protocol.auth import ApiKeyCreate, UserAdd
+from coordinator_sdk.protocol.kv import Put
 from tests.support.member import running
+from tests.support.users import guarded
 from tests.support.waiting import until
 
 CREATED_MS = 1_700_000_000_000
@@ -48,3 +53,31 @@ async def test_the_leader_removes_expired_keys(tmp_path: Path):
         for id, expires_ms in ((1, now_ms() + 100), (2, now_ms() + HOUR_MS)):
             await node.execute(ApiKeyCreate("ana", "", expires_ms, key=id, secret_hash=bytes(32)))
         await until(lambda: list(node.machine.auth.api_keys) == [2])
+
+
+async def test_a_key_is_valid_again_as_soon_as_a_wrong_clock_is_corrected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """Only a write corrects the cluster's clock, so the key must be able to make that write."""
+    async with guarded(tmp_path) as house:
+        node = house.member.node
+        request = {"user": "root", "expires_ms": now_ms() + 30 * 24 * HOUR_MS}
+        secret = (await house.ask("POST", "/v1/api-keys", request)).json["secret"]
+
+        async def set_clock(ahead_ms: int) -> None:
+            monkeypatch.setattr(SystemEnvironment, "wall_ms", lambda _: now_ms() + ahead_ms)
+            await until(lambda: abs(node.replica.wall_ms - now_ms() - ahead_ms) < HOUR_MS)
+
+        async def statuses() -> list[int]:
+            requests = (("GET", b""), ("PUT", b"1"))
+            return [(await house.ask(m, "/v1/kv/a", b, token=secret)).status for m, b in requests]
+
+        await house.ask("PUT", "/v1/kv/a", b"1")
+        await set_clock(YEAR_MS)
+        await node.execute(Put(b"b", b"1"), actor="root", auth_revision=node.machine.auth.revision)
+        assert await statuses() == [401, 401]
+        # A clock that is far behind is no correction, and does not revive an expired key.
+        await set_clock(-50 * YEAR_MS)
+        assert await statuses() == [401, 401]
+        await set_clock(0)
+        assert await statuses() == [200, 200]
