@@ -110,6 +110,7 @@ def test_an_agent_reports_another_with_its_node_name(member, tmp_path):
         block_until("the report", lambda: "its own --node" in first.output())
 
 
+@pytest.mark.own_authentication
 async def test_the_role_in_the_manual_is_enough(member, tmp_path, monkeypatch):
     page = (Path(__file__).parents[2] / "docs/howto/agent.md").read_text()
     paragraph = page.partition("The agent's role needs")[2].partition("\n\n")[0]

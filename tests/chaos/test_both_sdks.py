@@ -14,6 +14,7 @@ import pytest_asyncio
 
 from coordinator_sdk import Client
 from coordinator_sdk.testing import ClusterProcess
+from tests.support import production
 from tests.support.processes import leader_of, running, start
 from tests.support.sdk_workers import LANGUAGES, worker
 from tests.support.waiting import poll
@@ -61,7 +62,7 @@ class Relay:
     async def serving(self) -> AsyncIterator[Relay]:
         """Accept connections at `url`."""
         with closing(await asyncio.start_server(self._carry, "127.0.0.1", 0)) as server:
-            self.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            self.url = production.url(server.sockets[0].getsockname()[1])
             yield self
 
     async def _carry(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:

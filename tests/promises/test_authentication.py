@@ -54,6 +54,7 @@ async def test_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path)
         assert bob.is_open(other)
 
 
+@pytest.mark.own_authentication
 @pytest.mark.guarantee("mandatory-credentials")
 async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
     """With authentication on, anonymous callers are rejected on every route and operation that is
@@ -76,6 +77,7 @@ async def test_anonymous_requests_are_rejected(size: int, tmp_path: Path):
                     assert refused.code == "unauthenticated", kind
 
 
+@pytest.mark.own_authentication
 @pytest.mark.guarantee("credential-revocation")
 async def test_revoked_credentials_are_invalid(size: int, tmp_path: Path):
     """Tokens end with a logout or a change of password, API keys when they are revoked, and both

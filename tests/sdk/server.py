@@ -86,11 +86,15 @@ class FakeServer:
 
 @asynccontextmanager
 async def fake_server(
-    cluster: Cluster | None = None, port: int = 0, context: ssl.SSLContext | None = None
+    cluster: Cluster | None = None,
+    port: int = 0,
+    context: ssl.SSLContext | None = None,
+    *,
+    is_plain: bool = False,
 ) -> AsyncIterator[FakeServer]:
-    """Run an endpoint of the model cluster."""
+    """Run an endpoint of the model cluster; ``is_plain`` rules out TLS under every profile."""
     fake = FakeServer(cluster or Cluster(), port)
-    if production.is_chosen:
+    if production.is_chosen and not is_plain:
         context = context or production.server_context()
     if production.has_login and fake.cluster.gate is None:
         fake.cluster.gate = Gate()

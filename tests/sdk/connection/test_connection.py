@@ -40,6 +40,7 @@ from coordinator_sdk.protocol.frames import Header
 from tests.sdk.model import Cluster
 from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
+from tests.support import production
 from tests.support.waiting import until
 
 
@@ -268,7 +269,7 @@ async def test_an_unreachable_server_is_named_in_the_error(unused_tcp_port: int)
 async def test_a_client_can_start_without_the_cluster(unused_tcp_port: int) -> None:
     """With a timeout of 0 a client starts with no server listening, and its call is answered as
     soon as one does."""
-    url = f"http://127.0.0.1:{unused_tcp_port}"
+    url = production.url(unused_tcp_port)
     async with Client(url, connect_timeout=0, retry=FAST) as client:
         await client.connect()
         assert not client.connected

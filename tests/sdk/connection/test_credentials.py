@@ -34,6 +34,8 @@ from tests.sdk.refusals import FAST, refusal
 from tests.sdk.server import FakeServer, fake_server
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.own_authentication
+
 SECRET = "hunter2"
 ADA = Password("ada", SECRET)
 

@@ -7,10 +7,11 @@ import socket
 
 import pytest
 
-from coordinator_sdk import Client, reaching
+from coordinator_sdk import TLS, Client, reaching
 from coordinator_sdk.reaching import addresses_of, connect, first_of
 from tests.sdk.addresses import resolved, silent
 from tests.sdk.server import fake_server
+from tests.support import production
 
 
 async def test_a_silent_address_is_not_waited_for(
@@ -20,7 +21,8 @@ async def test_a_silent_address_is_not_waited_for(
     with silent() as dead:
         async with fake_server() as server:
             resolved(monkeypatch, reaching, dead, ("127.0.0.1", server.port))
-            async with Client(f"http://two.example:{server.port}") as client:
+            tls = TLS(production.certificate("ca"), server_name="localhost")
+            async with Client(production.url(server.port, "two.example"), tls=tls) as client:
                 await client.kv.put("a")
 
 

@@ -110,14 +110,14 @@ def test_openssl_alerts_are_explained(reason: str, text: str) -> None:
 
 async def test_tls_to_plain_text_is_explained() -> None:
     """An https endpoint that speaks plain text is distinguished from an untrusted one."""
-    async with fake_server() as server:
+    async with fake_server(is_plain=True) as server:
         await refusal(f"http://127.0.0.1:{server.port}", f"https://127.0.0.1:{server.port}")
 
 
 async def test_plain_text_to_tls_is_explained(authority: Authority) -> None:
     """An http endpoint that speaks TLS is a hint to use https."""
     async with fake_server(context=authority.context("localhost")) as server:
-        await refusal(f"https://127.0.0.1:{server.port}", server.url)
+        await refusal(f"https://127.0.0.1:{server.port}", f"http://127.0.0.1:{server.port}")
 
 
 @pytest.mark.parametrize("missing", ["ca", "cert", "key"])
