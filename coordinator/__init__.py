@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 _CARRIED_SDK = Path(__file__).parent / "_sdk"
 """A wheel of the server has the SDK of its own release here (tools/hatch_build.py)."""
