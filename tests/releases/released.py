@@ -21,6 +21,7 @@ FORMATS = {
     3: "73965706a6cb4e87826453320387ab7997633dec",
     4: "3cdea4b1b7dbd81af42e397dd1fdbda756faa00e",
     5: "e5f7af20660a1c90876314520ab4d3d9532e0e44",
+    6: "8e6d961987b869c39fda98b3a704c8d6a5135d73",
 }
 """For each cluster format, a commit that supports no later format."""
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.process
 COMMANDS = """
 import json
 from coordinator.domains import DOMAINS
-from coordinator.replica.machine import Machine
+from coordinator.state.machine.machine import Machine
 
 kinds = Machine(DOMAINS).applies
 print(json.dumps({str(kind.__struct_config__.tag): kind.__struct_fields__ for kind in kinds}))

@@ -16,13 +16,16 @@ from tests.releases.stored import check, contents, fill
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
 
-@pytest.mark.parametrize("engine", [postgres, etcd])
+@pytest.mark.parametrize(
+    ("engine", "format"),
+    [(postgres, max(FORMATS)), (etcd, max(FORMATS)), (postgres, 5), (etcd, 5)],
+)
 async def test_replicas_of_two_releases_share_a_log(
-    engine: Engine, repository: Path, tmp_path: Path
+    engine: Engine, format: int, repository: Path, tmp_path: Path
 ) -> None:
-    """Today's replicas serve and continue what the last release's wrote, with and without local
-    data, and vice versa. The format rises with the last upgrade; then the release is refused."""
-    release = unpack(max(FORMATS), tmp_path / "released")
+    """Today's replicas serve and continue what a release's wrote, with and without local
+    data, and vice versa. If the last upgrade raises the format, the release is then refused."""
+    release = unpack(format, tmp_path / "released")
     async with engine(tmp_path, repository) as options:
         one, other = (
             CoordinatorProcess(tmp_path / name, options=[*options, *release.options])

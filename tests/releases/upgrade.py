@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -11,8 +12,10 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import Unavailable
 from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.chaos.load import Load
-from tests.releases.released import Release, today
+from tests.releases.answers import ask
+from tests.releases.released import FORMATS, Release, today
 from tests.support.processes import START_SECONDS, leader_of
+from tests.support.waiting import block_until
 
 
 async def lead(cluster: ClusterProcess, member: CoordinatorProcess) -> None:
@@ -26,15 +29,29 @@ async def lead(cluster: ClusterProcess, member: CoordinatorProcess) -> None:
                 continue
 
 
+def check_hash_chains(cluster: ClusterProcess) -> None:
+    """Wait until every member's hash chain has matched the majority's at the end of the log."""
+    index = max(member.status(START_SECONDS)["applied_index"] for member in cluster.members)
+
+    def agrees(member: CoordinatorProcess) -> bool:
+        text = str(ask(member.url, "GET", "/metrics")[1])
+        gauges = dict(re.findall(r"^coordinator_states_(\w+) (\S+)$", text, re.MULTILINE))
+        assert float(gauges["differing"]) == float(gauges["rebuilt_total"]) == 0
+        return float(gauges["compared_index"]) >= index
+
+    block_until(f"equal hash chains at entry {index}", lambda: all(map(agrees, cluster.members)))
+
+
 async def replace(
     cluster: ClusterProcess,
     load: Load,
     take: Callable[[CoordinatorProcess], None],
     *,
     all_lead: bool = True,
+    compares: bool = False,
 ) -> None:
     """Have the members run another release, one after the other. After each restart all lead in
-    turn, or only the member that was restarted."""
+    turn, or only the member that was restarted. With `compares`, their hash chains are checked."""
     for member in cluster.members:
         await asyncio.to_thread(member.stop)
         take(member)
@@ -44,6 +61,8 @@ async def replace(
             await lead(cluster, other)
             await load.until_acknowledged(100)
         assert all(one.is_running for one in cluster.members), cluster.output()
+        if compares:
+            await asyncio.to_thread(check_hash_chains, cluster)
 
 
 async def upgrade_under_load(release: Release, tmp_path: Path) -> None:
@@ -58,7 +77,7 @@ async def upgrade_under_load(release: Release, tmp_path: Path) -> None:
         await asyncio.to_thread(cluster.start, 60)
         async with Load(cluster.url) as load:
             await load.until_acknowledged(100)
-            await replace(cluster, load, today)
+            await replace(cluster, load, today, compares=release.format == max(FORMATS))
             if release.can_return:
                 await replace(cluster, load, release.take, all_lead=False)
             assert await load.finish() == []
