@@ -1,16 +1,19 @@
-"""The agent's HTTP server: uvicorn, with limits on connections and request heads."""
+"""The agent's HTTP server: uvicorn with the member's HTTP adapter, and a limit on connections."""
 
 from __future__ import annotations
 
 import contextlib
 import socket
+from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 import uvicorn
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from coordinator.agent.errors import CannotStart
 from coordinator.agent.waiting import WAITERS_MAX
+from coordinator.api.limits.settings import Limits
+from coordinator.server.http.adapter import HttpAdapter
 
 if TYPE_CHECKING:
     import asyncio
@@ -18,11 +21,16 @@ if TYPE_CHECKING:
 
     from starlette.types import ASGIApp
 
+    from coordinator_sdk.errors import CoordinatorError
+
 CONNECTIONS_MAX: Final = WAITERS_MAX + 1024
 """More than the blocking queries can take, so that heartbeats always get through."""
-HEAD_BYTES_MAX: Final = 32_768
 IDLE_SECONDS: Final = 120
 STOP_SECONDS: Final = 3
+LIMITS: Final = Limits(
+    header_s=IDLE_SECONDS, body_s=IDLE_SECONDS, silence_s=IDLE_SECONDS, headers=4096
+)
+"""The adapter's limits, which are looser than a member's because the clients are local."""
 
 
 def listen(host: str, port: int) -> socket.socket:
@@ -38,53 +46,22 @@ def listen(host: str, port: int) -> socket.socket:
         raise CannotStart(f"--listen: cannot listen on {host} port {port}: {error}") from None
 
 
-class _Protocol(HttpToolsProtocol):
-    """Closes connections that are too many, or whose request head is too long or too slow."""
-
-    _head_bytes: int | None = 0
-    """How much of a request head has arrived; None while a body is being read."""
-    _head_timer: asyncio.TimerHandle | None = None
+class _Protocol(HttpAdapter):
+    """One HTTP connection to the agent, which reports errors as plain text like Consul."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._await_head()
         if len(self.connections) > CONNECTIONS_MAX:
+            # This closes at once, because each lingering connection would cost a file descriptor.
             self.send_400_response(f"the agent accepts at most {CONNECTIONS_MAX} connections")
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._end_head_timer()
-        super().connection_lost(exc)
-
-    def data_received(self, data: bytes) -> None:
-        is_head = self._head_bytes is not None
-        if self._head_bytes is not None:
-            self._head_bytes += len(data)
-        super().data_received(data)
-        is_long = is_head and (self._head_bytes or 0) > HEAD_BYTES_MAX
-        if is_long and not self.transport.is_closing():
-            self.send_400_response(f"the request headers must be at most {HEAD_BYTES_MAX} bytes")
-
-    def on_message_begin(self) -> None:
-        super().on_message_begin()
-        self._await_head()
-
-    def on_headers_complete(self) -> None:
-        self._head_bytes = None
-        self._end_head_timer()
-        super().on_headers_complete()
-
-    def on_message_complete(self) -> None:
-        self._head_bytes = 0
-        super().on_message_complete()
-
-    def _await_head(self) -> None:
-        if self._head_timer is None:
-            self._head_timer = self.loop.call_later(IDLE_SECONDS, self.transport.close)
-
-    def _end_head_timer(self) -> None:
-        if self._head_timer is not None:
-            self._head_timer.cancel()
-            self._head_timer = None
+    def _error_response(self, error: CoordinatorError, status: int | None) -> bytes:
+        code, body = HTTPStatus(status or HTTPStatus.BAD_REQUEST), error.message.encode()
+        head = (
+            f"HTTP/1.1 {code.value} {code.phrase}\r\ncontent-type: text/plain; charset=utf-8\r\n"
+            f"content-length: {len(body)}\r\nconnection: close\r\n\r\n"
+        )
+        return head.encode() + body
 
 
 class HttpServer(uvicorn.Server):
@@ -93,7 +70,7 @@ class HttpServer(uvicorn.Server):
     def __init__(self, application: ASGIApp) -> None:
         config = uvicorn.Config(
             application,
-            http=_Protocol,
+            http=partial(_Protocol, LIMITS),  # type: ignore[arg-type]
             ws="none",
             lifespan="off",
             interface="asgi3",

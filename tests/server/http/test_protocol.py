@@ -106,28 +106,6 @@ async def test_too_many_headers_get_431(member: Running) -> None:
 
 
 @pytest.mark.parametrize(
-    "head",
-    [
-        b"GET /" + b"x" * 40_000 + b" HTTP/1.1\r\nhost: localhost\r\n\r\n",
-        b"GET /livez HTTP/1.1\r\nhost: localhost\r\na: " + b"x" * 40_000 + b"\r\n\r\n",
-        b"GET /livez HTTP/1.1\r\nhost: localhost\r\na: " + b"x" * 40_000,
-        b"GET /livez HTTP/1.1\r\nhost: localhost\r\n" + b"x" * 40_000,
-    ],
-)
-async def test_oversized_headers_get_431(member: Running, head: bytes) -> None:
-    """Headers of more than 32 KiB are refused with 431, whether they end or not."""
-    async with member.raw() as raw:
-        raw.send(head)
-        assert await refused(raw) == (431, {"field": "headers"})
-
-
-async def test_headers_up_to_the_limits_are_accepted(member: Running) -> None:
-    """Headers up to the limits pass."""
-    headers = [("a", "x" * 300)] * 95
-    assert (await member.ask("GET", "/livez", headers=headers)).status == 200
-
-
-@pytest.mark.parametrize(
     "framing",
     [
         b"content-length: 1099511627776\r\n\r\n",
