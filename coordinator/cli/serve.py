@@ -43,7 +43,7 @@ FIRST_STEPS = (
 )
 SERVE_EXAMPLES = (
     "coordinator serve",
-    "coordinator serve --data-dir /var/lib/coordinator --config-file coordinator.toml",
+    "coordinator serve --data-dir /var/lib/coordinator/data --config-file coordinator.toml",
     "coordinator serve --listen-client-urls http://0.0.0.0:2379 --require-auth",
     "coordinator serve --history-bytes 2GiB --auto-compaction-retention 24h",
 )
@@ -107,10 +107,13 @@ def build_parser() -> HelpfulParser:
         help="upgrade a data directory to the schema of this release",
         description="Upgrade the state database of a stopped member to this release's schema. "
         "`coordinator serve` does the same at every start.",
-        examples=("coordinator migrate --data-dir /var/lib/coordinator",),
+        examples=("coordinator migrate --data-dir /var/lib/coordinator/data",),
     )
     migrate.add_argument(
-        "--data-dir", default="default.coordinator", metavar="DIR", help="the data directory"
+        "--data-dir",
+        default=os.environ.get("COORDINATOR_DATA_DIR") or "default.coordinator",
+        metavar="DIR",
+        help="the data directory; by default $COORDINATOR_DATA_DIR, or default.coordinator",
     )
     importer = commands.add_parser(
         "import-etcd",
@@ -127,7 +130,7 @@ def build_parser() -> HelpfulParser:
         description="Set a new root password on all members, through the member that runs in "
         "the given data directory. This requires write access to that directory, "
         "but no login.",
-        examples=("coordinator reset-root-password --data-dir /var/lib/coordinator",),
+        examples=("coordinator reset-root-password --data-dir /var/lib/coordinator/data",),
     )
     reset_root.add_arguments(reset)
     complete = commands.add_parser(

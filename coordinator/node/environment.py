@@ -15,7 +15,7 @@ from coordinator.config import parse_url
 from coordinator.metrics import DISK_BOUNDS, Histogram
 from coordinator.net.peers.network import StreamNetwork
 from coordinator.net.tls.setup import peer_credentials
-from coordinator.storage.identity import DataDirectory
+from coordinator.storage.identity import DataDirectory, refuse_nested
 from coordinator.storage.snapshot import SnapshotInstaller, finish_install
 from coordinator.storage.state import StateStore
 from coordinator.storage.wal import open_log
@@ -129,7 +129,8 @@ class SystemEnvironment:
         self.commit_times = Histogram(DISK_BOUNDS)
 
     async def open_directory(self, path: str) -> DiskDirectory:
-        """Lock a data directory, creating it if need be."""
+        """Lock a data directory, creating it if need be, but not inside another member's."""
+        await asyncio.to_thread(refuse_nested, path)
         directory = await asyncio.to_thread(DataDirectory.open, path)
         return DiskDirectory(directory, self.sync_times, self.commit_times)
 

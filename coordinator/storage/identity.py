@@ -237,6 +237,25 @@ def refuse_foreign(folder: Path) -> None:
         )
 
 
+def refuse_nested(path: str | os.PathLike[str]) -> None:
+    """Refuse to create a member directly inside the data directory of another member.
+
+    The operator most likely means that member, for example after a restore into the parent. A new
+    member would silently serve an empty cluster in its place, without authentication.
+
+    Raises:
+        DirectoryForeign: The directory holds no member, and its parent holds one.
+    """
+    folder = Path(os.path.abspath(path))
+    is_used = os.path.exists(folder / _LOG / _IDENTITY) or os.path.exists(folder / _STATE)
+    if not is_used and os.path.exists(folder.parent / _LOG / _IDENTITY):
+        raise DirectoryForeign(
+            f"{folder} holds no member, but its parent {folder.parent} does. To start that member, "
+            f"use --data-dir {folder.parent}, or stop it and move its files into {folder}. To "
+            "create a new member, choose a directory elsewhere"
+        )
+
+
 def _refuse_replica(folder: Path) -> None:
     """Refuse a directory that is the cache of a replica on a shared log."""
     if (folder / REPLICA).exists():

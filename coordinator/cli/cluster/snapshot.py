@@ -63,7 +63,7 @@ def add(command_set: CommandSet) -> None:
         "--data-dir",
         default="",
         metavar="DIR",
-        help="new or empty data directory; NAME.coordinator by default",
+        help="new or empty data directory; by default $COORDINATOR_DATA_DIR, or NAME.coordinator",
     )
     restoring.add_argument(
         "--wal-dir",
@@ -273,7 +273,8 @@ async def _restore_directory(
     from coordinator.domains import DOMAINS
     from coordinator.node.snapshots.restore import restore_directory
 
-    folder = context.flags.data_dir or f"{context.flags.name}.coordinator"
+    flags = context.flags
+    folder = flags.data_dir or os.environ.get("COORDINATOR_DATA_DIR") or f"{flags.name}.coordinator"
     restored = await restore_directory(file, folder, DOMAINS, origin, revision)
     member, cluster = f"{restored.identity.member_id:016x}", f"{restored.identity.cluster_id:016x}"
     state = f"the state of revision {revision}" if revision else "the newest state"
