@@ -175,6 +175,7 @@ export class Ticket {
         opened: (ticket) => {
           answered();
           this.#onState(ticket);
+          if (this.#state === "ended") this.#stream?.cancel(); // It was left open for this answer.
         },
         item: (ticket) => this.#onState(ticket),
         ended: (error) => {
@@ -247,10 +248,7 @@ export class Ticket {
     const isUnanswered = this.#stream?.mayBeApplied;
     this.#end(undefined);
     if (!this.#session.alive) return this.#stream?.cancel(); // The ticket ends with the session.
-    if (isUnanswered) {
-      await this.#answered; // A cancellation must not overtake the request.
-      this.#stream?.cancel();
-    }
+    if (isUnanswered) await this.#answered; // A cancellation must not overtake the request.
     if (!this.#mayExist) return;
     const params = { ...this.#place, ticket: this.#id };
     await this.#persist(() => this.#session.connection.call(`${this.#kind}.cancel`, params)).catch(ignore);

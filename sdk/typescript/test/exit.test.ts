@@ -1,16 +1,17 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import http from "node:http";
 import net from "node:net";
 import { test } from "node:test";
 import { connect } from "../src/index.ts";
-import { open, Proxy, unique, until } from "./support.ts";
+import { login, open, Proxy, unique, until } from "./support.ts";
 
 const PROGRAM = `
   import { once } from "node:events";
   import { connect } from ${JSON.stringify(import.meta.resolve("../src/index.ts"))};
   const [endpoints, name] = process.argv.slice(1);
-  const client = await connect({ endpoints, discoverMembers: false });
+  const client = await connect({ endpoints, discoverMembers: false, ...${JSON.stringify(login)} });
   await client.services.register(name);
   await client.topics.subscribe(name);
   await client.locks.request(name, async () => {
@@ -43,8 +44,11 @@ test("connecting fails with an error that names the endpoints", async (t) => {
 });
 
 test("the error says why a connection could not be made", async (t) => {
-  const proxy = await Proxy.start(t);
-  const { connection } = await open(t, { endpoints: proxy.url.replace("http", "https"), connectTimeoutMs: 0 });
+  const server = http.createServer().listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const endpoints = `https://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+  const { connection } = await open(t, { endpoints, connectTimeoutMs: 0 });
   await until(() => connection.error);
   await assert.rejects(connection.ready(0), { code: "connect_failed", message: /TLS|SSL/ });
 });

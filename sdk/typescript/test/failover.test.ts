@@ -1,17 +1,10 @@
 /** Needs three members, and kills one of them in the end. */
 
 import assert from "node:assert/strict";
-import { test, type TestContext } from "node:test";
-import { hold, members, open, Proxy, take, unique, until } from "./support.ts";
+import { test } from "node:test";
+import { findLeader, hold, members, open, pause, Proxy, take, unique, until } from "./support.ts";
 
 const urls = members.map(({ url }) => url);
-
-function pause(t: TestContext, paused: typeof members): () => void {
-  const resume = () => paused.forEach(({ pid }) => process.kill(pid, "SIGCONT"));
-  for (const { pid } of paused) process.kill(pid, "SIGSTOP");
-  t.after(resume);
-  return resume;
-}
 
 test("a client leaves a member that hangs, and keeps its lock", async (t) => {
   const proxy = await Proxy.start(t);
@@ -39,10 +32,7 @@ test("without a leader, local reads are answered and changes wait", async (t) =>
 });
 
 test("the death of the leader costs no lock, and no message is lost or repeated", async (t) => {
-  const statuses = await Promise.all(
-    urls.map(async (endpoints) => (await open(t, { endpoints })).connection.call("cluster.status", {})),
-  );
-  const leader = members[statuses.findIndex((status) => status.member === status.leader)]!;
+  const leader = await findLeader(t);
   const [client, name] = [await open(t, { endpoints: leader.url, discoverMembers: true }), unique()];
   const { lock, release } = await hold(client, name);
   const subscription = await client.topics.subscribe(name);

@@ -7,7 +7,7 @@ import { NO_ID } from "../src/connection.ts";
 import { WINDOW_MAX } from "../src/connection/conversation.ts";
 import { marginMs } from "../src/sessions.ts";
 import { suspendAwareClock } from "../src/time.ts";
-import { open, take, until } from "./support.ts";
+import { afterwards, open, take, until } from "./support.ts";
 
 const CLOCK_MS = 5_000_000;
 const [A, B] = ["http://a.invalid", "http://b.invalid"];
@@ -15,6 +15,8 @@ const [A, B] = ["http://a.invalid", "http://b.invalid"];
 /** Replace WebSocket with members that answer greetings, and leave other requests to the test. */
 function scripted(t: TestContext) {
   const cluster = { id: "c", knowsClient: true, leaderless: new Set<string>(), requests: [] as any[] };
+  let isOver = false;
+  const refusals: (() => void)[] = [];
   class ScriptedSocket {
     static OPEN = 1;
     static CLOSED = 3;
@@ -36,8 +38,11 @@ function scripted(t: TestContext) {
         const answer = (result: unknown) => reply({ type: "result", revision: 1, result });
         const refuse = (code: string, details = {}) =>
           reply({ type: "error", error: { code, message: code, details } });
+        refusals.push(() => refuse("internal"));
         const item = (value: object) => reply({ type: "item", item: value });
         if (request.op === "ping") answer(null);
+        else if (request.op.startsWith("auth.")) answer({ token: "t", expires_ms: 0 });
+        else if (isOver && request.op !== "hello") refuse("internal");
         else if (request.op !== "hello") cluster.requests.push({ ...request, socket: this, answer, refuse, item });
         else if (![NO_ID, cluster.id].includes(request.params.cluster)) refuse("cluster_mismatch");
         else {
@@ -64,7 +69,12 @@ function scripted(t: TestContext) {
   }
   const original = globalThis.WebSocket;
   globalThis.WebSocket = ScriptedSocket as never;
-  t.after(() => (globalThis.WebSocket = original));
+  // What the test has left unanswered is refused, so that no call remains.
+  afterwards(t, "repair", () => {
+    isOver = true;
+    for (const refuse of refusals) refuse();
+  });
+  afterwards(t, "remove", () => (globalThis.WebSocket = original));
   /** Wait for the next request with an operation, and remove it from the list. */
   const next = async (op: string) => {
     await until(() => cluster.requests.some((request) => request.op === op));
@@ -167,6 +177,18 @@ test("a session is trusted from the sending of its renewal, less the margin", as
   assert.ok(session.alive);
   time += 2;
   assert.ok(!session.alive);
+});
+
+test("a lock that is released before its request is answered leaves no stream", async (t) => {
+  const { next } = scripted(t);
+  const done = (await open(t, { endpoints: A })).locks.request("l", () => {});
+  (await next("sessions.open")).answer({ session: "s", ttl_ms: 10_000 });
+  const request = await next("locks.acquire");
+  request.item({ state: "granted", token: 1 });
+  (await next("locks.release")).answer({});
+  await done;
+  request.answer({ state: "queued" });
+  assert.deepEqual((await next("stream.cancel")).params, { stream: request.id });
 });
 
 test("the clock counts a suspend, and where it can tell, ignores a wall clock that was set", () => {

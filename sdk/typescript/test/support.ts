@@ -7,21 +7,77 @@ import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Client, type ClientOptions, connect, type Lock, type Stream } from "../src/index.ts";
 import { randomId } from "../src/platform.ts";
+import { assertEmptyTables } from "./tables.ts";
 
 const POLL_MS = 10;
 
 assert.ok(process.env.TEST_MEMBERS, "run these tests through pytest: tests/sdk/typescript");
 export const members: { url: string; pid: number }[] = JSON.parse(process.env.TEST_MEMBERS);
 export const url = members[0]!.url;
+/** The user of the production profile; both are undefined without it. */
+export const login = { user: process.env.COORDINATOR_USER, password: process.env.COORDINATOR_PASSWORD };
 
 /** Return a name that no other test uses. */
 export const unique = () => `t${randomId()}`;
 
-/** Connect a client that is closed after the test. */
+/** What to do after each test, in the order of the steps. A failure of one action does not skip the others. */
+const STEPS = ["repair", "close", "remove"] as const;
+const cleanUps = new WeakMap<TestContext, { step: (typeof STEPS)[number]; action: () => unknown }[]>();
+
+/** After the test, `repair` what it has broken, `close` its clients, and `remove` what they were connected to. */
+export function afterwards(t: TestContext, step: (typeof STEPS)[number], action: () => unknown): void {
+  if (!cleanUps.has(t)) {
+    cleanUps.set(t, []);
+    t.after(async () => {
+      const results = [];
+      for (const current of STEPS) {
+        const due = cleanUps.get(t)!.filter((cleanUp) => cleanUp.step === current);
+        results.push(...(await Promise.allSettled(due.map(async (cleanUp) => cleanUp.action()))));
+      }
+      for (const result of results) if (result.status === "rejected") throw result.reason;
+    });
+  }
+  cleanUps.get(t)!.push({ step, action });
+}
+
+/** Connect a client. After the test, it must be left with empty tables, and is closed. */
 export async function open(t: TestContext, options: Partial<ClientOptions> = {}): Promise<Client> {
-  const client = await connect({ endpoints: url, discoverMembers: false, ...options });
-  t.after(() => client.close());
+  const credentials = options.token || options.user ? {} : login;
+  const client = await connect({ endpoints: url, discoverMembers: false, ...credentials, ...options });
+  const streams = collectStreams(client);
+  afterwards(t, "close", async () => {
+    for (const stream of streams) stream.close();
+    // Closing the connection would empty the tables, so it is put off until the sessions have ended.
+    const { connection } = client;
+    const close = connection.close.bind(connection);
+    connection.close = () => {};
+    try {
+      await client.close();
+      await assertEmptyTables(connection);
+    } finally {
+      close();
+    }
+  });
   return client;
+}
+
+/** Return a list that gets every stream that a client's primitives return. */
+function collectStreams(client: Client): Stream<unknown>[] {
+  const streams: Stream<unknown>[] = [];
+  const collect = (result: any) => result?.[Symbol.asyncIterator] && streams.push(result);
+  for (const part of Object.values(client)) {
+    if (part === client.connection || part.constructor === Object || typeof part === "function") continue;
+    for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(part))) {
+      if (name === "constructor") continue;
+      const method = part[name].bind(part);
+      part[name] = async (...parameters: unknown[]) => {
+        const result = await method(...parameters);
+        collect(result);
+        return result;
+      };
+    }
+  }
+  return streams;
 }
 
 /** Poll until a condition holds; the runner's timeout ends a wait in vain. */
@@ -67,8 +123,9 @@ export class Proxy {
     const proxy = new Proxy();
     const server = net.createServer({ allowHalfOpen: true }, (socket) => proxy.#accept(socket, new URL(target)));
     await once(server.listen(0, "127.0.0.1"), "listening");
-    proxy.url = `http://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
-    t.after(() => {
+    proxy.url = `${new URL(target).protocol}//127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+    afterwards(t, "repair", () => proxy.mode !== "open" && proxy.cut());
+    afterwards(t, "remove", () => {
       proxy.cut("down");
       server.close();
     });
@@ -95,10 +152,25 @@ export class Proxy {
   }
 }
 
+/** Freeze members until the test ends, or the returned function is called. */
+export function pause(t: TestContext, paused: typeof members): () => void {
+  const resume = () => paused.forEach(({ pid }) => process.kill(pid, "SIGCONT"));
+  for (const { pid } of paused) process.kill(pid, "SIGSTOP");
+  afterwards(t, "repair", resume);
+  return resume;
+}
+
+/** Find the member that leads the cluster. */
+export async function findLeader(t: TestContext): Promise<(typeof members)[number]> {
+  const client = await open(t, { endpoints: members.map((member) => member.url) });
+  const { leader } = await client.connection.call("cluster.status", {});
+  const listed = (await client.connection.call("cluster.members", {})).members;
+  const urls = listed.find(({ member }) => member === leader)!.client_urls;
+  return members.find((member) => urls.includes(member.url))!;
+}
+
 /** Connect a client through a proxy of its own. */
 export async function openProxied(t: TestContext, options: Partial<ClientOptions> = {}) {
-  // Hooks run in the order of their registration, and the client closes quickly only while its proxy works.
-  t.after(() => client.close());
   const proxy = await Proxy.start(t);
   const client = await open(t, { endpoints: proxy.url, ...options });
   return { proxy, client };

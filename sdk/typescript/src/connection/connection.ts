@@ -78,7 +78,7 @@ export interface StreamHandle {
   credit(amount: number): void;
   /** Close the stream; no handler is called afterwards. */
   cancel(): void;
-  /** Whether the request is a change that was sent, and so can't be taken back. */
+  /** Whether the request is a change that was sent and is not answered yet; `cancel` can't take it back. */
   readonly mayBeApplied: boolean;
 }
 
@@ -250,7 +250,6 @@ export class Connection {
     handlers: StreamHandlers<K>,
     options: Pick<CallOptions, "timeoutMs"> = {},
   ): StreamHandle {
-    const conversation = this.#conversation;
     const call = this.#submit({
       ...this.#describe(op, params, options),
       mode: modeOf(op),
@@ -260,11 +259,11 @@ export class Connection {
     });
     return {
       credit: (amount) => {
-        if (conversation.isStreaming(call)) this.#notify("stream.credit", { stream: call.id, amount });
+        if (call.hasStream) this.#notify("stream.credit", { stream: call.id, amount });
       },
       cancel: () => {
-        if (conversation.isStreaming(call)) this.#notify("stream.cancel", { stream: call.id });
-        conversation.remove(call);
+        if (call.hasStream) this.#notify("stream.cancel", { stream: call.id });
+        this.#conversation.remove(call);
       },
       get mayBeApplied() {
         return call.mayBeApplied;
@@ -312,7 +311,9 @@ export class Connection {
       if (socket !== this.#socket) throw lost("the connection was lost");
       const request = this.#describe(op, params, { timeoutMs: LOGIN_MS });
       const call = this.#conversation.add({ ...request, mode: "once", resolve: resolve as () => void, reject });
-      socket.send(this.#conversation.send(call, 0));
+      const text = this.#conversation.encode(call, 0);
+      this.#conversation.onSent(call);
+      socket.send(text);
     });
   }
 
@@ -338,13 +339,13 @@ export class Connection {
     };
     const add = (call: Call) => {
       try {
-        const text = conversation.send(call, sentMs);
+        const text = conversation.encode(call, sentMs);
         const bytes = checkSize(call, text, hello.max_request_bytes) + 2;
+        conversation.onSent(call);
         if (batchBytes + bytes > batchBytesMax || batch.length === BATCH_REQUESTS_MAX) sendBatch();
         batch.push(text);
         batchBytes += bytes;
       } catch (error) {
-        call.sentAt = undefined;
         conversation.fail(call, error);
       }
     };

@@ -46,22 +46,34 @@ export interface Request {
   item?(item: unknown): void;
 }
 
+/**
+ * Where a call stands. The state alone decides which of the conversation's tables hold the call.
+ *
+ * - `queued`: It waits to be sent, and no attempt can have been applied.
+ * - `sent`: It awaits its answer on this connection.
+ * - `queuedInDoubt` and `sentInDoubt`: The same, for a change of which an earlier attempt may have been applied.
+ * - `streaming`: It has been answered, and its stream is open.
+ * - `ended`: No table holds it.
+ */
+type State = "queued" | "sent" | "queuedInDoubt" | "sentInDoubt" | "streaming" | "ended";
+
 /** A request, and the state of its attempts. */
 export class Call {
   static #count = 0;
   readonly order = Call.#count++;
   readonly request: Request;
   readonly deadline: number;
-  /** 0 while no member can know the request. */
+  /** Only `Conversation.#enter` changes it. */
+  state: State = "queued";
+  /** The id of its last attempt. */
   id = 0;
   params = "";
-  /** When it was sent, while its answer is awaited on this connection. */
-  sentAt: number | undefined;
+  /** When its last attempt was sent. */
+  sentAt = 0;
   retryAt = 0;
   refusals = 0;
   moves = 0;
   refusal: CoordinatorError | undefined;
-  isInDoubt = false;
   wasReauthenticated = false;
 
   constructor(request: Request) {
@@ -73,9 +85,26 @@ export class Call {
     return this.request.mode === "change";
   }
 
-  /** Whether an attempt may have changed something. */
+  get isQueued(): boolean {
+    return this.state === "queued" || this.state === "queuedInDoubt";
+  }
+
+  get isSent(): boolean {
+    return this.state === "sent" || this.state === "sentInDoubt";
+  }
+
+  get isInDoubt(): boolean {
+    return this.state === "queuedInDoubt" || this.state === "sentInDoubt";
+  }
+
+  /** Whether the member has a stream for it on the present connection. Items may precede the answer. */
+  get hasStream(): boolean {
+    return this.state === "streaming" || (this.isSent && this.request.item !== undefined);
+  }
+
+  /** Whether an attempt may have changed something, and the answer is still missing. */
   get mayBeApplied(): boolean {
-    return this.isChange && (this.isInDoubt || this.sentAt !== undefined);
+    return this.isChange && (this.isInDoubt || this.isSent);
   }
 }
 
@@ -87,10 +116,11 @@ export class Conversation {
   #nextId = 1;
   /** Every call that has not been answered. */
   readonly #pending = new Set<Call>();
+  /** Those of them that a member may know. */
   readonly #byId = new Map<number, Call>();
   readonly #streams = new Map<number, Call>();
   /** The ids of the changes that were sent since the oldest unanswered one. */
-  #window: number[] = [];
+  readonly #window: number[] = [];
   /** Changes to send, in the order in which they were made. */
   #changes = new Set<Call>();
   #areChangesSorted = true;
@@ -99,20 +129,18 @@ export class Conversation {
 
   /** The id below which the cluster may forget the outcomes of changes. */
   get floor(): number {
-    while (this.#window[0] !== undefined && !this.#byId.has(this.#window[0])) this.#window.shift();
     return this.#window[0] ?? this.#nextId;
   }
 
   /** Whether a change awaits its answer on this connection. */
   get awaitsChanges(): boolean {
-    return this.#window.some((id) => this.#byId.get(id)?.sentAt !== undefined);
+    return this.#window.some((id) => this.#byId.get(id)?.isSent);
   }
 
   /** Queue a request. */
   add(request: Request): Call {
     const call = new Call(request);
-    this.#pending.add(call);
-    (call.isChange ? this.#changes : this.#others).add(call);
+    this.#enter(call, "queued");
     return call;
   }
 
@@ -125,41 +153,37 @@ export class Conversation {
   /** Yield the changes that are due and fit into the window. None overtakes an earlier one. */
   *dueChanges(windowSize: number): Generator<Call> {
     if (!this.#areChangesSorted) {
-      // Those that have an id go first: the window does not move on until they are answered.
-      this.#changes = new Set([...this.#changes].sort((a, b) => Number(!a.id) - Number(!b.id) || a.order - b.order));
+      // Those in doubt go first: the window does not move on until they are answered.
+      const compare = (a: Call, b: Call) => Number(b.isInDoubt) - Number(a.isInDoubt) || a.order - b.order;
+      this.#changes = new Set([...this.#changes].sort(compare));
       this.#areChangesSorted = true;
     }
     const time = now();
     for (const call of this.#changes) {
-      const isFull = this.floor < this.#nextId && this.#window.length >= windowSize;
-      if (call.retryAt > time || (!call.id && isFull)) return;
+      if (call.retryAt > time || (!call.isInDoubt && this.#window.length >= windowSize)) return;
       yield call;
     }
   }
 
-  /** Record that a call is being sent, and return it as JSON. `sentMs` is the time on the member's clock. */
-  send(call: Call, sentMs: number): string {
+  /** Return the next attempt of a queued call as JSON. `sentMs` is the time on the member's clock. */
+  encode(call: Call, sentMs: number): string {
     const { request } = call;
     const floor = this.floor;
-    if (!call.id) {
+    if (!call.isInDoubt) {
       call.params = request.params();
       call.id = this.#nextId++;
-      if (call.isChange) this.#window.push(call.id);
     }
-    call.sentAt = now();
-    this.#changes.delete(call);
-    this.#others.delete(call);
-    this.#byId.set(call.id, call);
-    if (request.item) this.#streams.set(call.id, call);
-    if (request.op === "hello") this.helloId = call.id;
-    if (request.mode === "notice") this.#settle(call);
     const time = sentMs ? `,"sent_ms":${sentMs}` : "";
     return `{"id":${call.id},"op":${JSON.stringify(request.op)},"params":${call.params},"floor":${floor}${time}}`;
   }
 
-  /** Whether the member has a stream for this call on the present connection. */
-  isStreaming(call: Call): boolean {
-    return this.#streams.get(call.id) === call;
+  /** Record that the attempt that was just encoded is being sent. */
+  onSent(call: Call): void {
+    call.sentAt = now();
+    if (call.request.op === "hello") this.helloId = call.id;
+    if (call.isChange && !call.isInDoubt) this.#window.push(call.id);
+    if (call.request.mode === "notice") this.#enter(call, "ended");
+    else this.#enter(call, call.isInDoubt ? "sentInDoubt" : "sent");
   }
 
   /** Whether an id is that of a request that presents the credential. */
@@ -170,16 +194,12 @@ export class Conversation {
 
   /** Stop tracking a call and its stream. */
   remove(call: Call): void {
-    this.#settle(call);
-    this.#streams.delete(call.id);
+    this.#enter(call, "ended");
   }
 
   /** Fail a call for a reason that says nothing about its attempts so far. */
   fail(call: Call, error: unknown): void {
-    if (!this.#pending.has(call) && !this.isStreaming(call)) return;
-    const isUnknown = this.#pending.has(call) && call.mayBeApplied;
-    this.remove(call);
-    call.request.reject(isUnknown ? outcomeUnknown(error) : error);
+    if (call.state !== "ended") this.#reject(call, call.mayBeApplied ? outcomeUnknown(error) : error);
   }
 
   /** Fail the calls that wait to be sent. */
@@ -195,7 +215,7 @@ export class Conversation {
   onResult(id: number, result: unknown, revision: number): void {
     const call = this.#byId.get(id);
     if (!call) return;
-    this.#settle(call);
+    this.#enter(call, call.hasStream ? "streaming" : "ended");
     call.request.resolve(result, revision);
   }
 
@@ -207,42 +227,33 @@ export class Conversation {
   onError(id: number, error: CoordinatorError, willReauthenticate: boolean): void {
     const call = this.#byId.get(id) ?? this.#streams.get(id);
     if (!call) return;
-    call.sentAt = undefined;
     const isConclusive = id < this.helloId;
-    if (isConclusive && error.message === OLD_AUTH_REVISION) call.isInDoubt = false;
+    const isInDoubt = call.isInDoubt && !(isConclusive && error.message === OLD_AUTH_REVISION);
 
-    if (!this.#pending.has(call) || !this.#isResent(call)) {
-      this.remove(call);
-      call.request.reject(error);
+    if (call.state === "streaming" || !this.#isResent(call)) {
+      this.#reject(call, error);
     } else if (willReauthenticate && !call.wasReauthenticated) {
       call.wasReauthenticated = true;
-      this.#retry(call, error);
+      this.#retry(call, isInDoubt, error);
     } else if (call.isChange && error.code === "outcome_unknown" && "client" in error.details) {
       this.isForgotten = true; // This attempt was not applied.
-      this.#retry(call, new CoordinatorError("unavailable", "the client is registering again"));
+      this.#retry(call, isInDoubt, new CoordinatorError("unavailable", "the client is registering again"));
     } else if (error.retryable || error.details.ask_again) {
-      call.isInDoubt ||= call.isChange && !error.notApplied;
       call.retryAt = now() + backoff(++call.refusals);
-      this.#retry(call, error);
+      this.#retry(call, isInDoubt || (call.isChange && !error.notApplied), error);
     } else {
-      const isUnknown = call.isInDoubt && !isConclusive && INCONCLUSIVE_CODES.includes(error.code);
-      this.remove(call);
-      call.request.reject(isUnknown ? outcomeUnknown(error) : error);
+      const isUnknown = isInDoubt && !isConclusive && INCONCLUSIVE_CODES.includes(error.code);
+      this.#reject(call, isUnknown ? outcomeUnknown(error) : error);
     }
   }
 
   /** Queue again what can be resent on the next connection, and fail the rest, including all streams. */
   onDisconnect(error: CoordinatorError): void {
-    const ended = [...this.#streams.values()].filter((call) => !this.#pending.has(call));
+    const ended = [...this.#streams.values()].filter((call) => call.state === "streaming");
     for (const call of [...this.#pending]) {
-      const wasSent = call.sentAt !== undefined;
-      if (call.request.mode === "once" || call.request.mode === "notice" || (wasSent && !this.#isResent(call))) {
+      if (call.request.mode === "once" || call.request.mode === "notice" || (call.isSent && !this.#isResent(call))) {
         ended.push(call);
-      } else if (wasSent) {
-        call.isInDoubt = call.isChange;
-        call.sentAt = undefined;
-        this.#retry(call, undefined);
-      }
+      } else if (call.isSent) this.#retry(call, call.isChange, undefined);
     }
     for (const call of ended) this.fail(call, error);
   }
@@ -265,7 +276,7 @@ export class Conversation {
     const time = now();
     for (const call of this.#pending) {
       if (time < call.deadline) continue;
-      const code = call.sentAt === undefined ? "connect_failed" : "connection_lost";
+      const code = call.isSent ? "connection_lost" : "connect_failed";
       const silence = new CoordinatorError(code, `no response within ${call.request.timeoutMs} ms`);
       this.fail(call, obstacle() ?? call.refusal ?? silence);
     }
@@ -277,7 +288,7 @@ export class Conversation {
     let isStuck = false;
     for (const call of this.#byId.values()) {
       const limit = STUCK_MS * 2 ** Math.min(call.moves, STUCK_DOUBLINGS_MAX);
-      if (call.request.mode !== "once" && time - (call.sentAt ?? time) >= limit) {
+      if (call.isSent && call.request.mode !== "once" && time - call.sentAt >= limit) {
         call.moves++;
         isStuck = true;
       }
@@ -290,22 +301,30 @@ export class Conversation {
     return request.mode === "change" || (request.mode === "read" && !request.item);
   }
 
-  #retry(call: Call, refusal: CoordinatorError | undefined): void {
+  #retry(call: Call, isInDoubt: boolean, refusal: CoordinatorError | undefined): void {
     call.refusal = refusal;
-    this.#streams.delete(call.id);
-    if (!call.isInDoubt) {
-      this.#byId.delete(call.id);
-      call.id = 0;
-    }
-    (call.isChange ? this.#changes : this.#others).add(call);
+    this.#enter(call, isInDoubt ? "queuedInDoubt" : "queued");
     if (call.isChange) this.#areChangesSorted = false;
   }
 
-  #settle(call: Call): void {
-    this.#pending.delete(call);
-    this.#changes.delete(call);
-    this.#others.delete(call);
-    this.#byId.delete(call.id);
+  #reject(call: Call, error: unknown): void {
+    this.#enter(call, "ended");
+    call.request.reject(error);
+  }
+
+  /** Change the state of a call, and make the tables agree with it. */
+  #enter(call: Call, state: State): void {
+    call.state = state;
+    const queue = call.isChange ? this.#changes : this.#others;
+    if (call.isQueued) queue.add(call);
+    else queue.delete(call);
+    if (call.isQueued || call.isSent) this.#pending.add(call);
+    else this.#pending.delete(call);
+    if (call.isSent || call.isInDoubt) this.#byId.set(call.id, call);
+    else this.#byId.delete(call.id);
+    if (call.hasStream) this.#streams.set(call.id, call);
+    else this.#streams.delete(call.id);
+    while (this.#window[0] !== undefined && !this.#byId.has(this.#window[0])) this.#window.shift();
   }
 }
 
