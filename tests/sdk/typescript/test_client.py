@@ -2,38 +2,20 @@
 
 from __future__ import annotations
 
-import json
 import re
-import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from coordinator_sdk import errors
 from coordinator_sdk.testing import CoordinatorProcess, running, running_cluster
-from tests.support.nodejs import CLIENT, environment, node
+from tests.support import production
+from tests.support.nodejs import CLIENT, run_client_tests
 
-TEST_SECONDS = 20
-RUN_SECONDS = 55
 QUICK = ("protocol", "keys", "topics")
 SLOW = ("grants", "services", "exit")
 """These wait for sessions to expire, or for a member that hangs."""
-
-
-def run_tests(names: Sequence[str], members: Sequence[CoordinatorProcess]) -> None:
-    """Run test files one after the other, in one process."""
-    listed = [{"url": member.url, "pid": member.pid} for member in members]
-    options = ["--test", "--test-isolation=none", f"--test-timeout={TEST_SECONDS * 1000}"]
-    done = subprocess.run(
-        [node(), *options, "--test-reporter=spec", *(f"test/{name}.test.ts" for name in names)],
-        cwd=CLIENT,
-        env={**environment(), "TEST_MEMBERS": json.dumps(listed)},
-        capture_output=True,
-        text=True,
-        timeout=RUN_SECONDS,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.fixture(scope="module")
@@ -43,29 +25,36 @@ def member() -> Iterator[CoordinatorProcess]:
 
 
 def test_calls_and_streams(member: CoordinatorProcess) -> None:
-    run_tests(QUICK, [member])
+    run_client_tests(QUICK, [member])
 
 
 @pytest.mark.slow
 def test_what_sessions_hold(member: CoordinatorProcess) -> None:
-    run_tests(SLOW, [member])
+    run_client_tests(SLOW, [member])
 
 
 @pytest.mark.slow
+@pytest.mark.own_authentication
 def test_authentication() -> None:
     with running(options=["--auth-token=simple,ttl=3s"]) as process:
-        run_tests(["authentication"], [process])
+        run_client_tests(["authentication"], [process])
 
 
 @pytest.mark.slow
 def test_failover() -> None:
     with running_cluster() as cluster:
-        run_tests(["failover"], cluster.members)
+        run_client_tests(["failover"], cluster.members)
+
+
+@pytest.mark.slow
+def test_failover_and_timeouts_with_each_credential(tmp_path: Path) -> None:
+    with production.ProductionCluster(tmp_path) as cluster:
+        run_client_tests(["credentials"], cluster.members, production.environment())
 
 
 def test_every_test_file_is_run() -> None:
     found = {path.name.removesuffix(".test.ts") for path in CLIENT.glob("test/*.test.ts")}
-    assert found == {*QUICK, *SLOW, "authentication", "failover"}
+    assert found == {*QUICK, *SLOW, "authentication", "failover", "credentials"}
 
 
 def test_errors_are_classified_as_in_python() -> None:
