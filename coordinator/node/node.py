@@ -213,6 +213,7 @@ class Node:
     async def _join(self) -> None:
         if await self._wait_for_leader():
             await self._publish_member()
+            await self._wait_for_first_format()
         else:
             _log.warning("%s; serving this member's local state until then", self.awaited())
             self._publishing = asyncio.create_task(self._publish_member())
@@ -229,6 +230,14 @@ class Node:
                     return False
             if answer.result() is None:
                 return True
+            await asyncio.sleep(0.01)
+
+    async def _wait_for_first_format(self) -> None:
+        """Wait until a new cluster on a shared log has members, from which it derives its format.
+
+        Until then it would refuse newer requests, and apply others by the rules of an old format.
+        """
+        while self.machine.format < FORMAT and not self.machine.conf_state.voters:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
     async def _publish_member(self) -> None:
