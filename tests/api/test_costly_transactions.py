@@ -110,8 +110,7 @@ def test_key_ranges_agree_with_a_list_of_ranges():
 @pytest.mark.parametrize("format", [5, 6])
 async def test_data_that_arrives_after_the_first_check_counts(format, revision):
     """The limit is checked again when the transaction is applied, from format 6 on."""
-    node = Small().node
-    node.machine.format = format
+    node = Small(format=format).node
     node.execute(Put(b"large", bytes(1 << 20)))
     txn = Txn(success=[Put(b"z"), *[Range(b"large", revision=revision)] * 100])
     with pytest.raises(InvalidRequest, match="bytes in total") if format == 6 else nullcontext():

@@ -150,6 +150,14 @@ def copy_records(small: Small, text: str) -> None:
     small.node.hub.publish(txn.revision, txn.commit().events)
 
 
+def take_wide(small: Small) -> Any:
+    """Take a full batch in the large group; the first takes only index its topics."""
+    while not (taken := small.node.execute(MessageTake(NS, WIDE, SESSION, TAKE_MAX))).token:
+        assert taken.has_more
+    assert len(taken.deliveries) == TAKE_MAX
+    return taken
+
+
 @pytest.fixture(scope="module")
 def large() -> Small:
     """Return a member with thousands of everything, which one session holds."""
@@ -186,10 +194,10 @@ def large() -> Small:
         execute(TopicPublish(NS, WIDE, b"x"))
     execute(ConsumerGroupSet(NS, WIDE, ">"))
     for _ in range(COUNT // TAKE_MAX):
-        taken = execute(MessageTake(NS, WIDE, SESSION, TAKE_MAX, [WIDE]))
+        taken = take_wide(small)
         execute(MessageSettle(NS, WIDE, SESSION, taken.token, back=rejected))
     for _ in range(COUNT // TAKE_MAX):
-        execute(MessageTake(NS, WIDE, SESSION, TAKE_MAX, [WIDE]))
+        take_wide(small)
     for number in range(COUNT):
         execute(TopicPublish(f"team{number}", NAME, b"x"))
     txn = small.node.keyspace.begin()

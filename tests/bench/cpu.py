@@ -27,15 +27,14 @@ from websockets.speedups import apply_mask  # type: ignore[import-not-found,unus
 
 from coordinator.api.grants import NewGrants
 from coordinator.api.login.caller import Caller
-from coordinator.domains import DOMAINS, apis
+from coordinator.domains import apis
 from coordinator.net.grpc import frames
 from coordinator.net.grpc.classes import METHODS
 from coordinator.server.http.protocol import HTTP2_PREFACE
 from coordinator.server.websocket.connection import WebSocketConnection
-from coordinator.state.machine.machine import Machine
 from coordinator.storage import wal
 from coordinator.wire.command import FORMAT, Envelope
-from coordinator.wire.raft import ConfState, Entry
+from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.kv import Put
@@ -43,6 +42,7 @@ from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish, TopicSubscribe
 from coordinator_sdk.testing import free_port
+from tests.support.formats import new_machine
 from tests.support.member import Running, running
 
 PAGE = Path(__file__).resolve().with_name("README.md")
@@ -342,8 +342,7 @@ async def _started(members: int) -> AsyncIterator[list[Running]]:
 
 def of_machine() -> tuple[float, _Tracer]:
     """Measure the state machine alone."""
-    machine = Machine(DOMAINS)
-    machine.begin(1, 1, ConfState(voters=(1,)))
+    machine = new_machine()
 
     def entry(body: Any, client: int = 0, sequence: int = 0) -> Entry:
         floor = sequence // 64 * 64

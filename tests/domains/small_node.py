@@ -23,7 +23,7 @@ from coordinator.api.limits.settings import Limits
 from coordinator.api.login.caller import Caller
 from coordinator.app import build_app
 from coordinator.config import Config
-from coordinator.domains import DOMAINS, apis
+from coordinator.domains import apis
 from coordinator.node.clients.turns import Turns
 from coordinator.node.containment import Containment
 from coordinator.node.peers.relay import Relay
@@ -33,7 +33,6 @@ from coordinator.operations import watches as streams
 from coordinator.state.keyspace import SYSTEM
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator.state.machine.applied import Applied
-from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.requests import Outcome
 from coordinator.wire.command import FORMAT, Envelope, LeaseContinue, TimerFire
 from coordinator.wire.raft import Entry
@@ -42,6 +41,7 @@ from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.kv import Cancel, Compact, Credit
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
+from tests.support.formats import new_machine
 
 ResultT = TypeVar("ResultT")
 TERM = 1
@@ -59,9 +59,9 @@ class SmallNode:
     failure = None
     peer_credentials = None
 
-    def __init__(self) -> None:
+    def __init__(self, format: int = FORMAT) -> None:
         self.config = Config()
-        self.machine = Machine(DOMAINS)
+        self.machine = new_machine(format=format, voters=(self.member_id,))
         self.keyspace = self.machine.keyspace
         self.hub = WatchHub(self.keyspace.log, self.keyspace.compact_revision)
         self.clock_ms = 1_000_000
@@ -290,9 +290,9 @@ class TestedConnection(Connection):
 class Small:
     """A member, its operations and its application."""
 
-    def __init__(self, limits: Limits | None = None) -> None:
+    def __init__(self, limits: Limits | None = None, *, format: int = FORMAT) -> None:
         limits = limits or Limits()
-        self.node = SmallNode()
+        self.node = SmallNode(format)
         node: Any = self.node
         groups = [
             keyspace.operations(limits),

@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 import pytest
 
 from coordinator.api.grants import NewGrants
-from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreRelease
 from coordinator_sdk.protocol.tickets import TicketState
@@ -67,7 +66,6 @@ async def test_the_costs_of_a_grant(clients: int, limit: int, expected: Costs) -
     """Each row is a version that history keeps; following a ticket takes no watch."""
     small = Small()
     node = small.node
-    node.machine.format = FORMAT
     queue = deque(Client(small, session, limit) for session in range(1, clients + 1))
     for _ in range(clients + 1):
         client = queue[0]

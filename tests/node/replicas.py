@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.engines.raft import boot
 from coordinator.engines.raft.membership_changes import Membership
 from coordinator.engines.raft.order import RaftOrder
@@ -15,12 +14,13 @@ from coordinator.raft.errors import StepPeerNotFound
 from coordinator.replica.effects import Proposal
 from coordinator.replica.log import ReplicaLog
 from coordinator.replica.replica import Replica
-from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.members import Member
 from coordinator.state.machine.requests import Outcome
-from coordinator.wire.raft import ConfState, HardState, Snapshot, SnapshotMetadata
+from coordinator.wire.command import FORMAT
+from coordinator.wire.raft import HardState, Snapshot, SnapshotMetadata
 from coordinator_sdk.errors import error_from_wire
 from tests.replica.raw import raw_of
+from tests.support.formats import new_machine
 
 TICK_MS = 100
 
@@ -34,17 +34,20 @@ class Replicas:
         memberships: The membership of each, all linked but those that are down.
     """
 
-    def __init__(self, voters: int = 3, others: Sequence[int] = ()) -> None:
+    def __init__(
+        self, voters: int = 3, others: Sequence[int] = (), *, format: int = FORMAT
+    ) -> None:
         self.down: set[int] = set()
         self.now_ms = 1000
         self.by_id: dict[int, Replica] = {}
         self.memberships: dict[int, Membership] = {}
         ids = tuple(range(1, voters + 1))
         for member in (*ids, *others):
-            machine = Machine(DOMAINS)
-            machine.begin(1, 1, ConfState(voters=ids))
+            machine = new_machine(format=format, voters=ids)
             for each in ids:
-                machine.members[each] = Member(each, f"m{each}", [], each, 1, [f"http://h{each}:1"])
+                machine.members[each] = Member(
+                    each, f"m{each}", [], each, format, [f"http://h{each}:1"]
+                )
             storage = ReplicaLog()
             storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(machine.conf_state, 1, 1)))
             storage.set_hard_state(HardState(1, 0, 1))

@@ -6,16 +6,16 @@ import pytest
 
 from coordinator.node.clients.connected_clients import GOODBYE_MS, ConnectedClients
 from coordinator.state.machine import requests
-from coordinator.wire.command import FORMAT, ClientsSeen, MemberPublish
+from coordinator.wire.command import FORMAT, ClientsSeen
 from coordinator_sdk.errors import NoLeader
-from tests.support.stepped import MEMBER, SteppedMember
+from tests.support.stepped import SteppedMember
 
 
 class Door:
     """A member, and what it tells of its clients."""
 
-    def __init__(self) -> None:
-        self.member = SteppedMember()
+    def __init__(self, format: int = FORMAT) -> None:
+        self.member = SteppedMember(format=format)
         self.told: list[ClientsSeen] = []
         self.presence = ConnectedClients(lambda: self.member.machine, self._propose)
         self.now_ms = 1_000_000
@@ -28,10 +28,6 @@ class Door:
         else:
             self.member.execute(body)
             done(requests.Outcome(1))
-
-    def upgrade(self) -> None:
-        """Have all members understand what is told."""
-        self.member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:1"]))
 
     def come(self, client: int) -> str:
         """Let a client come; gives its connection."""
@@ -54,7 +50,6 @@ def door(monkeypatch: pytest.MonkeyPatch) -> Door:
 def test_a_connected_client_is_never_forgotten(door: Door) -> None:
     """A client that only keeps its connection open stays known, however many others connect and
     drop."""
-    door.upgrade()
     door.come(5)
     for client in range(100, 300):
         door.presence.disconnected(door.come(client), is_goodbye=False)
@@ -66,7 +61,6 @@ def test_a_connected_client_is_never_forgotten(door: Door) -> None:
 
 def test_clients_that_say_goodbye_are_removed(door: Door) -> None:
     """Clients that say goodbye are removed from the table soon after."""
-    door.upgrade()
     for client in range(100, 130):
         door.presence.disconnected(door.come(client), is_goodbye=True)
     door.tick()
@@ -77,7 +71,6 @@ def test_clients_that_say_goodbye_are_removed(door: Door) -> None:
 
 def test_an_idle_member_reports_nothing(door: Door) -> None:
     """Nothing is written while no client connects or disconnects, however long that lasts."""
-    door.upgrade()
     door.come(5)
     door.tick()
     before = door.member.machine.index
@@ -89,7 +82,6 @@ def test_an_idle_member_reports_nothing(door: Door) -> None:
 def test_a_failed_report_is_retried(door: Door) -> None:
     """Without a leader, goodbyes wait; a client that reconnects meanwhile is not reported as
     gone."""
-    door.upgrade()
     connections = [door.come(client) for client in (5, 6)]
     for connection in connections:
         door.presence.disconnected(connection, is_goodbye=True)
@@ -103,11 +95,12 @@ def test_a_failed_report_is_retried(door: Door) -> None:
     assert [[client for client, _ in told.gone] for told in door.told] == [[5, 6], [5]]
 
 
-def test_nothing_is_reported_until_all_members_are_upgraded(door: Door) -> None:
+def test_nothing_is_reported_until_all_members_are_upgraded() -> None:
     """Nothing is reported until all members understand the report."""
+    door = Door(format=1)
     door.presence.disconnected(door.come(5), is_goodbye=True)
     door.tick()
-    door.upgrade()
+    door.member.upgrade()
     door.tick()
     door.tick(GOODBYE_MS)
     assert door.told == []

@@ -1,17 +1,17 @@
 """What a leader proposes on its own: compaction and the quota."""
 
-from coordinator.domains import DOMAINS
 from coordinator.node.housekeeping import HistoryRetention, Housekeeping
 from coordinator.state.machine.machine import Machine
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.protocol.kv import Compact
+from tests.support.formats import new_machine
 
 QUOTA = 2 << 30
 
 
 def machine_with(puts: int, clock_step_ms: int = 1000) -> Machine:
     """Return a machine whose one key was written that often, so many milliseconds apart."""
-    machine = Machine(DOMAINS)
+    machine = new_machine()
     for number in range(puts):
         machine.clock_ms = 1_000_000 + number * clock_step_ms
         txn = machine.keyspace.begin(machine.clock_ms)

@@ -26,7 +26,6 @@ from tests.node.running import value
 from tests.simulation.clock import VirtualLoop, end_loop
 from tests.simulation.cluster import EPOCH_MS, Cluster, Host
 from tests.support.cluster import together
-from tests.support.formats import upgraded
 from tests.support.member import Running, running
 from tests.support.stepped import SteppedMember
 from tests.support.virtual import VirtualCluster
@@ -34,7 +33,7 @@ from tests.support.waiting import until
 
 
 class OneMember(SteppedMember):
-    """A member on its own, at format 1 until `upgrade` is called."""
+    """A member on its own, with the duties of a leader."""
 
     def __init__(self) -> None:
         self._duty_kinds: list[Callable[[Any], Any]] = []
@@ -53,10 +52,6 @@ class OneMember(SteppedMember):
     @property
     def keyspace(self) -> Any:
         return self.machine.keyspace
-
-    def upgrade(self) -> None:
-        """Use the newest format."""
-        upgraded(self)
 
     def add_duty(self, kind: Callable[[Any], Any]) -> None:
         """Run a domain's duty whenever time has passed."""
@@ -101,7 +96,6 @@ class ThreeMembers:
             host.config = replace(host.config, **settings)
             host.pace, host.wall_offset_ms = 1.0, 0
         self._run(self._members.start())
-        self._run(self._members.until(lambda: all(n.machine.format == FORMAT for n in self._nodes)))
 
     def _run(self, work: Awaitable[Any]) -> Any:
         self._is_fresh = False
@@ -254,4 +248,4 @@ async def serving(size: int, folder: Path, **settings: Any) -> AsyncIterator[lis
 
 def url_of(member: Running) -> str:
     """Return a member's client URL."""
-    return f"http://127.0.0.1:{member.port}"
+    return member.url

@@ -13,7 +13,7 @@ from coordinator_sdk.protocol.locks import LockAcquire
 from coordinator_sdk.protocol.tickets import EXPIRED, QUEUED
 from tests.promises.members import AnyMembers, simulated
 from tests.replica.durations import HOUR_MS, YEAR_MS, keep_writing
-from tests.support.formats import upgraded
+from tests.support.stepped import SteppedMember
 
 
 @pytest.mark.guarantee("wall-clock-independence")
@@ -47,7 +47,7 @@ def test_wall_clock_jumps_expire_nothing(member: AnyMembers):
 def test_a_clock_that_was_ahead_leaves_no_trace(seed: int):
     """However far and often the leader's clock is ahead for some minutes, the cluster's time is
     right again with the next write after it is, and no history has been compacted early."""
-    rng, member = random.Random(seed), upgraded()
+    rng, member = random.Random(seed), SteppedMember()
     housekeeping = Housekeeping(
         member.machine, HistoryRetention(HOUR_MS, 0, 0), member.machine.quota_bytes
     )

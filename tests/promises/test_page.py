@@ -11,17 +11,15 @@ import pytest
 
 from coordinator.api.connection import EXPIRY_GRACE_SECONDS
 from coordinator.config import Config
-from coordinator.domains import DOMAINS
 from coordinator.domains.latches.commands import OPENING_KEPT_MS
 from coordinator.domains.topics.message_ids import IDS_MAX
 from coordinator.engines.shared.links import SILENT_MS
 from coordinator.node.faults.comparison import BUSY_MS
 from coordinator.node.housekeeping import STEADY_MS
 from coordinator.state.machine import clock, requests
-from coordinator.state.machine.machine import HOOKS_PER_ENTRY, Machine
+from coordinator.state.machine.machine import HOOKS_PER_ENTRY
 from coordinator.state.machine.restore import begin_life
 from coordinator.storage.upkeep import UNUSED_BYTES, UNUSED_PART
-from coordinator.wire.raft import ConfState
 from coordinator_sdk._blocking.background import SWEEP_SECONDS
 from coordinator_sdk._blocking.portal import EXIT_SECONDS
 from coordinator_sdk._connection.calls import LEAVE_SECONDS
@@ -32,6 +30,7 @@ from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX
 from coordinator_sdk.protocol.topics import Retention
 from tests.promises.figures import CLOCKS_DIFFER, EXPIRY_LATE_SECONDS, SHORTEST_TTL
 from tests.simulation.doubt import LATE_SECONDS
+from tests.support.formats import new_machine
 
 HERE = Path(__file__).parent
 SECTION = re.compile(r"^### (.+)\n((?:(?!#).*\n)+)", re.MULTILINE)
@@ -53,8 +52,7 @@ def mib(size: int) -> str:
 
 def life_after(seconds: int) -> int:
     """Return the first revision of a cluster that was restored at some time."""
-    machine = Machine(DOMAINS)
-    machine.begin(1, 1, ConfState(voters=(1,)))
+    machine = new_machine()
     machine.clock_ms = 1_800_000_000_000 + 1000 * seconds
     begin_life(machine, machine.clock_ms, b"")
     return machine.life

@@ -121,11 +121,11 @@ class Trial:
     def restore(self) -> None:
         """Lose all timers, as a restore does, and let the records restart them."""
         machine = self.machine
-        machine.timers.clear()
-        with machine.entry():
+        machine.state.timers.records.clear()
+        with machine.entry() as txn:
             for stored in machine.scan(*systemkey.children(NS, "topics")):
                 if b"cursor" not in stored.key and b"ready" not in stored.key:  # They have none.
-                    on_return(machine, stored)
+                    on_return(txn, stored)
 
     def disturb(self) -> None:
         steps: list[Callable[[], object]]

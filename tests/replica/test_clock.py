@@ -12,7 +12,6 @@ from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.replica.durations import DAY_MS, HOUR_MS, YEAR_MS, keep_writing
 from tests.state.permissions.people import allow, guarded, who
-from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 
 
@@ -27,7 +26,7 @@ def wrong_for_a_moment(member: SteppedMember, ahead_ms: int = YEAR_MS) -> None:
 def test_a_brief_clock_jump_of_a_year_leaves_no_trace():
     """Once the leader's clock is right again, so are timestamps, and times map to the same
     revisions as before."""
-    member = upgraded()
+    member = SteppedMember()
     keep_writing(member, 60_000)
     before_ms, before = member.wall_ms, member.machine.keyspace.revision
     wrong_for_a_moment(member)
@@ -46,7 +45,7 @@ def test_a_brief_clock_jump_of_a_year_leaves_no_trace():
 def test_api_keys_keep_their_lifetime_across_a_clock_jump():
     """An earlier key is valid again, and one created during the jump has its own lifetime, not a
     year more."""
-    member = guarded(upgraded())
+    member = guarded()
     allow(member, "ana", "lock:acquire")
     member.execute(UserGrantRole("ana", "root"), **who(member, "root"))
 
@@ -79,7 +78,7 @@ def test_api_keys_keep_their_lifetime_across_a_clock_jump():
 
 def test_a_clock_jump_causes_no_early_compaction():
     """Periodic compaction removes nothing early while a clock is ahead, and resumes afterwards."""
-    member = upgraded()
+    member = SteppedMember()
     housekeeping = Housekeeping(
         member.machine, HistoryRetention(HOUR_MS, 0, 0), member.machine.quota_bytes
     )
@@ -107,13 +106,13 @@ def test_a_clock_jump_causes_no_early_compaction():
 
 def test_the_clock_stays_ahead_with_older_members():
     """While any member does not know that the clock may go back, it does not go back."""
-    member = SteppedMember()
+    member = SteppedMember(format=1)
     member.execute(Put(b"k", b"v"))
     wrong_for_a_moment(member)
     ahead_ms = member.machine.clock_ms
     assert ahead_ms > member.wall_ms + YEAR_MS - DAY_MS
     # Once all are upgraded, it comes back from there as well.
-    upgraded(member)
+    member.upgrade()
     member.execute(Put(b"k", b"v"))
     assert member.machine.clock_ms == member.wall_ms
 

@@ -8,6 +8,7 @@ from coordinator.state.machine.membership import CHANGES
 from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
 from coordinator_sdk.protocol import REQUESTS, auth
 from coordinator_sdk.protocol.cluster import ClientRegister
+from tests.support.formats import new_machine
 from tests.support.open_operations import ANYBODY
 from tools.permission_table import PAGE, with_table
 
@@ -51,7 +52,7 @@ def test_a_domain_has_rules_only_for_its_own_requests() -> None:
 
 def test_anonymous_callers_get_only_the_listed_operations() -> None:
     """An unauthenticated caller may do exactly what this list says."""
-    machine = Machine(DOMAINS)
+    machine = new_machine()
     found = {
         str(kind.__struct_config__.tag) for kind, rule in machine.rules.items() if not rule.allows
     }

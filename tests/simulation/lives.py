@@ -17,12 +17,13 @@ from coordinator.replica.effects import Proposal, envelope_of
 from coordinator.state.machine.applied import Applied
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.restore import reset_for_restore
-from coordinator.wire.raft import ConfState, Entry
+from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol.auth import UserAdd
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.sessions import SessionOpen
 from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
 from tests.storage.memory_state import MemoryDatabase, MemoryStateStore
+from tests.support.formats import new_machine
 
 TOPICS = ("news", "orders")
 LIVES = 8
@@ -49,8 +50,7 @@ class Life:
 
     def _begin(self, database: MemoryDatabase, is_first: bool) -> Machine:
         if is_first:
-            machine = Machine(DOMAINS)
-            machine.begin(1, 1, ConfState(voters=(1,)))
+            machine = new_machine()
         else:
             machine = _run(load_machine(DOMAINS, MemoryStateStore(database)))
             reset_for_restore(machine, [1], [])

@@ -27,6 +27,7 @@ from coordinator.state.machine.requests import Outcome
 from coordinator.state.machine.requests import _row_of as row_of
 from coordinator.storage.errors import StorageError
 from coordinator.storage.record import LogBatch
+from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.errors import CoordinatorError, error_from_wire
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import LeaseGrant
@@ -76,13 +77,22 @@ class Answer:
 class SteppedMember:
     """A group of one.
 
+    Args:
+        domains: The domains whose commands it applies.
+        format: The cluster's format. The member publishes it after its first election, as a real
+            member does; the oldest format needs no publication.
+        starts: Whether to start it now.
+
     Attributes:
         published: (revision, events) of every entry since the start that changed a key.
         failure: Why the log failed, if it did.
     """
 
-    def __init__(self, domains: Sequence[Domain] = DOMAINS, *, starts: bool = True) -> None:
+    def __init__(
+        self, domains: Sequence[Domain] = DOMAINS, *, format: int = FORMAT, starts: bool = True
+    ) -> None:
         self.domains = domains
+        self._first_format = format
         self.files = MemoryFiles()
         self.database = MemoryDatabase()
         self.config = Config()
@@ -122,6 +132,12 @@ class SteppedMember:
             raw_of(self.replica).campaign()
             self.settle()
             assert self.replica.is_leader
+            if self.machine.format < self._first_format:
+                self.upgrade(self._first_format)
+
+    def upgrade(self, format: int = FORMAT) -> None:
+        """Publish that the member knows a format, which raises the cluster's format to it."""
+        self.execute(MemberPublish(MEMBER, "m", [], 1, format, ["http://127.0.0.1:2380"]))
 
     def _note(self, error: StorageError | None) -> None:
         self.failure = self.failure or error

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from coordinator.node.node import Node
+from coordinator.wire.command import FORMAT
 from tests.simulation.clock import NothingLeft, VirtualLoop
 from tests.simulation.cluster import Cluster, Host
 from tests.support.waiting import until
@@ -56,10 +57,12 @@ class VirtualCluster:
         await until(holds, interval=STEP_SECONDS, deadline=LIMIT_SECONDS)
 
     async def start(self) -> None:
-        """Start all members, and wait until they serve."""
+        """Start all members, and wait until they serve at the current format."""
         for host in self.hosts:
             host.boot()
         await self.until(lambda: all(host.is_serving for host in self.hosts))
+        nodes = [self.node(number) for number in range(len(self.hosts))]
+        await self.until(lambda: all(node.machine.format == FORMAT for node in nodes))
 
 
 Scene = Callable[[VirtualCluster], Coroutine[Any, Any, None]]

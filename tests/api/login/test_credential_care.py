@@ -22,7 +22,6 @@ from coordinator.cli.server.reset_root import reset
 from coordinator.domains import apis
 from coordinator.operations import maintenance
 from coordinator.state.machine import formats
-from coordinator.state.machine.machine import Machine
 from coordinator.state.permissions.authorize import authorize_command
 from coordinator.storage import root_reset_files as files
 from coordinator.storage.replica_directory import ReplicaDirectory
@@ -38,6 +37,7 @@ from coordinator_sdk.protocol.auth import (
 from coordinator_sdk.protocol.kv import Put
 from tests.server.etcd.client import connected
 from tests.support.cluster import guard, together
+from tests.support.formats import new_machine
 from tests.support.member import running
 from tests.support.users import COST, PASSWORD, Guarded, guarded
 from tests.support.waiting import PATIENCE_SECONDS, until
@@ -150,7 +150,7 @@ async def test_wrong_current_passwords_are_limited_like_logins(house: Guarded) -
 
 async def test_the_new_commands_wait_for_format_6() -> None:
     """Members of earlier releases would apply them differently."""
-    machine = Machine(())
+    machine = new_machine(())
     for command in (
         UserChangePassword("ann", verified_at=3),
         RoleGrant("backup", domain=DomainPermission("backup:save")),

@@ -129,9 +129,9 @@ def test_a_token_of_size_one_completes_with_one_member(machine: FakeMachine):
 
 def test_a_token_shows_its_timestamps(machine: FakeMachine):
     """A token shows when it was created, when it expires, and when each member first registered."""
-    machine.meta.clock_ms = 5_000_000
+    machine.clock_ms = 5_000_000
     come(machine, 1)
-    machine.meta.clock_ms = 6_000_000
+    machine.clock_ms = 6_000_000
     come(machine, 1, "renamed")
     shown = model.token_view(machine, NS, TOKEN)
     assert (shown.created_ms, shown.expires_ms) == (1_000_000, 1_000_000 + 86_400_000)

@@ -6,7 +6,6 @@ import pytest
 
 from coordinator.domains.elections import model
 from coordinator.domains.elections.commands import DOMAIN
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator_sdk.errors import GuardFailed, NotHeld, WouldDeadlock
 from coordinator_sdk.protocol.elections import (
     ElectionCampaign,
@@ -60,11 +59,11 @@ def test_proclaiming_keeps_the_term(machine):
     info = model.VIEW.show(machine, NS, NAME)
     assert info.leader is not None
     assert (info.leader.value, info.leader.token, info.leader.session) == (b"new", token, 1)
-    check_fencing_token(machine, Guard("elections", NS, NAME, token, 1, "o"))
+    machine.check_guard(Guard("elections", NS, NAME, token, 1, "o"))
     machine.end_session(1)
     assert model.VIEW.show(machine, NS, NAME).leader is None
     with pytest.raises(GuardFailed):
-        check_fencing_token(machine, Guard("elections", NS, NAME, token, 1, "o"))
+        machine.check_guard(Guard("elections", NS, NAME, token, 1, "o"))
 
 
 def test_only_the_leader_proclaims_and_resigns(machine):

@@ -11,7 +11,6 @@ from coordinator.domains.groups.commands import DOMAIN
 from coordinator.domains.groups.membership import MEMBERS
 from coordinator.domains.groups.views import VIEW
 from coordinator.domains.locks.commands import DOMAIN as LOCKS
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.grants.grant_records import decode_holder, holder_key
 from coordinator_sdk.errors import (
     AlreadyExists,
@@ -226,9 +225,9 @@ def test_a_member_in_reserve_has_no_token(machine: FakeMachine) -> None:
         machine.apply(GroupJoin(*GROUP, 2, "me", 1, "other"))
     for token in range(machine.published + 1):
         with pytest.raises(GuardFailed):
-            check_fencing_token(machine, Guard("groups", *GROUP, token, 2, "me"))
+            machine.check_guard(Guard("groups", *GROUP, token, 2, "me"))
     leave(machine, 1)
-    check_fencing_token(machine, Guard("groups", *GROUP, state(machine, 2).token, 2, "me"))
+    machine.check_guard(Guard("groups", *GROUP, state(machine, 2).token, 2, "me"))
     assert join(machine, 2, size=1) == state(machine, 2).token == machine.published
 
 
@@ -288,12 +287,12 @@ def test_a_rank_guards_writes_while_it_is_held(machine: FakeMachine) -> None:
         for session in (1, 2, 3)
     ]
     for guard in guards:
-        check_fencing_token(machine, guard)
+        machine.check_guard(guard)
     leave(machine, 1)
-    check_fencing_token(machine, guards[1])
+    machine.check_guard(guards[1])
     for guard in (guards[0], guards[2]):
         with pytest.raises(GuardFailed):
-            check_fencing_token(machine, guard)
+            machine.check_guard(guard)
 
 
 def test_a_removed_member_loses_its_parts() -> None:

@@ -6,7 +6,6 @@ import pytest
 
 from coordinator.domains.jobs import model
 from coordinator.domains.jobs.commands import DOMAIN
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, NotHeld, SessionNotFound
 from coordinator_sdk.protocol.jobs import (
     JobAbandon,
@@ -126,10 +125,10 @@ def test_a_run_guards_writes_until_it_ends(machine: FakeMachine) -> None:
     """The token of a run passes as a guard until the run has ended."""
     token = start(machine, 1).token
     guard = Guard("jobs", *JOB, token, 1, "me")
-    check_fencing_token(machine, guard)
+    machine.check_guard(guard)
     machine.apply(JobFinish(*JOB, 1, "me", token))
     with pytest.raises(GuardFailed):
-        check_fencing_token(machine, guard)
+        machine.check_guard(guard)
 
 
 def test_a_job_can_be_forgotten_once_its_run_has_ended(machine: FakeMachine) -> None:

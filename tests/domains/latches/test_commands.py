@@ -63,7 +63,8 @@ def test_a_latch_expires_after_its_last_arrival(machine: FakeMachine) -> None:
     """An arrival without the setting keeps it, and a latch that is created anew does not."""
     key = model.latch_key(*LATCH)
     machine.apply(LatchArrive(*LATCH, "a", 2, expire_after_ms=5000))
-    machine.cancel_timer(key)
+    with machine.entry() as txn:
+        txn.cancel_timer(key)
     arrive(machine, "b")
     opened = machine.published
     assert (machine.timers, model.show(machine, *LATCH).expire_after_ms) == ({key: 5000}, 5000)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.limits import (
     UNITS_MAX,
@@ -77,7 +76,6 @@ async def test_an_invalid_request_is_rejected_before_the_log(small, body, field)
 
 async def test_excess_is_charged_and_a_limit_removed_over_http(small):
     """Only a resize allows more units than the named burst; a charge may exceed what is free."""
-    small.node.machine.format = FORMAT
     async with small.http() as http:
         path, rate = f"/v1/limits/{NAME}", {"rate": 10, "per_ms": 1000, "burst": 20}
         take = {"session": f"{1:016x}", "owner": "o", **rate}

@@ -48,7 +48,7 @@ def state(machine: FakeMachine, session: int) -> TicketState:
 
 def tell(machine: FakeMachine, now_ms: int, term: int = 1) -> None:
     """Let the leader of a term tell what its clock says."""
-    machine.meta.term = term
+    machine.term = term
     machine.apply(LimitRefill(NS, NAME, term, now_ms))
 
 

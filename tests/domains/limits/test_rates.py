@@ -15,7 +15,6 @@ import pytest
 from coordinator.api.reading import NowView
 from coordinator.domains.limits.budgets import BUDGETS
 from coordinator.domains.limits.refills import Refills
-from coordinator.wire.command import FORMAT
 from coordinator_sdk._grants import grants, limit_batches
 from coordinator_sdk.errors import AcquireTimeout, CoordinatorError, UpgradeNeeded
 from coordinator_sdk.limits import Budget, RateLimits
@@ -55,7 +54,6 @@ class Link:
         self.loop, self.requests, self.is_old = loop, 0, False
         self.create_future = loop.create_future
         self.leader = SmallLeader(Refills)
-        self.leader.machine.format = FORMAT
         self._queued: dict[Any, Any] = {}
         self._rng = random.Random(0)
         self._tick()

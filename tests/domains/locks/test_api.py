@@ -9,7 +9,6 @@ import pytest
 from coordinator.api.grants import NewGrants
 from coordinator.api.limits.settings import Limits
 from coordinator.domains.locks import model
-from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import Exhausted, InvalidRequest, NoLeader
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.locks import (
@@ -94,7 +93,7 @@ async def test_a_waiter_is_notified_of_how_its_wait_ended(small):
     small.node.run_timer(timer)
     small.node.end_session(3)
     assert states(waiter, cancelled) == [("cancelled", "cancelled")]
-    assert states(waiter, expired) == [("expired", "timeout")]
+    assert states(waiter, expired) == [("expired", "held for 0 s by o1 of app on host (pid 7)")]
     assert states(waiter, orphaned) == [("expired", "the session has ended")]
     assert waiter.streams == {}
     assert len(small.node.hub) == 0
@@ -279,7 +278,6 @@ async def test_a_downgrade_reports_the_new_token_on_the_stream(small):
 
 async def test_one_stream_reports_on_a_set_of_locks(small):
     """The owner of a set follows one of its locks: it is granted and lost with the others."""
-    small.node.machine.format = FORMAT
     holder, waiter, operator = small.connect(), small.connect(), small.connect()
     token = state(holder, acquire(holder, 1, name="b")).token
     grants = follow_grants(waiter)
@@ -294,7 +292,6 @@ async def test_one_stream_reports_on_a_set_of_locks(small):
 
 async def test_a_lock_set_works_over_plain_http(small):
     """One request acquires all locks, one releases all, and one guard covers all."""
-    small.node.machine.format = FORMAT
     body = {"session": f"{1:016x}", "owner": "o"}
     async with small.http() as http:
         taken = (await http.post("/v1/locks/a/acquire", json={**body, "also": ["b"]})).json()
@@ -386,7 +383,6 @@ async def test_deadlocks_are_detected_over_plain_http(small):
         body = {"session": f"{session:016x}", "owner": "o", "holds": held}
         return await http.post(f"/v1/locks/{name}/acquire", json=body)
 
-    small.node.machine.format = FORMAT
     async with small.http() as http:
         guards = [
             {"kind": "locks", "namespace": NS, "name": name, "token": taken.json()["token"]}

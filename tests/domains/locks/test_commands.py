@@ -9,7 +9,6 @@ from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.state.grants import grant_records
 from coordinator.state.grants import queue as grants
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.grants.queue import ENDED_TICKET_KEPT_MS
 from coordinator_sdk.errors import (
     AlreadyExists,
@@ -238,7 +237,7 @@ def test_a_guard_passes_only_while_the_lock_is_held(machine):
     """A guard passes with the live token, session and owner, and with nothing else."""
     token = acquire(machine, 1, "t1").token
     good = Guard("locks", NS, NAME, token, 1, "o")
-    check_fencing_token(machine, good)
+    machine.check_guard(good)
     for bad in (
         Guard("locks", NS, NAME, token - 1, 1, "o"),
         Guard("locks", NS, NAME, token, 2, "o"),
@@ -247,10 +246,10 @@ def test_a_guard_passes_only_while_the_lock_is_held(machine):
         Guard("elections", NS, NAME, token, 1, "o"),
     ):
         with pytest.raises(GuardFailed):
-            check_fencing_token(machine, bad)
+            machine.check_guard(bad)
     release(machine, 1, token)
     with pytest.raises(GuardFailed):
-        check_fencing_token(machine, good)
+        machine.check_guard(good)
 
 
 def test_locks_are_isolated_by_name_and_namespace(machine):

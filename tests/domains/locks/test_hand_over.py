@@ -11,7 +11,6 @@ from coordinator.domains.elections.commands import DOMAIN as ELECTIONS
 from coordinator.domains.elections.model import VIEW as ELECTIONS_VIEW
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.grants.grant_records import decode_waiter
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Conflict, GuardFailed, NotFound, NotHeld
@@ -65,7 +64,7 @@ def test_the_named_host_is_granted_when_the_holder_leaves(machine):
     holder = model.VIEW.show(machine, NS, NAME).holder
     assert holder is not None
     assert holder.asked_to_leave == "deploy"
-    check_fencing_token(machine, Guard("locks", NS, NAME, token, 1, "o"))
+    machine.check_guard(Guard("locks", NS, NAME, token, 1, "o"))
     release(machine, 1, token)
     assert tickets(machine) == ["t3", "t2", "t4"]
     assert (state(machine, "t3").token, state(machine, "t3").reason) == (machine.published, "")
@@ -96,7 +95,7 @@ def test_a_holder_that_does_not_leave_is_replaced(machine):
     assert state(machine, "t1").state == "released"
     assert "deploy" in state(machine, "t1").reason
     with pytest.raises(GuardFailed):
-        check_fencing_token(machine, Guard("locks", NS, NAME, token, 1, "o"))
+        machine.check_guard(Guard("locks", NS, NAME, token, 1, "o"))
 
 
 def test_a_hand_over_deadline_spares_the_next_holder(machine):

@@ -16,7 +16,6 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.state.grants import lock_queue
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.grants.grant_records import decode_waiter
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import (
@@ -69,7 +68,7 @@ def release(machine: FakeMachine, session: int, name: str) -> None:
 def passes(machine: FakeMachine, session: int, name: str, token: int) -> bool:
     """Tell whether a write goes through that is guarded by one lock."""
     try:
-        check_fencing_token(machine, Guard("locks", NS, name, token, session, "o"))
+        machine.check_guard(Guard("locks", NS, name, token, session, "o"))
     except GuardFailed:
         return False
     return True
@@ -486,10 +485,10 @@ class Queues(RuleBasedStateMachine):
 
     def only_they_can_write(self) -> None:
         for guard in [guard for asker in self.holding for guard in asker.guards()]:
-            check_fencing_token(self.machine, guard)
+            self.machine.check_guard(guard)
         for guard in self.ended:
             with pytest.raises(GuardFailed):
-                check_fencing_token(self.machine, guard)
+                self.machine.check_guard(guard)
 
     @invariant()
     def nothing_is_left_behind(self) -> None:

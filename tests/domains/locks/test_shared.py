@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 import pytest
 
 from coordinator.domains.locks import model
 from coordinator.domains.locks.commands import DOMAIN
 from coordinator.state.grants import lock_queue
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator_sdk.errors import (
     AlreadyExists,
     Conflict,
@@ -78,7 +75,7 @@ def shown(machine: FakeMachine) -> LockInfo:
 def passes(machine: FakeMachine, session: int, token: int) -> bool:
     """Tell whether a write goes through that is guarded by a grant."""
     try:
-        check_fencing_token(machine, Guard("locks", NS, NAME, token, session, "o"))
+        machine.check_guard(Guard("locks", NS, NAME, token, session, "o"))
     except GuardFailed:
         return False
     return True
@@ -105,7 +102,7 @@ def test_a_guard_without_an_owner_never_passes(machine):
     token = read(machine, 1).token
     read(machine, 2)
     with pytest.raises(GuardFailed):
-        check_fencing_token(machine, Guard("locks", NS, NAME, token, 0, ""))
+        machine.check_guard(Guard("locks", NS, NAME, token, 0, ""))
 
 
 def test_a_lock_is_free_when_its_last_shared_holder_is_lost(machine):
@@ -244,13 +241,12 @@ def test_a_forced_release_ends_one_or_all_shared_holders(machine):
         machine.apply(LockForceRelease(NS, NAME, "nobody"))
 
 
-def test_a_forced_release_finds_a_ticket_among_many_holders(machine, monkeypatch):
+def test_a_forced_release_finds_a_ticket_among_many_holders(machine):
     """An entry reads 1000 records of a range, yet an operator can release any shared holder."""
-    monkeypatch.setattr(machine, "scan", partial(machine.scan, limit=1000))
-    with machine.entry():
+    with machine.entry() as txn:
         for number in range(1000):
             request = LockAcquire(NS, NAME, 1, f"o{number}", f"u{number}", shared=True)
-            machine.commands[LockAcquire](machine, request)
+            txn.perform(request)
     read(machine, 2)
     machine.apply(LockForceRelease(NS, NAME, "stuck", ticket="t2"))
     assert (state(machine, 2).state, state(machine, 2).reason) == ("released", "stuck")

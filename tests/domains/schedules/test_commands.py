@@ -9,7 +9,6 @@ import pytest
 
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import DOMAIN, ScheduleDue, ScheduleMiss
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import AlreadyExists, GuardFailed, NotFound, NotHeld
 from coordinator_sdk.protocol.kv import Guard
@@ -320,12 +319,12 @@ def test_only_the_runner_ends_a_run_and_writes_under_its_guard():
     fleet.join(1)
     fleet.come(1)
     token = fleet.runs()[0].token
-    check_fencing_token(fleet.machine, Guard("schedules", *NAME, token, 1, "me"))
+    fleet.machine.check_guard(Guard("schedules", *NAME, token, 1, "me"))
     with pytest.raises(NotHeld):
         fleet.machine.apply(ScheduleFinish(*NAME, 2, "me", token))
     fleet.finish(1)
     with pytest.raises(GuardFailed):
-        check_fencing_token(fleet.machine, Guard("schedules", *NAME, token, 1, "me"))
+        fleet.machine.check_guard(Guard("schedules", *NAME, token, 1, "me"))
 
 
 def test_a_paused_schedule_skips_planned_times():
@@ -377,7 +376,7 @@ def test_removing_a_schedule_ends_its_run():
     fleet.machine.apply(ScheduleRemove(*NAME))
     assert fleet.due() == []
     with pytest.raises(GuardFailed):
-        check_fencing_token(fleet.machine, Guard("schedules", *NAME, token, 1, "me"))
+        fleet.machine.check_guard(Guard("schedules", *NAME, token, 1, "me"))
     with pytest.raises(NotFound):
         fleet.join(3)
     fleet.machine.end_session(1)

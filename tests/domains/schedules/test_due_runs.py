@@ -11,7 +11,6 @@ from coordinator.domains.schedules import model
 from coordinator.domains.schedules.due_runs import DUE_PER_TICK, DueRuns
 from coordinator.domains.schedules.totals import ScheduleTally
 from coordinator.wire import systemkey
-from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.schedules import (
     MISSED,
     WAITING,
@@ -30,7 +29,6 @@ class Leader(SmallLeader):
 
     def __init__(self) -> None:
         super().__init__(DueRuns)
-        self.machine.format = FORMAT
 
     def define(self, every: str, **definition: Any) -> None:
         self.execute(ScheduleSet("default", "a", every, **definition))

@@ -10,7 +10,6 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from coordinator.domains.semaphores.commands import DOMAIN
 from coordinator.domains.semaphores.model import SEMAPHORES, VIEW
 from coordinator.state.grants import permits
-from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.grants.grant_records import decode_waiter
 from coordinator_sdk.errors import (
     AlreadyExists,
@@ -163,7 +162,7 @@ def test_a_different_limit_is_rejected(machine):
 
 def test_an_unused_semaphore_leaves_no_record(machine):
     """No record stays behind of a semaphore that is free and was never resized."""
-    before = dict(machine.live)
+    before = machine.live
     acquire(machine, 1)
     acquire(machine, 2, 4)
     machine.apply(SemaphoreCancel(NS, NAME, "t1"))
@@ -292,8 +291,8 @@ def test_an_operator_revokes_permits(machine):
 def test_each_permit_has_a_guard_of_its_own(machine):
     """A guard passes for exactly the owner that has permits, as long as it has them."""
     first, second = acquire(machine, 1).token, acquire(machine, 2).token
-    check_fencing_token(machine, Guard("semaphores", NS, NAME, first, 1, "o"))
-    check_fencing_token(machine, Guard("semaphores", NS, NAME, second, 2, "o"))
+    machine.check_guard(Guard("semaphores", NS, NAME, first, 1, "o"))
+    machine.check_guard(Guard("semaphores", NS, NAME, second, 2, "o"))
     bad = [
         (first, 2, "o"),
         (second, 1, "o"),
@@ -303,11 +302,11 @@ def test_each_permit_has_a_guard_of_its_own(machine):
     ]
     for token, session, owner in bad:
         with pytest.raises(GuardFailed):
-            check_fencing_token(machine, Guard("semaphores", NS, NAME, token, session, owner))
+            machine.check_guard(Guard("semaphores", NS, NAME, token, session, owner))
     release(machine, 1)
     with pytest.raises(GuardFailed):
-        check_fencing_token(machine, Guard("semaphores", NS, NAME, first, 1, "o"))
-    check_fencing_token(machine, Guard("semaphores", NS, NAME, second, 2, "o"))
+        machine.check_guard(Guard("semaphores", NS, NAME, first, 1, "o"))
+    machine.check_guard(Guard("semaphores", NS, NAME, second, 2, "o"))
 
 
 class Sharing(RuleBasedStateMachine):
@@ -431,7 +430,7 @@ class Sharing(RuleBasedStateMachine):
         assert info.taken == sum(holder.permits for holder in info.holders)
         for holder in info.holders:
             guard = Guard("semaphores", NS, NAME, holder.token, holder.session, holder.owner)
-            check_fencing_token(self.machine, guard)
+            self.machine.check_guard(guard)
 
 
 TestSharing = Sharing.TestCase

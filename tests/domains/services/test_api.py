@@ -286,6 +286,8 @@ async def test_every_operation_has_its_route(small):
         listed = (await http.get("/v1/services", params={"prefix": "shop/"})).json()
         assert listed["services"][0]["statuses"] == {"maintenance": 1}
         assert (await http.delete(f"{path}/a")).json()["changed"]
+        ended = await http.put(f"{path}/a/status", json={"status": "passing"})
+        assert ended.json()["changed"], "maintenance outlasts the instance, until it is ended"
         gone = await http.put(f"{path}/a/status", json={"status": "passing"})
         assert (gone.status_code, gone.json()["error"]["code"]) == (404, "not_found")
         wrong = await http.post(path, json={**body, "port": 70_000})

@@ -66,7 +66,7 @@ def test_an_instance_is_registered_with_all_its_fields(machine):
 def test_registering_again_replaces_and_keeps_the_time(machine):
     """A second registration replaces the first, but keeps the time of the first."""
     register(machine, port=80)
-    machine.meta.clock_ms += 5
+    machine.clock_ms += 5
     again = register(machine, port=81)
     assert not again.created
     (found,) = instances(machine)
@@ -76,7 +76,7 @@ def test_registering_again_replaces_and_keeps_the_time(machine):
 def test_registering_the_same_again_writes_nothing(machine):
     """A registration that changes nothing makes no revision."""
     first = register(machine, port=80)
-    machine.meta.clock_ms += 5
+    machine.clock_ms += 5
     again = register(machine, port=80)
     assert (again.revision, again.created) == (first.revision, False)
     assert machine.published == first.revision
@@ -217,7 +217,7 @@ def test_in_format_1_maintenance_ends_with_its_instance(machine):
     machine.format = 1
     register(machine)
     order(machine, "maintenance", "corrupt disk")
-    assert len(machine.keys) == len(machine.leases) + 1
+    assert len(machine.keys) == len(machine.leases.by_id) + 1
     machine.end_session(1)
     register(machine, session=2)
     assert [one.status for one in instances(machine)] == ["passing"]

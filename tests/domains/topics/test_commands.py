@@ -130,7 +130,8 @@ def test_a_publish_deletes_a_few_messages_at_most(machine):
     assert len(machine.log[machine.published]) == 1 + PUBLISH_TRIM_MAX + 1
     timer = model.timer_key("trim", NS, TOPIC)
     assert machine.timers[timer] == model.SLICE_PAUSE_MS
-    machine.timers[timer] = 1
+    with machine.entry() as txn:
+        txn.set_timer(timer, 1)
     publish(machine)
     assert machine.timers[timer] == 1, "a publish does not put the timer off"
     assert run_slices(machine) == 2
@@ -222,7 +223,7 @@ def test_age_ignores_the_clock(machine):
     """A clock that jumps ages no message."""
     create(machine, max_age_ms=8000)
     publish(machine)
-    machine.meta.clock_ms += 1_000_000_000
+    machine.clock_ms += 1_000_000_000
     run(machine, "age")
     publish(machine)
     assert sequences(machine) == [1, 2]

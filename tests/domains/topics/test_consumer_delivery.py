@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -22,6 +23,9 @@ from coordinator.domains.topics.consumers.open_group import DEAD_QUOTA_SHARE, PA
 from coordinator.domains.topics.consumers.taking import PARKED_PER_TAKE
 from coordinator.domains.topics.plain_publishes import TopicEnd
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX
+from coordinator.state.keyspace.records import SYSTEM
+from coordinator.state.machine.entry import EntryTxn
+from coordinator.state.machine.runs import BeforeRun
 from coordinator.wire import systemkey
 from coordinator_sdk.errors import Exhausted, NotFound, TopicFull
 from coordinator_sdk.protocol.consumers import (
@@ -47,11 +51,6 @@ class Billing(FakeMachine):
 
     def __init__(self) -> None:
         super().__init__(DOMAIN, sessions=9)
-        self.reads = 0
-
-    def get(self, key: bytes) -> Any:
-        self.reads += 1
-        return super().get(key)
 
     @property
     def group(self) -> records.ConsumerGroupRecord:
@@ -89,6 +88,11 @@ class Billing(FakeMachine):
 
     def kinds(self) -> list[Any]:
         return [parts[2] for key in self.keys if (parts := systemkey.unpack(key))[1] == "topics"]
+
+
+def counted_reads() -> Any:
+    """Return a context that counts the records that commands read by key."""
+    return mock.patch.object(EntryTxn, "get", autospec=True, side_effect=EntryTxn.get)
 
 
 def places(taken: Any) -> list[Message]:
@@ -146,11 +150,11 @@ def test_a_take_reads_no_more_with_more_topics() -> None:
         billing.set()
         for number in range(topics):
             billing.publish(f"orders.{number}")
-        before = billing.reads
-        assert len(billing.take(limit=5).deliveries) == 5
-        return billing.reads - before
+        with counted_reads() as get:
+            assert len(billing.take(limit=5).deliveries) == 5
+        return int(get.call_count)
 
-    assert reads(10) == reads(300)
+    assert reads(10) == reads(300) > 0
 
 
 def test_no_message_overtakes_one_behind_a_full_parking_queue(
@@ -212,11 +216,11 @@ def test_a_publish_reads_no_cursors_of_groups_that_filter_it_out() -> None:
         billing = Billing()
         for name in map(str, range(groups)):
             billing.apply(ConsumerGroupSet(NS, name, "orders.>", headers={"tenant": name}))
-        before = billing.reads
-        billing.publish(tenant="1")
-        return billing.reads - before
+        with counted_reads() as get:
+            billing.publish(tenant="1")
+        return int(get.call_count)
 
-    assert reads(3) == reads(50)
+    assert reads(3) == reads(50) > 0
 
 
 @pytest.mark.parametrize("cause", ["deletion", "retention"])
@@ -399,9 +403,10 @@ def test_a_deferred_message_is_not_queued_for_a_group_that_has_passed_it(
 def test_the_fast_path_leaves_deferred_publishes_alone(billing: Billing) -> None:
     """Members batch entries differently, so it must not omit a record that a publish writes."""
     billing.publish("other")
-    assert TopicEnd(billing, NS, "other").sequence_max > 0  # type: ignore[arg-type]
+    view = BeforeRun(billing.state, billing.state.keyspace.stores[SYSTEM])
+    assert TopicEnd(view, NS, "other").sequence_max > 0
     publish_to_many_groups(billing, [f"orders.{number}" for number in range(90)])
-    assert TopicEnd(billing, NS, "other").sequence_max == -1  # type: ignore[arg-type]
+    assert TopicEnd(view, NS, "other").sequence_max == -1
 
 
 def test_a_deferred_message_that_is_removed_is_a_gap(billing: Billing) -> None:
@@ -486,10 +491,10 @@ def test_each_message_has_its_own_timeout(billing: Billing) -> None:
     billing.set(ack_within_ms=2000)
     hung, _, _ = (billing.publish() for _ in range(3))
     taken = billing.take(begin=2)
-    billing.meta.clock_ms += 1500
+    billing.clock_ms += 1500
     billing.settle(taken, extend=[1])
     assert list(billing.timers_of("within").values()) == [500]
-    billing.meta.clock_ms += 500
+    billing.clock_ms += 500
     billing.fire("within")
     assert list(billing.timers_of("within").values()) == [1500]
     assert billing.settle(taken, done=[0], extend=[]).missing == [0]
@@ -503,7 +508,7 @@ def test_a_request_without_extend_renews_the_whole_batch(billing: Billing) -> No
     billing.set(ack_within_ms=2000)
     billing.publish()
     taken = billing.take()
-    billing.meta.clock_ms += 1500
+    billing.clock_ms += 1500
     billing.settle(taken)
     assert list(billing.timers_of("within").values()) == [2000]
 
@@ -552,7 +557,7 @@ def reject_all(billing: Billing, **options: Any) -> Any:
 @pytest.mark.parametrize("extend", [None, []])
 def test_dead_letters_are_bounded_in_bytes(billing: Billing, extend: list[int] | None) -> None:
     """The oldest are dropped, counted, and reported once: in the answer or by the next take."""
-    billing.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
+    billing.state.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
     billing.set()
     for _ in range(5):
         billing.publish(size=10_000)
@@ -566,7 +571,7 @@ def test_dead_letters_are_bounded_in_bytes(billing: Billing, extend: list[int] |
 
 def test_the_dead_letters_of_a_namespace_are_bounded_together(billing: Billing) -> None:
     """Each group keeps at least one, and a group that is removed frees its share."""
-    billing.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
+    billing.state.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
     for _ in range(2):
         billing.publish(size=12_000)
 
@@ -606,36 +611,36 @@ def test_groups_with_many_dead_letters_leave_room_for_those_with_few(
     billing: Billing, hold: bool
 ) -> None:
     """A few failing groups neither make the others drop their letters nor stop them."""
-    billing.quota_bytes = 1 << 22
+    billing.state.quota_bytes = 1 << 22
     for name in "abcde":
-        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE // 2 - 500] * 2)
+        reject(billing, name, [billing.state.quota_bytes // DEAD_QUOTA_SHARE // 2 - 500] * 2)
     assert reject(billing, "few", [0] * 10, hold=hold) == (10, 0, 0)
 
 
 def test_a_full_namespace_does_not_shrink_the_dead_letters_of_a_group(billing: Billing) -> None:
     """A new letter replaces only as many old ones as its own size requires."""
-    billing.quota_bytes = 1 << 22
+    billing.state.quota_bytes = 1 << 22
     assert reject(billing, "early", [1000] * 20) == (20, 0, 0)
     for name in "abcdef":
-        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE])
+        reject(billing, name, [billing.state.quota_bytes // DEAD_QUOTA_SHARE])
     assert reject(billing, "early", [900]) == (20, 1, 0)
 
 
 def test_a_group_keeps_its_room_while_its_dead_letters_are_replaced(billing: Billing) -> None:
     """The space that a smaller letter leaves is kept for a larger one."""
-    billing.quota_bytes = 1 << 22
+    billing.state.quota_bytes = 1 << 22
     reject(billing, "early", [1000] * 20)
     for name in "abcdef":
-        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE])
+        reject(billing, name, [billing.state.quota_bytes // DEAD_QUOTA_SHARE])
     assert reject(billing, "early", [900, 1090] * 20) == (20, 40, 0)
 
 
 def test_a_stopped_group_can_use_the_room_of_a_letter_that_it_drops(billing: Billing) -> None:
     """This holds even while other groups fill the namespace."""
-    billing.quota_bytes = 1 << 22
+    billing.state.quota_bytes = 1 << 22
     reject(billing, GROUP, [1000] * 20, hold=True)
     for name in "abcdef":
-        reject(billing, name, [billing.quota_bytes // DEAD_QUOTA_SHARE])
+        reject(billing, name, [billing.state.quota_bytes // DEAD_QUOTA_SHARE])
     assert reject(billing, GROUP, [900]) == (20, 0, 1)
     oldest, *_ = next(records.dead_list(billing, NS, GROUP, ""))
     billing.apply(DeadLetterDrop(NS, GROUP, [oldest.id]))
@@ -644,7 +649,7 @@ def test_a_stopped_group_can_use_the_room_of_a_letter_that_it_drops(billing: Bil
 
 def test_a_holding_group_stops_when_its_dead_letters_are_full(billing: Billing) -> None:
     """The failed message stays held, and the group continues once there is room for it."""
-    billing.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
+    billing.state.quota_bytes = 25_000 * DEAD_QUOTA_SHARE
     billing.apply(TopicCreate(NS, "orders.a", Retention(0, 3, 0)))
     billing.set(hold=True)
     for _ in range(3):
@@ -822,7 +827,7 @@ def test_operators_see_what_is_in_flight_and_what_waits(billing: Billing) -> Non
     messages = [billing.publish(f"orders.{name}") for name in "cba"]
     taken = billing.take(limit=2, begin=1)
     started, prefetched = whole(progress.in_flight(billing, NS, GROUP, billing.group, ""))
-    assert (started.host, started.session, started.started_ms) == ("host", 1, billing.meta.clock_ms)
+    assert (started.host, started.session, started.started_ms) == ("host", 1, billing.clock_ms)
     assert (prefetched.is_started, prefetched.topic) == (False, "orders.b")
     assert whole(progress.in_flight(billing, NS, GROUP, billing.group, started.id)) == [prefetched]
     assert oldest() == messages[2]

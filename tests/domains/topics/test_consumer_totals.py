@@ -104,7 +104,7 @@ def test_totals_match_the_group_listings(seed: int, monkeypatch: pytest.MonkeyPa
     draw, machine, batches = random.Random(seed), Counted(), list[tuple[str, int, int]]()
     most = dict.fromkeys(STATES, 0)
     for step in range(300):
-        machine.meta.clock_ms += 1
+        machine.clock_ms += 1
         command = change(draw, batches) if step % 50 else ConsumerGroupRewind(NS, "g")
         try:
             done = machine.apply(command)
@@ -133,10 +133,10 @@ def test_the_groups_furthest_behind_are_named() -> None:
 def test_a_change_recounts_only_the_affected_group() -> None:
     """With thousands of groups, recounting after a change costs as little as with one."""
     machine = Counted()
-    with machine.entry():
+    with machine.entry() as txn:
         for number in range(2000):
-            machine.perform(TopicPublish(NS, f"t{number}", b"x"))
-            machine.perform(ConsumerGroupSet(NS, f"g{number}", f"t{number}"))
+            txn.perform(TopicPublish(NS, f"t{number}", b"x"))
+            txn.perform(ConsumerGroupSet(NS, f"g{number}", f"t{number}"))
     assert not machine.tally.refine(machine)  # type: ignore[arg-type]
     assert machine.tally.recounted <= PAIRS_PER_CALL
     assert machine.counted()["unread"] == 2000
@@ -160,13 +160,13 @@ def test_unread_metrics_take_bounded_memory(monkeypatch: pytest.MonkeyPatch) -> 
 def test_lost_messages_are_counted_beyond_the_life_of_their_group() -> None:
     """A counter that fell with the removal of a group would hide the losses of others."""
     machine = Counted()
-    machine.quota_bytes = 1
     machine.apply(TopicCreate(NS, "orders", Retention(0, 2, 0)))
     machine.apply(ConsumerGroupSet(NS, "billing", "orders"))
     for _ in range(5):
         machine.apply(TopicPublish(NS, "orders", b"x"))
     token = machine.apply(MessageTake(NS, "billing", 1, 2)).token
     back = [GivenBack(number, "no", is_dead=True) for number in range(2)]
+    machine.state.quota_bytes = 1
     machine.apply(MessageSettle(NS, "billing", 1, token, back=back))
     machine.apply(ConsumerGroupRemove(NS, "billing"))
     assert machine.tally.lost == {"missed": 3, "dropped": 1}

@@ -17,6 +17,7 @@ from coordinator.domains.topics.consumers.open_group import (
     TOPICS_PER_TAKE,
 )
 from coordinator.domains.topics.model import message_view
+from coordinator.state.keyspace.records import USER
 from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import Conflict, NotFound, NotHeld, SessionNotFound
@@ -285,10 +286,10 @@ def test_effects_are_atomic_with_the_acknowledgement(machine: FakeMachine) -> No
     machine.end_session(1)
     with pytest.raises(NotHeld):
         machine.apply(MessageComplete(NS, GROUP, 1, taken.token, 0, **effects))
-    assert machine.user_keys == {}
+    assert machine.state.keyspace.get(USER, b"bill/1") is None
     now = take(machine, 2)
     machine.apply(MessageComplete(NS, GROUP, 2, now.token, 0, **effects))
-    assert machine.user_keys == {b"bill/1": b"7"}
+    assert machine.state.keyspace.get(USER, b"bill/1").value == b"7"
     with pytest.raises(NotHeld):
         machine.apply(MessageComplete(NS, GROUP, 2, now.token, 0, **effects))
 
@@ -392,13 +393,13 @@ def test_restored_records_of_a_removed_group_are_deleted(machine: FakeMachine) -
     left = [machine.live[key] for key in machine.keys if systemkey.unpack(key)[2] in KINDS]
     assert len(left) == 3
     machine.apply(ConsumerGroupRemove(NS, GROUP))
-    with machine.entry():
+    with machine.entry() as txn:
         for record in left:
-            machine.put(record.key, record.value)
+            txn.put(record.key, record.value)
     assert DOMAIN.on_return is not None
-    with machine.entry():
+    with machine.entry() as txn:
         for record in left:
-            DOMAIN.on_return(machine, record)
+            DOMAIN.on_return(txn, record)
     let_time_pass(machine, "remove")
     assert not [key for key in machine.keys if systemkey.unpack(key)[2] in KINDS]
     assert {systemkey.unpack(key)[2] for key in machine.timers} == {"age"}

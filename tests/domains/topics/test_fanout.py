@@ -274,9 +274,9 @@ def test_a_revision_with_several_messages_is_delivered_whole(bench, monkeypatch,
     monkeypatch.setattr(fanout, "BATCH_MESSAGES_MAX", 1)
     subscription = bench.subscribe(">", credit=1)
     bench.settle()
-    with bench.machine.entry():
+    with bench.machine.entry() as txn:
         for topic in "abc":
-            bench.machine.perform(TopicPublish(NS, topic, payload))
+            txn.perform(TopicPublish(NS, topic, payload))
     bench.settle()
     assert bench.seen(subscription) == [("a", 1)]
     subscription.credit(5)

@@ -33,12 +33,6 @@ from tests.domains.small_node import Small, turns
 NS, GROUP = "default", "billing"
 
 
-def small_of(format: int) -> Small:
-    small = Small()
-    small.node.machine.format = format
-    return small
-
-
 @pytest.fixture(params=[5, FORMAT])
 def format(request: pytest.FixtureRequest) -> int:
     return int(request.param)
@@ -48,8 +42,7 @@ class Followed:
     """A group on an in-memory state machine, whose followers record their notifications."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, topics: int, format: int = FORMAT) -> None:
-        self.machine = FakeMachine(DOMAIN, sessions=1)
-        self.machine.format = format
+        self.machine = FakeMachine(DOMAIN, sessions=1, format=format)
         self.machine.apply(ConsumerGroupSet(NS, GROUP, "orders.>"))
         self.topics = [f"orders.{number:03}" for number in range(topics)]
         for topic in self.topics:
@@ -128,7 +121,7 @@ async def test_remaining_messages_wake_the_next_member(gives_credit: bool, forma
 
     A member that can't signal that it waits again, as over HTTP, gets every notification.
     """
-    small = small_of(format)
+    small = Small(format=format)
     session = small.node.open_session(1)
     small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.new"))
     member = small.connect()
@@ -167,7 +160,7 @@ async def test_many_groups_are_notified_in_batches(
     """Of very many waiting groups some are notified, and the next ones when those have taken the
     message, or have not for a while."""
     monkeypatch.setattr(feed, "TAKE_SECONDS", 0)
-    small = small_of(format)
+    small = Small(format=format)
     session = small.node.open_session(1)
     names = [f"group-{number:02}" for number in range(2 * GROUPS_AT_ONCE + 1)]
     for name in names:
@@ -210,7 +203,7 @@ async def test_many_groups_are_marked_over_several_loop_turns(
 
 async def test_no_message_is_missed_within_one_loop_turn(format: int) -> None:
     """A member that starts waiting between two messages of a topic is notified of the second."""
-    small = small_of(format)
+    small = Small(format=format)
     small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.>", start="latest"))
     member = small.connect()
     first = member.send_request(ConsumerGroupFollow(NS, GROUP))
@@ -250,7 +243,7 @@ async def test_a_filtering_group_is_woken_only_by_its_messages(
 
 async def test_a_follower_is_woken_only_for_its_pattern() -> None:
     """It is also woken to show that its pattern is still in use."""
-    small = small_of(FORMAT)
+    small = Small(format=FORMAT)
     session = small.node.open_session(1)
     patterns = ["orders.>", "refunds.>"]
     for pattern in patterns:

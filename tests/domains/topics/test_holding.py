@@ -75,13 +75,13 @@ def test_a_full_topic_rejects_rather_than_evicts_held_messages(machine) -> None:
     """The error names the group; each message that is handled makes room for one."""
     make(machine, hold=True)
     publish(machine, 3)
-    before = dict(machine.live)
+    before = machine.live
     with pytest.raises(TopicFull) as refused:
         publish(machine)
     assert refused.value.details == {"topic": "orders", "group": GROUP, "sequence": 1}
     assert machine.live == before
-    with machine.entry(), pytest.raises(TopicFull):
-        machine.perform(TopicPublish(NS, "orders", b""))
+    with machine.entry() as txn, pytest.raises(TopicFull):
+        txn.perform(TopicPublish(NS, "orders", b""))
     assert machine.live == before, "also as a part of an entry that goes on"
     taken = take(machine, limit=1)
     with pytest.raises(TopicFull):
@@ -130,7 +130,7 @@ def test_a_planned_message_waits_for_room(machine) -> None:
     make(machine, hold=True)
     machine.apply(TopicPublish(NS, "orders", b"planned", delay_ms=1000))
     publish(machine, 3)
-    until_ms = machine.meta.clock_ms + 1000
+    until_ms = machine.clock_ms + 1000
     for _ in range(3):
         machine.apply(PlannedMessagesPublish(until_ms))
         until_ms += 60_000
@@ -245,8 +245,8 @@ def test_a_group_can_start_at_a_time(machine) -> None:
     """Even with a future time from a wrong clock, it gets everything that is published later."""
     times = []
     for _ in range(3):
-        machine.meta.clock_ms += 1000
-        times.append(machine.meta.clock_ms)
+        machine.clock_ms += 1000
+        times.append(machine.clock_ms)
         publish(machine)
     make(machine, start="time", since_ms=times[1])
     machine.apply(ConsumerGroupSet(NS, "later", "orders", "time", since_ms=times[2] + 60_000))

@@ -22,7 +22,11 @@ LIFE, LATER_LIFE = 1 << 50, 1 << 51
 
 @pytest.fixture
 def bench() -> Bench:
-    """Ten messages, of which the backup has what there is."""
+    return backed_up()
+
+
+def backed_up() -> Bench:
+    """Return the state of the backup: a topic with ten messages."""
     bench = Bench()
     for _ in range(10):
         bench.publish("a")
@@ -31,7 +35,8 @@ def bench() -> Bench:
 
 def begin(bench: Bench, life: int) -> None:
     """Go on as a restored cluster does."""
-    bench.machine.life = bench.machine.published = life
+    bench.machine.state.life = bench.machine.revision = life
+    bench.machine.state.keyspace.raise_revision(life)
 
 
 def sequences(bench: Bench, **start: Any) -> tuple[list[int], list[TopicGap]]:
@@ -65,11 +70,10 @@ def test_a_position_within_the_backup_resumes_without_a_gap(bench: Bench, positi
 
 def test_two_lives_of_one_backup_share_no_sequence(bench: Bench):
     """What was read in one life of a backup hides nothing of another one."""
-    backup = dict(bench.machine.live), list(bench.machine.keys)
     begin(bench, LIFE)
     bench.publish("a")
     assert sequences(bench, start="earliest")[0][-1] == LIFE
-    bench.machine.live, bench.machine.keys = backup
+    bench = backed_up()
     begin(bench, LATER_LIFE)
     bench.publish("a")
     bench.publish("a")

@@ -81,7 +81,7 @@ def planned(machine: FakeMachine, pattern: str = ">", after: str = "") -> list[P
 
 def tell_time(machine: FakeMachine, now_ms: int) -> None:
     """Let the leader say what time it is."""
-    machine.meta.clock_ms = now_ms
+    machine.clock_ms = now_ms
     machine.apply(PlannedMessagesPublish(now_ms))
 
 
@@ -342,10 +342,10 @@ def test_deleting_a_topic_cancels_its_overdue_messages(machine: FakeMachine) -> 
 def test_a_delay_outlives_a_clock_that_was_ahead(machine: FakeMachine) -> None:
     """A delay that began at a time still in the future restarts; a planned time stays."""
     hour_ms = 3_600_000
-    machine.meta.clock_ms = NOW_MS + hour_ms
+    machine.clock_ms = NOW_MS + hour_ms
     publish(machine, "delay", delay_ms=1000)
     at_ms = publish(machine, "time", at_ms=NOW_MS + 2 * hour_ms).at_ms
-    machine.meta.clock_ms = NOW_MS
+    machine.clock_ms = NOW_MS
     publish(machine, "right", delay_ms=5 * hour_ms)
     machine.apply(PlannedMessagesMove(records.due_at()[0], NOW_MS))
     times = {message.payload: message.at_ms for message in planned(machine)}
@@ -448,8 +448,8 @@ def test_a_restore_restarts_the_cleanup_timers(machine: FakeMachine) -> None:
     """Restored ids expire in their time, and the deletion of leftovers resumes."""
     for kind in (message_ids.KIND, leftovers.KIND):
         key = systemkey.pack(NS, "topics", kind, TOPIC)
-        with machine.entry():
-            commands.on_return(machine, machine.put(key, b""))
+        with machine.entry() as txn:
+            commands.on_return(txn, txn.put(key, b""))
         assert key in machine.timers
 
 

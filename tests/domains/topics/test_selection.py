@@ -70,10 +70,10 @@ def bench() -> Bench:
 
 def publish(bench: Bench, topic: str = "a", kind: str = "x") -> TopicMessage:
     """Publish a message, a second after the one before."""
-    bench.machine.meta.clock_ms += 1000
-    bench.clock_ms = bench.machine.meta.clock_ms
+    bench.machine.clock_ms += 1000
+    bench.clock_ms = bench.machine.clock_ms
     result = bench.machine.apply(TopicPublish(NS, topic, b"", {"kind": kind}))
-    clock_ms = bench.machine.meta.clock_ms
+    clock_ms = bench.machine.clock_ms
     return TopicMessage(topic, result.sequence, result.revision, clock_ms, b"", {"kind": kind})
 
 
@@ -196,7 +196,7 @@ def test_a_start_time_is_found_without_a_full_scan(bench: Bench) -> None:
     for count in (100, 1500):
         while len(bench.machine.log) < count:
             publish(bench)
-        since_ms = bench.machine.meta.clock_ms
+        since_ms = bench.machine.clock_ms
 
         def subscribe(since_ms: int = since_ms) -> None:
             reader = Reader(bench, "a", start="time", position=since_ms)
@@ -212,7 +212,7 @@ def test_a_start_time_is_found_without_a_full_scan(bench: Bench) -> None:
 
 def test_the_current_state_costs_one_read_per_topic(bench: Bench) -> None:
     """Each topic is read once, however many messages it keeps."""
-    steps = []
+    reads = []
     for count in (10, 300):
         for _ in range(count):
             for topic in "abc":
@@ -228,13 +228,15 @@ def test_the_current_state_costs_one_read_per_topic(bench: Bench) -> None:
             reader.subscription.cancel()
 
         look()
-        steps.append(steps_of(look))
-    assert steps[1] == steps[0]
+        before = bench.machine.records_read
+        look()
+        reads.append(bench.machine.records_read - before)
+    assert reads[1] == reads[0] > 0
 
 
 def test_a_future_start_time_means_now(bench: Bench) -> None:
     """A client whose clock is ahead misses nothing, also after a lost connection."""
-    reader = Reader(bench, start="time", position=bench.machine.meta.clock_ms + 3000)
+    reader = Reader(bench, start="time", position=bench.machine.clock_ms + 3000)
     reader.read()
     bench.settle()
     publish(bench)

@@ -14,6 +14,7 @@ from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import Proposal
 from coordinator.replica.replica import Replica
 from coordinator.state.machine.machine import Machine
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import CoordinatorError, error_from_wire
 from tests.engines.shared_core.memory import MemorySystem
 from tests.storage.memory_state import MemoryDatabase, MemoryStateStore
@@ -50,6 +51,7 @@ class HandReplica:
         place: LogPlace = place_of(run(store.load_meta()))
         if machine.index == 0:
             begin(machine)
+            machine.format = self.cluster.format
         writer = self.member * 1000 + self.runs
         self.order = SharedOrder(place, member=self.member, writer=writer, lag_ms=LAG_MS)
         self.replica = Replica(self.order, machine, on_events=lambda revision, events: None)
@@ -138,9 +140,10 @@ class HandReplica:
 
 
 class Cluster:
-    """Replicas that share a log, and time."""
+    """Replicas that share a log, and time; ``format`` is the cluster's first format."""
 
-    def __init__(self, count: int = 2) -> None:
+    def __init__(self, count: int = 2, *, format: int = FORMAT) -> None:
+        self.format = format
         self.system = MemorySystem()
         self.now_ms = 1000
         self.replicas = [HandReplica(self, member) for member in range(1, count + 1)]

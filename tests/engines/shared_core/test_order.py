@@ -364,10 +364,10 @@ def test_the_cluster_knows_its_replicas(monkeypatch: pytest.MonkeyPatch):
 def test_the_format_is_that_of_the_oldest_replica():
     """A release's new format is used once every replica knows it, or the older replicas have
     left."""
-    cluster = Cluster(3)
+    first = order.FIRST_FORMAT
+    cluster = Cluster(3, format=first)
     cluster.advance(3000)
     one, two, three = cluster.replicas
-    first = order.FIRST_FORMAT
     one.execute(MemberPublish(1, "one", [], 11, first + 2))
     two.execute(MemberPublish(2, "two", [], 22, first + 1))
     three.execute(MemberPublish(3, "three", [], 33, first))

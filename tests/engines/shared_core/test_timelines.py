@@ -2,20 +2,21 @@
 
 import pytest
 
-from coordinator.domains import DOMAINS
+from coordinator.engines.shared.core.order import FIRST_FORMAT
 from coordinator.state.machine import restore
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.restore import LIVES_BEGIN
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
 from tests.engines.shared_core.replicas import WALL_MS, Cluster
+from tests.support.formats import new_machine
 
 PUT = Put(b"key", b"value")
 
 
 def cluster_of(*formats: int) -> Cluster:
     """Run replicas that have published their formats."""
-    cluster = Cluster(len(formats))
+    cluster = Cluster(len(formats), format=FIRST_FORMAT)
     for replica, format in zip(cluster.replicas, formats, strict=True):
         replica.execute(MemberPublish(replica.member, "", [], replica.member, format))
     cluster.advance(3000)
@@ -48,7 +49,7 @@ def test_no_command_precedes_the_raise() -> None:
 
 def test_a_new_cluster_waits_for_the_format_of_the_raise() -> None:
     """If the failover lost even the rise of the format, writes and reads wait until it is back."""
-    cluster = Cluster(1)
+    cluster = Cluster(1, format=FIRST_FORMAT)
     (replica,) = cluster.replicas
     assert replica.machine.format < FORMAT
     cluster.system.timeline = 2
@@ -79,8 +80,8 @@ def test_the_raise_waits_for_replicas_of_an_older_release() -> None:
 
 def restored(backup_clock_ms: int) -> Machine:
     """Return a machine that began a life at `WALL_MS`, from a backup with the given clock."""
-    machine = Machine(DOMAINS)
-    machine.format, machine.clock_ms = FORMAT, max(backup_clock_ms, WALL_MS)
+    machine = new_machine()
+    machine.clock_ms = max(backup_clock_ms, WALL_MS)
     restore.begin_life(machine, WALL_MS, b"first entry")
     return machine
 

@@ -12,6 +12,7 @@ from coordinator.domains import DOMAINS
 from coordinator.domains.limits.refills import Refills
 from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.topics.planned.due_messages import DueMessages
+from coordinator.engines.shared.cluster_view import PUBLISH_MS
 from coordinator.engines.shared.core.appending import AppendBatch
 from coordinator.engines.shared.core.batch import PLACE, LogPlace, facts_of, place_of
 from coordinator.engines.shared.core.order import LogRequest, SharedOrder, begin, trim_until
@@ -28,6 +29,7 @@ from coordinator.node.snapshots.loading import load_machine
 from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.replica.replica import Replica
 from coordinator.storage.stream import read_header, read_snapshot
+from coordinator.wire.command import MemberPublish
 from tests.simulation.cluster import Environment
 from tests.storage.memory_state import MemoryDatabase, MemoryInstaller, MemoryStateStore
 
@@ -77,6 +79,7 @@ class SharedNode:
         self._database = database
         self._environment = environment
         self._rng = rng
+        self._publish_ms = 0
         self._tasks: set[asyncio.Task[Any]] = set()
 
     async def start(self) -> None:
@@ -257,10 +260,19 @@ class SharedNode:
 
     def _tick(self) -> None:
         if self.order.is_connected:
+            self._publish()
             for duty in self._duties:
                 duty()
         if self._rng.random() < SAVE_SHARE:
             self.save()
+
+    def _publish(self) -> None:
+        """Publish the member's format, as a real replica does while the cluster has no record."""
+        record, now_ms = self.machine.members.get(self.member), self.replica.now_ms
+        if (record is None or not record.is_started) and now_ms >= self._publish_ms:
+            self._publish_ms = now_ms + PUBLISH_MS
+            command = MemberPublish(self.member, self.name, [], self.member)
+            self.replica.propose_internal(command, "the replica has started")
 
     # ------------------------------------------------------------ what clients and domains ask
 

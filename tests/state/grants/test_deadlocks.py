@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 import random
 from collections.abc import Sequence
 from copy import copy, deepcopy
@@ -122,8 +123,14 @@ class World:
         """Give a world that goes on by itself."""
         world = copy(self)
         world.machine = copy(self.machine)
-        for name in ("live", "keys", "leases", "timers"):
-            setattr(world.machine, name, deepcopy(getattr(self.machine, name)))
+        state = self.machine.state
+        # Compaction keeps the copy small.
+        state.keyspace.skip_revisions(0)
+        state.keyspace.sweep(1 << 30)
+        keyspace, timers = pickle.loads(pickle.dumps((state.keyspace, state.timers)))
+        world.machine.state = copy(state)
+        world.machine._keyspace = world.machine.state.keyspace = keyspace
+        world.machine.state.timers = timers
         world.tasks = [deepcopy(task) for task in self.tasks]
         return world
 
@@ -265,10 +272,10 @@ def test_grants_of_another_user_do_not_count() -> None:
     world = World(2)
     first, second = world.tasks
     world.ask(first, "locks", "a")
-    with world.machine.entry():
+    with world.machine.entry() as txn:
         record = records.decode(world.machine.live[records.key(second.session)].value)
         record.actor = "mallory"
-        world.machine.put(records.key(second.session), records.encode(record), second.session)
+        txn.put(records.key(second.session), records.encode(record), second.session)
     second.holds = first.holds
     world.ask(first, "locks", "b")
     assert not world.ask(second, "locks", "b")

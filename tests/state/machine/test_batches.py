@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import DOMAINS, apis
+from coordinator.domains import apis
 from coordinator.domains.topics.model import message_key
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM
@@ -16,7 +16,7 @@ from coordinator.state.machine.batches import BATCH_EVENTS, apply_batch
 from coordinator.state.machine.machine import Machine
 from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT, Envelope, QuotaSet
-from coordinator.wire.raft import ConfState, Entry
+from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol.auth import (
     Access,
     AuthEnable,
@@ -50,6 +50,7 @@ from coordinator_sdk.protocol.topics import (
     TopicPublish,
     TopicPublishResult,
 )
+from tests.support.formats import new_machine
 from tests.support.stepped import state_of
 from tests.support.usage import counters, recount
 
@@ -67,14 +68,6 @@ USERS: list[Any] = [
     UserGrantRole("writer", "some"),
     AuthEnable(),
 ]
-
-
-def machine_of(format: int) -> Machine:
-    """Give a state machine of one member."""
-    machine = Machine(DOMAINS)
-    machine.begin(1, 1, ConfState(voters=(1,)))
-    machine.format = format
-    return machine
 
 
 class Log:
@@ -174,7 +167,7 @@ class Log:
         )
 
 
-encode = machine_of(FORMAT).codec.encode
+encode = new_machine(format=FORMAT).codec.encode
 
 
 def whole_state(machine: Machine) -> dict[str, Any]:
@@ -204,7 +197,7 @@ def test_batches_give_the_same_result_as_the_general_path(format: int, has_users
     pushed_out = 0
     for seed in range(10):
         log = Log(seed, has_users=has_users)
-        judge, machine = machine_of(format), machine_of(format)
+        judge, machine = new_machine(format=format), new_machine(format=format)
         entries, position = log.entries, 0
         while position < len(entries):
             batch = apply_batch(machine, entries, position, len(entries))
@@ -241,7 +234,7 @@ def test_batches_are_counted_and_refused_like_single_entries(seed: int):
         log.add(quota)
         former = log.entries[position]
         log.entries[position] = Entry(former.term, former.index, data=log.entries.pop().data)
-    judge, machine = machine_of(FORMAT), machine_of(FORMAT)
+    judge, machine = new_machine(format=FORMAT), new_machine(format=FORMAT)
     entries, batched, refused = log.entries, 0, 0
     while (position := machine.index - 1) < len(entries):
         if batch := apply_batch(machine, entries, position, len(entries)):
@@ -271,7 +264,7 @@ class MixedLog:
 
     def __init__(self, seed: int, format: int) -> None:
         self.draw = draw = random.Random(seed)
-        self.judge = machine_of(format)
+        self.judge = new_machine(format=format)
         self.entries: list[Entry] = []
         self.applied: list[Applied] = []
         self.table_bytes: list[int] = []
@@ -386,7 +379,7 @@ def test_no_result_depends_on_how_commands_are_batched(
         monkeypatch.setattr(requests, name, limit)
     batched, refused, mixed = Counter[type[Any]](), 0, 0
     for seed in range(6):
-        log, machine = MixedLog(seed + 6 * len(limits), format), machine_of(format)
+        log, machine = MixedLog(seed + 6 * len(limits), format), new_machine(format=format)
         entries = log.entries
         while (start := machine.index - 1) < len(entries):
             end = min(len(entries), start + log.draw.choice((1, 2, 7, 64)))
@@ -416,7 +409,7 @@ def test_no_result_depends_on_how_commands_are_batched(
 
 def test_a_batch_of_transactions_is_bounded():
     """A batch ends after a number of changes, so that the member can check the time."""
-    machine, count = machine_of(FORMAT), 2 * BATCH_EVENTS
+    machine, count = new_machine(format=FORMAT), 2 * BATCH_EVENTS
     envelope = Envelope(FORMAT, 0, 0, 0, "", "", "", "", 1, Put(b"key", prev_kv=True))
     entries = [Entry(1, index, data=encode(envelope)) for index in range(2, 2 + count)]
     batch = apply_batch(machine, entries, 0, count)
@@ -426,7 +419,7 @@ def test_a_batch_of_transactions_is_bounded():
 
 def test_batches_contain_nothing_for_the_event_log():
     """Nothing that happens in a batch belongs in the event log, which does not see batches."""
-    operations = {str(kind.__struct_config__.tag) for kind in machine_of(FORMAT).batched}
+    operations = {str(kind.__struct_config__.tag) for kind in new_machine(format=FORMAT).batched}
     told = frozenset[str]().union(*(api.events.operations for api in apis()))
     assert told
     assert operations.isdisjoint(told)
@@ -436,7 +429,7 @@ def test_batches_contain_nothing_for_the_event_log():
 def test_a_command_that_raises_fails_alone(kind: str):
     """A record that can't be decoded fails the commands that read it, as it does outside a batch,
     and does not stop the member."""
-    log, machine = MixedLog(2, FORMAT), machine_of(FORMAT)
+    log, machine = MixedLog(2, FORMAT), new_machine(format=FORMAT)
     session = log.add(SessionOpen(60_000, 99)).session
     commands = [
         TopicPublish("default", "orders", b"1"),
@@ -469,7 +462,7 @@ def test_a_command_that_raises_fails_alone(kind: str):
 @pytest.mark.parametrize("damaged", range(1, 9))
 def test_a_publish_that_pushes_out_several_meets_the_same_damage(damaged: int):
     """Members batch the log differently, so both ways must decode the same messages."""
-    log, machine = MixedLog(2, FORMAT), machine_of(FORMAT)
+    log, machine = MixedLog(2, FORMAT), new_machine(format=FORMAT)
     log.add(TopicCreate("default", "sized", Retention(0, 0, 8500)))
     for _ in range(8):
         log.add(TopicPublish("default", "sized", bytes(1000)))

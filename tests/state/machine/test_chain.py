@@ -7,13 +7,14 @@ from msgspec import Struct
 
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.machine.machine import Machine
-from coordinator.wire.command import AlarmSet, MemberPublish, QuotaSet
+from coordinator.wire.command import FORMAT, OLDEST, AlarmSet, MemberPublish, QuotaSet
 from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol.cluster import ClientRegister
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseGrant, LeaseRevoke, Put, Txn
 from coordinator_sdk.protocol.locks import LockAcquire
 from tests.replica.raw import order_of
-from tests.support.stepped import SteppedMember, state_of
+from tests.support.formats import new_machine
+from tests.support.stepped import MEMBER, SteppedMember, state_of
 
 BODIES = [
     Put(b"a", b"1"),
@@ -31,9 +32,9 @@ RELEASED = (11, "69d6dc148578c9486995aab8cbcb377d")
 """Index and chain to which these commands lead in the release that knows format 1 only."""
 
 
-def written() -> tuple[SteppedMember, list[Entry]]:
+def written(format: int = FORMAT) -> tuple[SteppedMember, list[Entry]]:
     """Give a member that has applied a few commands, and its log."""
-    member = SteppedMember()
+    member = SteppedMember(format=format)
     member.open_session(6, 60_000)
     for body in BODIES:
         member.propose(body)
@@ -42,10 +43,14 @@ def written() -> tuple[SteppedMember, list[Entry]]:
     return member, log.entries(log.first_index(), log.last_index() + 1, 1 << 60)
 
 
-def replayed(member: SteppedMember, entries: list[Entry]) -> Machine:
+def unstarted() -> Machine:
+    """Return a member's machine before its first entry; the log itself raises the format."""
+    return new_machine(format=OLDEST, voters=(MEMBER,))
+
+
+def replayed(entries: list[Entry]) -> Machine:
     """Apply a log to a new machine."""
-    machine = Machine(member.domains)
-    machine.begin(1, 1, member.machine.conf_state)
+    machine = unstarted()
     for entry in entries:
         applied = machine.apply(entry)
         assert not hasattr(applied, "send")
@@ -55,7 +60,7 @@ def replayed(member: SteppedMember, entries: list[Entry]) -> Machine:
 def test_replay_gives_the_same_chain():
     """Two members that apply the same log have the same chain and the same state."""
     member, entries = written()
-    assert state_of(replayed(member, entries)) == state_of(member.machine)
+    assert state_of(replayed(entries)) == state_of(member.machine)
 
 
 def test_chain_continues_after_a_restart():
@@ -83,7 +88,7 @@ def test_lost_effect_changes_the_chain(number: int):
     member, entries = written()
     position = len(entries) - len(BODIES) + number
     entries[position] = Entry(entries[position].term, entries[position].index)
-    assert replayed(member, entries).chain != member.machine.chain
+    assert replayed(entries).chain != member.machine.chain
 
 
 @pytest.mark.parametrize(
@@ -98,13 +103,13 @@ def test_lost_effect_changes_the_chain(number: int):
         LockAcquire("default", "m", 6, "me", "t", timeout_ms=5000),
     ],
 )
-def test_changes_outside_the_keyspace_change_the_chain(body: Struct):
+@pytest.mark.parametrize("format", [2, FORMAT])
+def test_changes_outside_the_keyspace_change_the_chain(body: Struct, format: int):
     """From format 2 on the chain covers leases, timers, clients, members, quota and alarms: two
     members of which one has lost such a change have different chains after the next entry."""
     chains = []
     for is_lost in (False, True):
-        member = SteppedMember()
-        member.machine.format = 2
+        member = SteppedMember(format=format)
         member.open_session(6, 60_000)
         member.open_session(8, 60_000)
         member.grant(5)
@@ -120,7 +125,7 @@ def test_changes_outside_the_keyspace_change_the_chain(body: Struct):
 
 def test_format_1_keeps_the_chain_of_its_release():
     """While an older member is in the cluster, the chain is computed the way that member does."""
-    member, _ = written()
+    member, _ = written(format=1)
     assert member.machine.format == 1
     assert (member.machine.index, member.machine.chain.hex()) == RELEASED
 
@@ -128,8 +133,7 @@ def test_format_1_keeps_the_chain_of_its_release():
 def test_wrong_value_changes_the_chain(monkeypatch: pytest.MonkeyPatch):
     """A member whose memory altered one byte of one value has another chain."""
     member, entries = written()
-    machine = Machine(member.domains)
-    machine.begin(1, 1, member.machine.conf_state)
+    machine = unstarted()
     begin = Keyspace.begin
 
     def altered(keyspace: Keyspace, clock_ms: int = 0):

@@ -3,10 +3,10 @@
 import pytest
 
 from coordinator.state.machine import requests
-from coordinator.wire.command import FORMAT, ClientsSeen, MemberPublish
+from coordinator.wire.command import FORMAT, ClientsSeen
 from coordinator_sdk.errors import Internal, OutcomeUnknown
 from coordinator_sdk.protocol.kv import Delete, Put
-from tests.support.stepped import MEMBER, SteppedMember, state_of
+from tests.support.stepped import SteppedMember, state_of
 
 DAEMON, LOST = 11, 12
 
@@ -16,7 +16,6 @@ def member(monkeypatch: pytest.MonkeyPatch) -> SteppedMember:
     """Make a member whose cluster remembers few clients, and knows two of them."""
     monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
     member = SteppedMember()
-    member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:1"]))
     for client in (DAEMON, LOST):
         member.register(client)
         member.execute(Put(b"a", b"1"), client=client, sequence=1)
@@ -156,7 +155,6 @@ def test_outcomes_are_dropped_alike_with_and_without_batches(
     kept = []
     for is_batched in (False, True):
         member = SteppedMember()
-        member.execute(MemberPublish(MEMBER, "m", [], 1, FORMAT, ["http://127.0.0.1:1"]))
         for client in range(1, 5):
             member.register(client)
             for sequence in range(1, 181):

@@ -3,7 +3,7 @@
 import pytest
 
 from coordinator.state.keyspace.records import SYSTEM
-from coordinator.wire.command import AlarmSet, QuotaSet
+from coordinator.wire.command import FORMAT, AlarmSet, QuotaSet
 from coordinator_sdk.errors import (
     Conflict,
     GuardFailed,
@@ -41,9 +41,9 @@ def kept(member: SteppedMember) -> dict:
 
 def full(member: SteppedMember) -> None:
     """Use the quota up."""
+    member.execute(Put(b"ballast", b"x" * 2_000))
     member.execute(QuotaSet(2_000))
-    while not member.machine.is_full:
-        member.execute(Put(b"ballast", b"x" * 200))
+    assert member.machine.is_full
 
 
 def test_one_entry_is_one_revision():
@@ -122,8 +122,8 @@ def test_a_rejected_command_does_not_restart_a_timer():
 
 
 def test_a_rejected_timer_hook_changes_nothing_and_ends():
-    """A timer whose hook is rejected is gone, changes nothing, and is not retried forever."""
-    member = SteppedMember((PROBE,))
+    """Before format 6, a timer whose hook is rejected is gone, and changes nothing."""
+    member = SteppedMember((PROBE,), format=5)
     member.execute(Do(timers=["refuse"], duration_ms=1000))
     before = member.machine.keyspace.meta
     member.advance(20_000)
@@ -131,6 +131,18 @@ def test_a_rejected_timer_hook_changes_nothing_and_ends():
     index = member.machine.index
     member.advance(20_000)
     assert member.machine.index == index
+
+
+def test_a_rejected_timer_hook_changes_nothing_and_is_retried():
+    """The timer stays, so that its work is not lost, and fires at most once per duration."""
+    member = SteppedMember((PROBE,))
+    member.execute(Do(timers=["refuse"], duration_ms=1000))
+    before, index = member.machine.keyspace.meta, member.machine.index
+    timers = dict(member.machine.timers.records)
+    member.advance(20_000)
+    assert member.machine.keyspace.meta == before
+    assert member.machine.timers.records == timers != {}
+    assert 1 < member.machine.index - index <= 20
 
 
 def test_guard_passes_only_with_the_live_token():
@@ -171,9 +183,10 @@ def test_session_that_ended_cannot_acquire():
     assert isinstance(member.refusal(LockAcquire("default", "l", 6, "me")), SessionNotFound)
 
 
-def test_a_full_keyspace_rejects_growth():
+@pytest.mark.parametrize("format", [1, FORMAT])
+def test_a_full_keyspace_rejects_growth(format: int):
     """At the quota writes are rejected with NOSPACE, in every form and whatever their size."""
-    member = SteppedMember()
+    member = SteppedMember(format=format)
     for number in range(1200):
         member.execute(Put(b"many/%04d" % number, b""))
     full(member)
@@ -207,14 +220,20 @@ def test_a_full_keyspace_allows_releases_and_deletes():
     member.execute(SessionClose(9))
 
 
-def test_consumer_groups_work_in_a_full_keyspace():
-    """Retention may be waiting for them to handle messages, even for a group that is created only
-    now."""
-    member = SteppedMember()
+@pytest.mark.parametrize("format", [5, FORMAT])
+def test_consumer_groups_work_in_a_full_keyspace(format: int):
+    """Retention may be waiting for them to handle messages. From format 6 on, a new group is
+    refused like other new data."""
+    member = SteppedMember(format=format)
     member.open_session(6)
     member.execute(TopicPublish("default", "t", b"1"))
-    full(member)
     member.execute(ConsumerGroupSet("default", "g", "t", hold=True))
+    full(member)
+    another = ConsumerGroupSet("default", "another", "t", hold=True)
+    if format == 5:
+        member.execute(another)
+    else:
+        assert isinstance(member.refusal(another), NoSpace)
     taken = member.execute(MessageTake("default", "g", 6, 10))
     assert [delivery.message.sequence for delivery in taken.deliveries] == [1]
     member.execute(MessageSettle("default", "g", 6, taken.token, done=[0]))
@@ -222,7 +241,7 @@ def test_consumer_groups_work_in_a_full_keyspace():
 
 def test_no_space_clears_by_itself():
     """Before format 6, writes pass again once compaction has dropped enough."""
-    member = SteppedMember()
+    member = SteppedMember(format=5)
     full(member)
     member.execute(Delete(b"ballast"))
     assert isinstance(member.refusal(Put(b"a", b"1")), NoSpace)
@@ -232,11 +251,10 @@ def test_no_space_clears_by_itself():
     member.execute(Put(b"a", b"1"))
 
 
-@pytest.mark.parametrize(("format", "is_refused"), [(4, False), (5, True)])
+@pytest.mark.parametrize(("format", "is_refused"), [(4, False), (5, True), (FORMAT, True)])
 def test_a_manual_nospace_alarm_rejects_growth(format: int, is_refused: bool):
     """From format 5 on, raising NOSPACE rejects writes that need space until it is disarmed."""
-    member = SteppedMember()
-    member.machine.format = format
+    member = SteppedMember(format=format)
     member.execute(Put(b"a", b"1"))
     member.execute(AlarmSet(7, "CORRUPT", True))
     member.execute(Put(b"a", b"2"))

@@ -47,13 +47,13 @@ def bell(member: SteppedMember) -> int:
 def test_the_format_is_that_of_the_oldest_member():
     """A cluster uses what all its members understand: it switches when the last one, voter or
     learner, has been upgraded or removed, including one that was added and has not started yet."""
-    member = SteppedMember()
+    member = SteppedMember(format=1)
     assert member.machine.format == 1
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     assert publish(member, MEMBER, FORMAT) == 1
     assert publish(member, 8, OLD) == OLD
     assert publish(member, 8, FORMAT) == FORMAT
-    other = SteppedMember()
+    other = SteppedMember(format=1)
     other.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(other, MEMBER, FORMAT)
     other.execute(MemberRemove(8))
@@ -62,7 +62,7 @@ def test_the_format_is_that_of_the_oldest_member():
 
 def test_the_format_never_decreases():
     """Once in use, a format stays: no later member and no restart takes it back."""
-    member = SteppedMember()
+    member = SteppedMember(format=1)
     assert publish(member, MEMBER, FORMAT) == FORMAT
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     assert publish(member, 8, OLD) == FORMAT
@@ -75,7 +75,7 @@ def test_an_old_alarm_ends_with_the_last_upgrade():
     """NOSPACE rejected nothing before format 5: left over from then, it does not stop all writes
     once the last member is upgraded, however that happens. CORRUPT stays."""
     for last in (MemberPublish(8, "m8", [], 8, FORMAT), MemberRemove(8)):
-        member = SteppedMember()
+        member = SteppedMember(format=1)
         member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
         publish(member, 8, 4)
         publish(member, MEMBER, FORMAT)
@@ -91,7 +91,7 @@ def test_an_old_alarm_ends_with_the_last_upgrade():
 
 def test_commands_see_the_format_of_their_place_in_the_log():
     """A command behaves by the format that held when it was applied, also when it is replayed."""
-    member = SteppedMember([BELLS])
+    member = SteppedMember([BELLS], format=1)
     member.execute(Ring("a"))
     assert bell(member) == 1
     publish(member, MEMBER, FORMAT)
@@ -103,7 +103,7 @@ def test_commands_see_the_format_of_their_place_in_the_log():
 def test_newer_commands_wait_for_the_last_upgrade():
     """A newer command, or a newer field that is used, is rejected while a member would not know it,
     with the names of the members to upgrade; older commands are not."""
-    member = SteppedMember([BELLS])
+    member = SteppedMember([BELLS], format=1)
     machine = member.machine
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(member, MEMBER, FORMAT)
@@ -133,7 +133,7 @@ def test_later_fields_come_last():
 
 def test_operations_inside_a_transaction_count(monkeypatch: pytest.MonkeyPatch):
     """A newer operation or field is found wherever it is nested in a command."""
-    machine = SteppedMember().machine
+    machine = SteppedMember(format=1).machine
     machine.since[(Put, "guard")] = FORMAT
     inner = Txn([], [Put(b"a", b"b")], [])
     assert formats.refusal(machine, Txn([], [inner], [])) is None
@@ -143,7 +143,7 @@ def test_operations_inside_a_transaction_count(monkeypatch: pytest.MonkeyPatch):
 
 def test_members_do_not_propose_what_others_cannot_read():
     """What a leader proposes on its own waits for the last upgrade, too."""
-    member = SteppedMember([BELLS])
+    member = SteppedMember([BELLS], format=1)
     before = member.replica.standing.last_index
     member.replica.propose_internal(Ring("a"), "test")
     member.settle()

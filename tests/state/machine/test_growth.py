@@ -16,7 +16,6 @@ from coordinator.domains.topics.consumers.open_group import BURY_RETRY_MS
 from coordinator.state import growth
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM
 from coordinator.state.machine import bounds
-from coordinator.state.machine.machine import Machine
 from coordinator.state.permissions.core_rules import MEMBERS_ONLY
 from coordinator.wire.command import QuotaSet
 from coordinator_sdk.errors import Exhausted, NoSpace, PermissionDenied
@@ -42,7 +41,7 @@ from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
 from tests.state.permissions.people import ROOT, allow, both, guarded, who
-from tests.support.formats import upgraded
+from tests.support.formats import new_machine
 from tests.support.requests import body_of
 from tests.support.stepped import SteppedMember
 
@@ -55,7 +54,7 @@ HOUR_MS = 3_600_000
 ANA, BOB = 1, 2
 """The sessions of the two users."""
 
-MACHINE = Machine(DOMAINS)
+MACHINE = new_machine()
 DECLARED = {kind: command for domain in DOMAINS for kind, command in domain.commands.items()}
 OF_CLIENTS = [kind for kind in MACHINE.applies if MACHINE.rules[kind] is not MEMBERS_ONLY]
 NEVER_REFUSED = [kind for kind, each in DECLARED.items() if each.frees_space or each.is_reserved]
@@ -92,7 +91,7 @@ class Cluster:
     """A member with a small quota, and two users who may do everything but are not root."""
 
     def __init__(self) -> None:
-        self.member = member = guarded(upgraded())
+        self.member = member = guarded()
         self.set_quota(QUOTA)
         actions = sorted({f"{action.partition(':')[0]}:*" for action in auth.ACTIONS})
         for user, session in (("ana", ANA), ("bob", BOB)):
@@ -307,7 +306,7 @@ def test_any_number_of_jobs_start_before_format_6():
 @pytest.mark.parametrize("cause", ["lowered quota", "upgrade"])
 def test_the_reserve_lies_above_records_that_the_quota_has_inherited(cause: str):
     """So the backlog can be consumed, also after a restart. It follows the records down."""
-    member = upgraded()
+    member = SteppedMember()
     member.open_session(ANA, HOUR_MS)
     member.execute(TopicPublish(NS, "t", b""))
     for name in "gh":

@@ -29,7 +29,7 @@ URL = "http://127.0.0.1:2390"
 
 @pytest.fixture
 def member() -> SteppedMember:
-    member = SteppedMember()
+    member = SteppedMember(format=1)  # Its own publication, below, raises the format.
     member.register(CLIENT)
     member.execute(
         MemberPublish(

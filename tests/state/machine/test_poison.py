@@ -67,6 +67,7 @@ def test_a_crashing_command_is_rolled_back_and_answered():
 
     member = SteppedMember((replace(PROBE, commands={Do: DomainCommand(stumble, OPEN)}),))
     before = state_of(member.machine)
+    member.advance(1)
     answer = member.propose(Do(puts=["a"], timers=["t"]))
     member.settle()
     assert isinstance(member.faults[0], ZeroDivisionError)

@@ -12,7 +12,6 @@ from coordinator.wire.command import QuotaSet
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.kv import Compact, Delete, Put, Range, Txn
 from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicPublish
-from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 
 QUOTA = 400_000
@@ -31,7 +30,6 @@ WRITES: dict[str, Any] = {
 def member() -> SteppedMember:
     """A member with a small quota, and no housekeeping."""
     member = SteppedMember()
-    upgraded(member)
     member.execute(QuotaSet(QUOTA))
     return member
 

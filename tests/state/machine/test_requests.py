@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from coordinator.state.machine import requests
 from coordinator.state.machine.requests import RECORDS_PER_CLIENT, RESULT_BYTES_MAX, digest_of
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import (
     Internal,
     NotApplied,
@@ -130,10 +131,15 @@ def test_outcomes_below_the_floor_are_forgotten(member: SteppedMember):
     assert len(member.machine.requests._clients[CLIENT].records) <= RECORDS_PER_CLIENT
 
 
-def test_large_result_is_not_kept(member: SteppedMember):
+@pytest.mark.parametrize(
+    ("format", "size_max"), [(1, RESULT_BYTES_MAX), (FORMAT, requests.LARGE_RESULT_BYTES_MAX)]
+)
+def test_large_result_is_not_kept(format: int, size_max: int):
     """A result too large to keep is reported as applied, with its revision, and not applied
     again."""
-    member.execute(Put(b"a", b"x" * (RESULT_BYTES_MAX + 1)))
+    member = SteppedMember(format=format)
+    member.register(CLIENT)
+    member.execute(Put(b"a", b"x" * (size_max + 1)))
     body = Put(b"a", b"small", prev_kv=True)
     revision = member.execute(body, client=CLIENT, sequence=1).revision
     answer = member.propose(body, client=CLIENT, sequence=1)
@@ -144,9 +150,11 @@ def test_large_result_is_not_kept(member: SteppedMember):
     assert error.details["revision"] == revision == member.machine.keyspace.revision
 
 
-def test_oldest_client_is_evicted(member: SteppedMember, monkeypatch: pytest.MonkeyPatch):
-    """Above the limit the client whose last write is oldest is evicted, in the same order after a
-    reload."""
+def test_oldest_client_is_evicted(monkeypatch: pytest.MonkeyPatch):
+    """In format 1, the client whose last write is oldest is evicted above the limit, in the same
+    order after a reload."""
+    member = SteppedMember(format=1)
+    member.register(CLIENT)
     monkeypatch.setattr(requests, "CLIENTS_MAX", 4)
     for client in (1, 2, 3):
         member.register(client)

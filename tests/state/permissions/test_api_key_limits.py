@@ -12,7 +12,6 @@ from coordinator.wire.command import ApiKeysExpire
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol.auth import ApiKeyCreate
 from tests.state.permissions.people import ROOT, allow, guarded, who
-from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 
 EXPIRED_MS = 1
@@ -22,7 +21,7 @@ _ids = count(1)
 @pytest.fixture
 def member() -> SteppedMember:
     """A member with two users who have no permission."""
-    member = guarded(upgraded())
+    member = guarded()
     for user in ("ana", "bob"):
         allow(member, user)
     return member

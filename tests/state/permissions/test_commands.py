@@ -11,7 +11,7 @@ from msgspec import Struct
 from coordinator.domains import DOMAINS
 from coordinator.state.machine.machine import Machine
 from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
-from coordinator.wire.command import AlarmSet, LeaseExpire, QuotaSet, TokenKeyAdd
+from coordinator.wire.command import FORMAT, AlarmSet, LeaseExpire, QuotaSet, TokenKeyAdd
 from coordinator.wire.raft import ConfState
 from coordinator_sdk.errors import (
     CoordinatorError,
@@ -329,7 +329,6 @@ def test_candidacies_belong_to_their_user():
 def test_registrations_belong_to_their_user():
     """Only a user who may operate services replaces, removes or drains another user's instance."""
     member = guarded()
-    member.machine.format = 6
     allow(member, "a", "session:open", DomainPermission("service:register", "*", "web"))
     allow(member, "b", "session:open", "service:register")
     allow(member, "o", DomainPermission("service:operate", "*", "web"))
@@ -440,9 +439,10 @@ def test_api_keys_are_limited_expire_and_are_revoked():
     assert may(member, "a", auth.ApiKeyRevoke(5))
 
 
-def test_retries_of_another_user_learn_nothing():
+@pytest.mark.parametrize(("format", "refusal"), [(1, Unauthenticated), (FORMAT, OutcomeUnknown)])
+def test_retries_of_another_user_learn_nothing(format: int, refusal: type[Exception]):
     """The outcome of a request belongs to its user; another user does not even learn of it."""
-    member = guarded()
+    member = guarded(SteppedMember(format=format))
     allow(member, "a", both(b"k"))
     allow(member, "b", both(b"k"))
     member.register(21, **who(member, "a"))
@@ -450,7 +450,7 @@ def test_retries_of_another_user_learn_nothing():
     error = member.refusal(Put(b"k", b"1"), client=21, sequence=1, **who(member, "b"))
     assert isinstance(error, OutcomeUnknown)
     nobody = member.refusal(Put(b"k", b"1"), client=21, sequence=1, origin="x:1")
-    assert isinstance(nobody, Unauthenticated)
+    assert isinstance(nobody, refusal)
     member.execute(auth.UserRevokeRole("a", "a"), **who(member, ROOT))
     again = member.execute(Put(b"k", b"1"), client=21, sequence=1, **who(member, "a"))
     assert again == first

@@ -20,7 +20,6 @@ from coordinator_sdk.errors import Unauthenticated
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.kv import Put
 from tests.state.permissions.people import allow, guarded, who
-from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 
 LIFE_MS = 3_600_000
@@ -42,7 +41,7 @@ def refuses(machine: Machine, proof: Proof) -> bool:
 @pytest.fixture
 def member() -> SteppedMember:
     """A member with the users ana and bob."""
-    member = guarded(upgraded())
+    member = guarded()
     for user in ("ana", "bob"):
         allow(member, user, auth.KeyPermission(2, b"k"))
     return member
@@ -115,7 +114,7 @@ def test_logouts_survive_a_replay_a_restore_and_their_user(member: SteppedMember
 
 def test_the_chain_covers_logouts() -> None:
     """Members that have revoked different tokens have different hash chains."""
-    members = [upgraded(), upgraded()]
+    members = [SteppedMember(), SteppedMember()]
     for at, member in enumerate(members):
         member.execute(auth.UserAdd("ana", no_password=True))
         log_out(member, external("ana", at))

@@ -30,7 +30,6 @@ from coordinator_sdk.errors import (
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
 from tests.state.permissions.people import allow, both, guarded, who
-from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 
 RULE = ("shop", "kubernetes", "shop:*")
@@ -45,7 +44,7 @@ def pod(member: SteppedMember, user: str, issuer: str = "", token: bytes = b"t")
 @pytest.fixture
 def member() -> SteppedMember:
     """A member whose administrator has added a rule for the role shop, which may write a key."""
-    member = guarded(upgraded())
+    member = guarded()
     allow(member, "shop", both(b"k"))
     allow(member, "admin", "auth:admin")
     member.execute(auth.RoleRuleAdd(*RULE), **who(member, "admin"))
@@ -155,7 +154,7 @@ def test_rules_and_logouts_survive_a_restart(member: SteppedMember) -> None:
 
 def test_rules_wait_for_format_6_and_leave_older_records_alone() -> None:
     """A role without rules has the bytes that earlier releases store and hash."""
-    member = SteppedMember()
+    member = SteppedMember(format=5)
     for body in (auth.RoleRuleAdd(*RULE), auth.RoleRuleDelete(*RULE)):
         assert isinstance(refusal(member.machine, body), UpgradeNeeded)
     store = AuthStore()

@@ -8,15 +8,14 @@ from typing import Any
 
 import pytest
 
-from coordinator.domains import DOMAINS
 from coordinator.state.machine.batches import apply_batch
-from coordinator.state.machine.machine import Machine
 from coordinator.state.quotas.usage import UsageTable
 from coordinator.wire.command import FORMAT, Envelope
-from coordinator.wire.raft import ConfState, Entry
+from coordinator.wire.raft import Entry
 from coordinator_sdk.protocol.kv import Put
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.quotas import QuotaPut
+from tests.support.formats import new_machine
 from tests.support.stepped import SteppedMember
 
 PUTS = 64
@@ -24,9 +23,7 @@ PUTS = 64
 
 def byte_codes(other_quotas: int, *, is_batched: bool) -> float:
     """Count the byte codes of the package of quotas, per new key under two limits."""
-    machine = Machine(DOMAINS)
-    machine.begin(1, 1, ConfState(voters=(1,)))
-    machine.format = FORMAT
+    machine = new_machine()
     quotas = [QuotaPut("shop", prefix, 1 << 30, 1 << 30) for prefix in ("", "shop/")]
     quotas += [QuotaPut(prefix=f"{number}/", max_bytes=1) for number in range(other_quotas)]
     bodies = *quotas, *(Put(b"shop/%d" % number, b"x") for number in range(PUTS))

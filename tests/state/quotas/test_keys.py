@@ -33,7 +33,6 @@ from tests.support.usage import counters, recount
 @pytest.fixture
 def member() -> SteppedMember:
     member = SteppedMember()
-    member.machine.format = FORMAT
     return member
 
 
@@ -155,7 +154,6 @@ def test_a_domain_is_counted_without_declaring_anything():
         txn.put(systemkey.pack("shop", "widgets", "widget", command.puts[0]), b"")
 
     member = SteppedMember((*DOMAINS, Domain("widgets", {Do: DomainCommand(store, OPEN)})))
-    member.machine.format = FORMAT
     member.execute(QuotaPut("shop", max_objects=1))
     member.execute(Do(puts=["a"]))
     assert member.refusal(Do(puts=["b"])).details["kind"] == "widgets"

@@ -10,7 +10,6 @@ from coordinator.domains.topics.consumers.open_group import BURIED_PER_ENTRY, BU
 from coordinator.domains.topics.consumers.records import group_record, is_stopped
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
 from coordinator.state.quotas.accounts import ALLOWANCE_BYTES_MIN, KIND_ALLOWANCE_SHARE, Account
-from coordinator.wire.command import FORMAT
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
@@ -61,7 +60,6 @@ class Team(SteppedMember):
 
     def __init__(self) -> None:
         super().__init__()
-        self.machine.format = FORMAT
         self.open_session(SESSION, 3_600_000)
         for _ in range(3):
             self.execute(TopicPublish(NS, "orders", b"x" * 1000))

@@ -21,7 +21,6 @@ from coordinator_sdk.protocol.quotas import QuotaPut
 from coordinator_sdk.protocol.services import Probe
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.protocol.topics import TopicPublish
-from tests.support.formats import upgraded
 from tests.support.namespaces import HOUR_MS, filling
 from tests.support.stepped import TICK_MS, SteppedMember, state_of
 
@@ -30,7 +29,7 @@ FLOOR = systemkey.pack("", "topics", "floor", "shop")
 
 
 def with_teams(*names: str) -> SteppedMember:
-    member = upgraded()
+    member = SteppedMember()
     member.open_session(SESSION, HOUR_MS)
     for name in names:
         add(member, name)

@@ -21,7 +21,6 @@ from coordinator_sdk.protocol.auth import (
 from coordinator_sdk.protocol.kv import Delete, Put
 from coordinator_sdk.protocol.namespaces import NamespaceAdd, NamespaceRemove, folder_name
 from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove
-from tests.support.formats import upgraded
 from tests.support.stepped import SteppedMember, state_of
 
 NEIGHBOURS = ("shop", "shop2", "shop/prod", "shop%2Fprod", "sh*p", "shop-app")
@@ -34,7 +33,7 @@ def rights_of(member: SteppedMember, name: str) -> Rights:
 
 def test_roles_allow_nothing_of_a_similar_namespace() -> None:
     """No role reaches another team's objects, keys or documents, whatever their names share."""
-    member = upgraded()
+    member = SteppedMember()
     teams = {name: member.execute(NamespaceAdd(name)) for name in NEIGHBOURS}
     for name, team in teams.items():
         for rights in (rights_of(member, role) for role in team.roles):
@@ -53,7 +52,7 @@ def test_operators_have_every_action_of_a_namespace() -> None:
 
 def test_the_read_only_role_can_change_nothing() -> None:
     """It has only actions that read, and may write no key."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     role = member.machine.auth.roles["shop-read"]
     assert {each.action.partition(":")[2] for each in role.domains} == {"read"}
@@ -62,7 +61,7 @@ def test_the_read_only_role_can_change_nothing() -> None:
 
 def test_adding_again_changes_only_what_is_given() -> None:
     """Prefix, limits and edited roles stay; a deleted role comes back."""
-    member = upgraded()
+    member = SteppedMember()
     assert member.execute(NamespaceAdd("shop", "s/", 1000, 10)).changed
     member.execute(RoleRevoke("shop-app", domain=DomainPermission("job:run", "shop")))
     assert not member.execute(NamespaceAdd("shop")).changed
@@ -82,7 +81,7 @@ def test_adding_again_changes_only_what_is_given() -> None:
 
 def test_an_empty_prefix_can_be_replaced() -> None:
     """Roles and quota move to the new prefix, but never away from keys."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(Put(b"shop/k", b"x"))
     assert isinstance(member.refusal(NamespaceAdd("shop", "s/")), Conflict)
@@ -95,7 +94,7 @@ def test_an_empty_prefix_can_be_replaced() -> None:
 
 def test_a_new_prefix_keeps_the_edits_of_roles() -> None:
     """No role gains access by the move, and none can read the next team with the former prefix."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     reading = KeyPermission(Access.READ, b"shop/", b"shop0")
     member.execute(RoleGrant("shop-app", key=reading))
@@ -112,7 +111,7 @@ def test_a_new_prefix_keeps_the_edits_of_roles() -> None:
 )
 def test_access_to_a_part_of_the_prefix_moves_too(key: bytes, end: bytes) -> None:
     """It would otherwise reach the keys of the next team with the former prefix."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(RoleGrant("shop-read", key=KeyPermission(Access.WRITE, key, end)))
     member.execute(NamespaceAdd("shop", "s/"))
@@ -135,7 +134,7 @@ def test_a_range_across_a_bound_of_the_prefix_is_split(
     key: bytes, end: bytes, writable: list[bytes]
 ) -> None:
     """The part inside moves, and the rest stays; a range around the prefix stays whole."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(RoleGrant("shop-read", key=KeyPermission(Access.WRITE, key, end)))
     member.execute(NamespaceAdd("shop", "a/"))
@@ -147,7 +146,7 @@ def test_a_range_across_a_bound_of_the_prefix_is_split(
 
 def test_a_split_beyond_the_limit_of_permissions_changes_nothing() -> None:
     """Roles are not rolled back, so the move is refused before any of them changes."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(RoleGrant("shop-read", key=KeyPermission(Access.WRITE, b"shop/in/", b"t")))
     role = member.machine.auth.roles["shop-read"]
@@ -160,7 +159,7 @@ def test_a_split_beyond_the_limit_of_permissions_changes_nothing() -> None:
 
 def test_a_quota_inside_the_prefix_is_not_left_behind() -> None:
     """It would stop limiting this team, and limit the next one."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(QuotaPut(prefix="shop/cache/", max_objects=5))
     assert isinstance(member.refusal(NamespaceAdd("shop", "s/")), Conflict)
@@ -170,7 +169,7 @@ def test_a_quota_inside_the_prefix_is_not_left_behind() -> None:
 
 def test_a_new_prefix_keeps_the_limits_of_the_former() -> None:
     """The request does not name them."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(QuotaPut(prefix="shop/", max_objects=5))
     member.execute(NamespaceAdd("shop", "s/"))
@@ -179,7 +178,7 @@ def test_a_new_prefix_keeps_the_limits_of_the_former() -> None:
 
 def test_a_team_without_limits_has_no_quota() -> None:
     """Its keys count in its usage all the same."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(Put(b"shop/k", b"x"))
     usage = member.machine.usage.namespaces["shop"].view()
@@ -188,7 +187,7 @@ def test_a_team_without_limits_has_no_quota() -> None:
 
 def test_removing_a_quota_does_not_detach_the_keys_of_a_team() -> None:
     """They would escape its quota unnoticed. Other prefixes of the namespace can be detached."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop", max_objects=10))
     member.execute(QuotaPut("shop", "extra/"))
     for key in (b"shop/k", b"extra/k"):
@@ -200,7 +199,7 @@ def test_removing_a_quota_does_not_detach_the_keys_of_a_team() -> None:
 
 def test_existing_keys_become_the_teams() -> None:
     """They count in its quota, also if they are so many that they are counted in slices."""
-    member = upgraded()
+    member = SteppedMember()
     for number in range(1000):
         member.propose(Put(b"shop/%d" % number, b"x"))
     member.execute(NamespaceAdd("shop"))
@@ -222,7 +221,7 @@ def test_existing_keys_become_the_teams() -> None:
 )
 def test_a_refused_team_changes_nothing(command: object, error: type[Exception]) -> None:
     """Keys of others, and roles that somebody else made, are not given to a team."""
-    member = upgraded()
+    member = SteppedMember()
     member.execute(NamespaceAdd("shop"))
     member.execute(RoleAdd("taken-operator"))
     machine = member.machine
@@ -234,4 +233,5 @@ def test_a_refused_team_changes_nothing(command: object, error: type[Exception])
 @pytest.mark.parametrize("command", [NamespaceAdd("shop"), NamespaceRemove("shop")])
 def test_older_members_never_meet_the_commands(command: object) -> None:
     """They are refused until the cluster has the format."""
-    assert isinstance(formats.refusal(SteppedMember().machine, command), UpgradeNeeded)
+    machine = SteppedMember(format=5).machine
+    assert isinstance(formats.refusal(machine, command), UpgradeNeeded)
