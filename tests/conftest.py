@@ -92,7 +92,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             if why := differences.reason(item.nodeid):
                 item.add_marker(pytest.mark.skip(reason=why))
     for item in items:
-        if item.nodeid.startswith(production.TESTS):
+        name = item.nodeid
+        if name.startswith(production.TESTS) and not name.startswith(production.PLAIN_TESTS):
             item.add_marker(pytest.mark.production)
     waiting = {item.path for item in items if item.get_closest_marker("process")}
     places = {item.path: 0.0 for item in items}

@@ -49,6 +49,8 @@ TESTS = (
     "tests/sdk/typescript/",
 )
 """The tests that get the mark ``production``; CI runs them under the profile."""
+PLAIN_TESTS = ("tests/promises/test_upgrades.py",)
+"""The exceptions. Early releases lack permissions that the profile grants."""
 _CREDENTIAL = {"COORDINATOR_USER": USER, "COORDINATOR_PASSWORD": PASSWORD}
 _SETUP: Sequence[tuple[str, str, Mapping[str, Any] | None]] = (
     ("POST", "/v1/users", {"user": USER, "password": PASSWORD, "certificate_names": [USER]}),
