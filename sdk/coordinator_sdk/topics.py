@@ -96,12 +96,16 @@ class Subscription(Reader[TopicMessage]):
         self._messages = stream
         stream.member_features = lambda: () if link.hello is None else link.hello.features
         stream.reopen = partial(_reopen, link, stream)
+        stream.list_topics = partial(
+            fetch_all_pages, link, TopicList(body.namespace, body.pattern), "topics"
+        )
 
     @property
     def positions(self) -> dict[str, int]:
         """The sequence up to which the program has read, by topic; pass it as ``after`` to resume.
 
         A topic whose messages have arrived but are all unread has the sequence before the first.
+        Once there are hundreds of topics, deleted ones are dropped.
         """
         stream = self._messages
         positions = dict(stream.positions)

@@ -108,7 +108,8 @@ class _PatternAudience:
 
     Attributes:
         revision: Everything up to this revision was sent to the members.
-        positions: The last sequence of each topic that was sent while the audience has existed.
+        positions: The last sequence of each topic that was sent while the audience has existed,
+            until the record of that topic is gone.
         filtered_out: Messages filtered out since the members were last sent their progress.
         turns_waited: Turns in which it had something to send, but other audiences went first.
     """
@@ -390,6 +391,24 @@ class Fanout:
                     if not audience.pending:
                         self._flush_soon(audience)
                     audience.pending.append(message)
+
+    def on_topics_gone(self, revision: int, events: Sequence[Event]) -> None:
+        """Drop the positions in topics whose records were deleted.
+
+        A new topic of the same name starts above them, so they have no further use.
+        """
+        records = self.records()
+        for event in events:
+            if records.get(event.kv.key) is not None:
+                continue
+            topic = model.topic_of(event.kv.key)
+            subscriptions = [*self.behind]
+            for audience in self._patterns.match(topic):
+                audience.positions.pop(topic, None)
+                subscriptions += audience.members
+            for subscription in subscriptions:
+                if topic not in subscription.request.after:  # Those override the start.
+                    subscription.replay.positions.pop(topic, None)
 
     def _flush_soon(self, audience: _PatternAudience) -> None:
         if not self._pending:

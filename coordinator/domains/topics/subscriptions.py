@@ -43,13 +43,14 @@ SLICE_SECONDS = 0.005
 
 
 class Feed:
-    """A namespace's fan-out, and the watch that feeds it."""
+    """A namespace's fan-out, and the watches that feed it."""
 
     def __init__(self, node: Node, namespace: str) -> None:
         loop = asyncio.get_running_loop()
         self._node = node
         self._range = model.every_message(namespace)
         self._watcher: Watcher | None = None
+        self._topic_watcher: Watcher | None = None
         self.fanout = Fanout(
             namespace,
             self._view,
@@ -62,13 +63,23 @@ class Feed:
         return NowView(self._node.keyspace)
 
     def open(self) -> None:
-        """Start the watch, unless it is running."""
+        """Start the watches that are not running."""
         if self._watcher is None:
             start, end = self._range
             watch = Watch(
                 start, end, self._node.keyspace.revision + 1, no_delete=True, space=SYSTEM
             )
             self._watcher = self._node.hub.watch_local(watch, self.fanout.on_events, self._lost)
+        if self._topic_watcher is None:
+            start, end = model.topics(self.fanout.namespace)
+            watch = Watch(start, end, self._node.keyspace.revision + 1, no_put=True, space=SYSTEM)
+            self._topic_watcher = self._node.hub.watch_local(
+                watch, self.fanout.on_topics_gone, self._lost_topics
+            )
+
+    def _lost_topics(self, compact_revision: int) -> None:
+        self._topic_watcher = None
+        self.open()
 
     def _lost(self, compact_revision: int) -> None:
         self._watcher = None
@@ -79,9 +90,10 @@ class Feed:
         """Stop watching and drop the feed, if it has no subscriptions."""
         if self.fanout.subscriptions:
             return
-        watcher, self._watcher = self._watcher, None
-        if watcher is not None:
-            self._node.hub.cancel(watcher.sink, watcher.stream)
+        for watcher in (self._watcher, self._topic_watcher):
+            if watcher is not None:
+                self._node.hub.cancel(watcher.sink, watcher.stream)
+        self._watcher = self._topic_watcher = None
         if feeds(self._node).get(self.fanout.namespace) is self:
             del feeds(self._node)[self.fanout.namespace]
 

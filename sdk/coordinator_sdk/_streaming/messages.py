@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -11,7 +12,7 @@ from ..errors import CoordinatorError, TopicTruncated
 from ..protocol import topics
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Awaitable, Callable, Collection
 
     from msgspec import Raw
 
@@ -21,6 +22,8 @@ BUFFER_BYTES_MAX: Final = 16 << 20
 """The size of the unread messages above which the server is told to stop sending."""
 POSITIONS_BYTES_MAX: Final = 16 << 10
 """The size of the positions above which a subscription resumes by revision."""
+POSITIONS_UNCHECKED_MAX: Final = 500
+"""The number of positions above which those of deleted topics are dropped from time to time."""
 _POSITION_BYTES: Final = 12
 """The encoded size of a position without the name of its topic."""
 
@@ -37,6 +40,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         fatal_gap: The gap that ended the stream, if any.
         member_features: Returns the features of the connected member.
         reopen: Cancels the request and sends it again, which withdraws the server's credit.
+        list_topics: Returns the matching topics that exist.
     """
 
     def __init__(
@@ -54,7 +58,11 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self.fatal_gap: topics.TopicGap | None = None
         self.member_features: Callable[[], Collection[str]] = tuple
         self.reopen: Callable[[], None] | None = None
+        self.list_topics: Callable[[], Awaitable[list[topics.TopicInfo]]] | None = None
         self.positions: dict[str, int] = dict(body.after)
+        self._positions_max = len(body.after) + POSITIONS_UNCHECKED_MAX
+        self._pruning: asyncio.Task[None] | None = None
+        self._has_pruned = False
         self.seen_revision: int = body.seen_revision
         self._start, self._position = body.start, body.position
         self._ready_revision = body.ready_revision
@@ -65,7 +73,8 @@ class MessageStream(ClientStream[topics.TopicMessage]):
 
     def request(self) -> BaseRequest[Any]:
         after = self._positions_to_send()
-        is_revision_needed = bool(self.body.headers) or len(after) < len(self.positions)
+        is_partial = self._has_pruned or len(after) < len(self.positions)
+        is_revision_needed = bool(self.body.headers) or is_partial
         return msgspec.structs.replace(
             self.body,
             start=self._start,
@@ -115,14 +124,40 @@ class MessageStream(ClientStream[topics.TopicMessage]):
             start_revision = 0
         if seen >= start_revision and seen > self.seen_revision:
             self.seen_revision = seen
+            if len(self.positions) > self._positions_max:
+                self._start_pruning()
+
+    def _start_pruning(self) -> None:
+        """Look for deleted topics among the positions, all of which `seen_revision` covers now."""
+        if self._pruning or not self.list_topics or topics.RESUMING not in self.member_features():
+            return
+        self._pruning = asyncio.create_task(self._prune(self.list_topics, dict(self.positions)))
+
+    async def _prune(
+        self,
+        list_topics: Callable[[], Awaitable[list[topics.TopicInfo]]],
+        covered: dict[str, int],
+    ) -> None:
+        """Drop the ``covered`` positions whose topics are gone, which no item announces."""
+        try:
+            kept = {each.topic for each in await list_topics()}.union(self.body.after)
+        except CoordinatorError:
+            kept = set(covered)
+        for topic in covered.keys() - kept:
+            if self.positions.get(topic) == covered[topic]:
+                del self.positions[topic]
+                self._has_pruned = True
+        # Waiting until they have doubled keeps the cost per topic constant.
+        self._positions_max = max(2 * len(self.positions), POSITIONS_UNCHECKED_MAX)
+        self._pruning = None
 
     # ------------------------------------------------------------- receiving
 
     def deliver(self, raw: Raw) -> None:
         item = topics.TopicSubscribe.decode_item(raw)
         if type(item) is topics.TopicMessages:
+            self._advance_seen(item)  # First, because it does not cover the item's own messages.
             self._buffer(item.messages)
-            self._advance_seen(item)
             if item.messages:
                 self._adjust_credit(len(raw), len(item.messages))
             self._notify()

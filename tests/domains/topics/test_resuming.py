@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from typing import Any
 
 import msgspec
 import pytest
 
-from coordinator_sdk._streaming.messages import POSITIONS_BYTES_MAX, MessageStream
+from coordinator_sdk._streaming.messages import (
+    POSITIONS_BYTES_MAX,
+    POSITIONS_UNCHECKED_MAX,
+    MessageStream,
+)
 from coordinator_sdk.protocol.topics import (
     RESUMING,
     Retention,
     TopicCreate,
+    TopicDelete,
     TopicGap,
+    TopicInfo,
     TopicMessage,
     TopicSubscribe,
 )
@@ -78,6 +85,33 @@ def test_messages_removed_during_a_break_are_a_gap(bench: Bench, start: dict[str
     subscriber.receive()
     assert subscriber.gaps == [TopicGap(NAMES[0], 4, 0)]
     assert [message.sequence for message in subscriber.messages] == [4, 5]
+
+
+@pytest.mark.parametrize(
+    "start", [{"start": "earliest"}, {"start": "latest"}, {"start": "sequence", "position": 1}]
+)
+async def test_dropped_positions_cause_no_gap_and_no_repetition(start: dict[str, Any]) -> None:
+    """The cluster still remembers the deleted topics when the subscriber resumes without them."""
+
+    async def list_topics() -> list[TopicInfo]:
+        return []
+
+    bench = Bench()
+    subscriber = Subscriber(bench, **start)
+    subscriber.stream.list_topics = list_topics
+    names = [f"topic{number}" for number in range(POSITIONS_UNCHECKED_MAX + 10)]
+    for name in names:
+        bench.publish(name)
+        subscriber.receive()
+        bench.machine.apply(TopicDelete(NS, name))
+    await asyncio.sleep(0)
+    assert len(subscriber.stream.positions) < 10
+    subscriber.served.cancel()
+    bench.publish(names[0])
+    subscriber.connect()
+    subscriber.receive()
+    assert subscriber.gaps == []
+    assert [message.topic for message in subscriber.messages] == [*names, names[0]]
 
 
 def test_an_older_member_is_sent_every_position(bench: Bench) -> None:
