@@ -56,8 +56,6 @@ CONNECTION_STREAMS: Final = 10
 EXPIRY_GRACE_SECONDS: Final = 3.0
 """How long streams stay open after their token has expired, so that the client can send a new
 one."""
-STALE_REQUESTS_MAX = 16
-"""Slack in `Connection.requests`: the requests of ended streams are removed in batches."""
 
 
 def internal_error(error: Exception) -> Internal:
@@ -441,10 +439,6 @@ class Connection(Responder):
         self.streams[id] = stream
         if self.quota_use is not None:
             self.quota_use.hold(len(self.streams))
-        if len(self.requests) > 2 * len(self.streams) + STALE_REQUESTS_MAX:
-            self.requests = {
-                stream_id: self.requests[stream_id] for stream_id in self.streams if stream_id != id
-            }
         self.requests[id] = request
         self.opening.add(id)
 
@@ -455,6 +449,7 @@ class Connection(Responder):
     def close_stream(self, id: int) -> OpenStream | None:
         """Unregister a stream without cancelling it; return it, or None if it is not open."""
         stream = self.streams.pop(id, None)
+        self.requests.pop(id, None)
         if stream is not None and self.quota_use is not None:
             self.quota_use.hold(len(self.streams))
         return stream
