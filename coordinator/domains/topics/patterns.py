@@ -76,6 +76,11 @@ class Patterns(Generic[Item]):
     def __init__(self) -> None:
         self._root: _PatternNode[Item] = _PatternNode()
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether no pattern has an item."""
+        return not self._root.children
+
     def add(self, pattern: str, item: Item) -> None:
         """Make an item the last one of a pattern; if the pattern has it already, it is moved."""
         node = self._root

@@ -202,6 +202,8 @@ class ConsumerTally(NamedTally):
             self._set_unread(group, topic, 0, b"")
         for pattern in records.active_patterns(group.record):
             self._patterns[namespace].remove(pattern, name)
+        if namespace in self._patterns and self._patterns[namespace].is_empty:
+            del self._patterns[namespace]
 
     # ------------------------------------------------------------- recounts
 
