@@ -128,6 +128,7 @@ class Registry:
         if id in self.services:
             await self._write(id, None)
             service = self.services.pop(id)
+            self._unsaved.discard(id)
             self._stop(service.checks)
             self.on_change(service.definition, True)
 
