@@ -73,10 +73,9 @@ class BundledFolders(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         """Add the bundled folders; `version` is the kind of wheel, standard or editable."""
         is_editable = version != "standard"
-        if not (is_editable and "MAKELEVEL" in os.environ):  # make has its own targets for them.
-            if _wants_dashboard():
-                self._require_dashboard(reuse_existing=is_editable)
-            self._try_manual(reuse_existing=is_editable)
+        if _wants_dashboard():
+            self._require_dashboard(reuse_existing=is_editable)
+        self._try_manual(reuse_existing=is_editable)
         if self.target_name != "wheel" or is_editable:
             return
         for source, target in BUNDLED.items():

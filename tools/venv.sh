@@ -109,7 +109,8 @@ fi
 rm -f "$errors"
 # Installing the checkout takes its commands away for a moment, while another terminal may start them.
 if [ ! -f .venv/.installed-run ] || [ -n "$(find pyproject.toml sdk/pyproject.toml -newer .venv/.installed-run)" ]; then
-    .venv/bin/python -m pip install --quiet --no-deps --no-build-isolation -e sdk -e .
+    # The build hook would build the dashboard and the manual, which are separate, later steps here.
+    HATCH_BUILD_NO_HOOKS=true .venv/bin/python -m pip install --quiet --no-deps --no-build-isolation -e sdk -e .
 fi
 touch .venv/.installed-run
 [ "$kind" = run ] || touch .venv/.installed-dev

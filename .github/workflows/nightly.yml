@@ -34,3 +34,15 @@ jobs:
           python-version: "3.11"
       - uses: mamba-org/setup-micromamba@v2 # It installs etcd, PostgreSQL and other programs.
       - run: make ${{ matrix.arguments }}
+
+  image:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      # Building and starting the image need root, and git must then accept the runner's checkout.
+      - run: sudo git config --global --add safe.directory "$PWD"
+      - run: sudo env "PATH=$PATH" make test-nightly PARTS=image

@@ -8,16 +8,24 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.deploy import buildah
 from tests.deploy.image import Image, build, can_mount
 
 
-@pytest.fixture(scope="module")
-def image(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Image]:
-    """Build the image; the test skips where that can't be done without an engine."""
+@pytest.fixture(
+    scope="module", params=["emulated", pytest.param("buildah", marks=pytest.mark.nightly)]
+)
+def image(
+    request: pytest.FixtureRequest, repository: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Image]:
+    """Build the image with each builder; the test skips if the builder can't run here."""
     if not can_mount():
         pytest.skip("NOT ROOT, OR MOUNTS ARE FORBIDDEN HERE: the image can't be built")
+    if request.param == "buildah" and not buildah.is_installed():
+        pytest.skip("BUILDAH OR DEBOOTSTRAP IS NOT INSTALLED: see `make test-nightly PARTS=image`")
     folder = tmp_path_factory.mktemp("image")
-    yield build(repository / "deploy/Dockerfile", folder)
+    builder = buildah.build if request.param == "buildah" else build
+    yield builder(repository / "deploy/Dockerfile", folder)
     shutil.rmtree(folder)
 
 

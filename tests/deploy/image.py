@@ -25,9 +25,16 @@ from tests.shape.source import ROOT, files
 SYSTEM_PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SYSTEM = {"PATH": SYSTEM_PATH, "LD_LIBRARY_PATH": "/usr/local/lib"}
 """The environment of the base image."""
+AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
+TRUST = dict.fromkeys(("PIP_CERT", "NODE_EXTRA_CA_CERTS"), str(AUTHORITIES))
+"""Makes pip and npm trust this machine's certificate authorities, for a private package index."""
 MOUNT = """
-mount -t overlay overlay -o "$OPTIONS" "$VIEW"
-mount --bind "$PYTHON_HOME" "$VIEW/usr/local"
+if [ -n "$WHOLE_ROOT" ]; then
+    mount --bind "$WHOLE_ROOT" "$VIEW"
+else
+    mount -t overlay overlay -o "$OPTIONS" "$VIEW"
+    mount --bind "$PYTHON_HOME" "$VIEW/usr/local"
+fi
 mount --bind /proc "$VIEW/proc"
 mount --bind /dev "$VIEW/dev"
 """
@@ -81,6 +88,7 @@ class Image:
         entrypoint, command: The program, and its arguments unless others are given.
         healthcheck: What an engine runs to see whether it is healthy.
         volume: What survives a container.
+        is_whole: Whether the layer is a complete root, which needs nothing of this machine's.
     """
 
     folder: Path
@@ -92,6 +100,7 @@ class Image:
     command: list[str] = field(default_factory=list)
     healthcheck: list[str] = field(default_factory=list)
     volume: str = ""
+    is_whole: bool = False
 
     def new_volume(self, folder: Path) -> Path:
         """Return a new volume, which begins as what the image has in its place."""
@@ -151,6 +160,7 @@ def _view(image: Image) -> dict[str, str]:
         "PATH": SYSTEM_PATH,
         "VIEW": str(image.folder / "view"),
         "OPTIONS": f"lowerdir=/,upperdir={image.layer},workdir={image.folder / 'work'}",
+        "WHOLE_ROOT": str(image.layer) if image.is_whole else "",
         "PYTHON_HOME": sys.base_prefix,
     }
 
@@ -194,13 +204,13 @@ def build(dockerfile: Path, folder: Path) -> Image:
 
 
 def _run(image: Image, command: str) -> None:
-    """Run a step; what it changes is in the layer then."""
+    """Run a step without the caller's environment, as a builder does; it changes the layer."""
     script = f'{MOUNT}\nexec chroot "$VIEW" sh -ec "cd $DIRECTORY; $COMMAND"'
-    told = {name: text for name, text in os.environ.items() if not name.startswith("PYTHON")}
     done = subprocess.run(
         ["unshare", "--mount", "sh", "-euc", script],
         env={
-            **told,
+            "HOME": "/root",
+            **(TRUST if AUTHORITIES.exists() else {}),
             **_view(image),
             **image.environment,
             "DIRECTORY": image.directory,
