@@ -1,9 +1,10 @@
 /** Durable, ordered topics. */
 
 import { type Data, encode, toText, withBytes } from "./bytes.ts";
+import type { Connection } from "./connection/connection.ts";
 import type { Item, Params } from "./connection/messages.ts";
 import type { Context } from "./context.ts";
-import { CoordinatorError, invalid } from "./errors.ts";
+import { CoordinatorError, ignore, invalid } from "./errors.ts";
 import type { TopicGap, TopicMessage, TopicReady } from "./generated/protocol.ts";
 import { guarded, type WriteOptions } from "./grants.ts";
 import { openStream, type Sink, type Source, type Stream, type StreamOptions } from "./streams.ts";
@@ -12,6 +13,8 @@ import { openStream, type Sink, type Source, type Stream, type StreamOptions } f
 const POSITIONS_BYTES_MAX = 16 * 1024;
 /** The size of a position without the name of its topic. */
 const POSITION_BYTES = 12;
+/** The number of positions above which those of deleted topics are dropped from time to time. */
+export const POSITIONS_UNCHECKED_MAX = 500;
 
 export interface Message {
   topic: string;
@@ -83,30 +86,37 @@ export class Topics {
    */
   async subscribe(pattern: string, options: SubscribeOptions = {}): Promise<Stream<Message>> {
     const { connection, namespace } = this.#context;
-    return openStream(connection, new Subscription(namespace, pattern, options), options);
+    return openStream(connection, new Subscription(connection, namespace, pattern, options), options);
   }
 }
 
 /** The resume point of a subscription. */
 class Subscription implements Source<"topics.subscribe", Message> {
   readonly op = "topics.subscribe";
+  readonly #connection: Connection;
   readonly #fixed: Params<"topics.subscribe">;
   readonly #onGap: SubscribeOptions["onGap"];
   /** The topics whose position the caller gave. */
   readonly #givenTopics: string[];
   /** The last sequence received, by topic; the most recently active topic is last. */
   readonly #positions: Map<string, number>;
+  /** The number of positions at which the next pruning starts; infinite while one is in progress. */
+  #positionsMax: number;
+  #hasPruned = false;
   #start: string;
   #position = 0;
   #readyRevision = 0;
   /** The revision up to which all messages were received; 0 while it can't replace the start. */
   #seenRevision = 0;
 
-  constructor(namespace: string, pattern: string, { start = "latest", after = {}, headers, onGap }: SubscribeOptions) {
+  constructor(connection: Connection, namespace: string, pattern: string, options: SubscribeOptions) {
+    const { start = "latest", after = {}, headers, onGap } = options;
+    this.#connection = connection;
     this.#fixed = { namespace, pattern, headers: { ...headers } };
     this.#onGap = onGap;
     this.#givenTopics = Object.keys(after);
     this.#positions = new Map(Object.entries(after));
+    this.#positionsMax = this.#positions.size + POSITIONS_UNCHECKED_MAX;
     if (start instanceof Date) [this.#start, this.#position] = ["time", start.getTime()];
     else if (typeof start === "object") [this.#start, this.#position] = ["sequence", start.sequence];
     else if (["latest", "earliest", "last"].includes(start)) this.#start = start;
@@ -116,13 +126,14 @@ class Subscription implements Source<"topics.subscribe", Message> {
   params(credit: number): Params<"topics.subscribe"> {
     const after = this.#positionsToSend();
     const isFiltered = Object.keys(this.#fixed.headers ?? {}).length > 0;
+    const isPartial = this.#hasPruned || after.size < this.#positions.size;
     return {
       ...this.#fixed,
       credit,
       start: this.#start,
       position: this.#position,
       after: Object.fromEntries(after),
-      seen_revision: isFiltered || after.size < this.#positions.size ? this.#seenRevision : 0,
+      seen_revision: isFiltered || isPartial ? this.#seenRevision : 0,
       ready_revision: this.#readyRevision,
     };
   }
@@ -132,6 +143,8 @@ class Subscription implements Source<"topics.subscribe", Message> {
     if (item.type === "truncated") return this.#checkGap(item);
     if (item.type !== "messages") return;
     sink.spend(item.messages.length);
+    // More messages of the item's own revision may still follow.
+    this.#advance(item.messages.length ? item.revision - 1 : item.revision);
     for (const message of item.messages) {
       const position = this.#positions.get(message.topic) ?? 0;
       if (message.sequence <= position) continue;
@@ -139,8 +152,6 @@ class Subscription implements Source<"topics.subscribe", Message> {
       this.#positions.set(message.topic, message.sequence);
       sink.push(toMessage(message), message.payload.length + JSON.stringify(message.headers).length);
     }
-    // More messages of the item's own revision may still follow.
-    this.#advance(item.messages.length ? item.revision - 1 : item.revision);
   }
 
   recover({ code, details: { topic, first_sequence: firstSequence } }: CoordinatorError): boolean {
@@ -181,7 +192,39 @@ class Subscription implements Source<"topics.subscribe", Message> {
     let first = 0;
     if (this.#start === "revision" || this.#start === "last") first = this.#position;
     else if (this.#start === "time" && this.#givenTopics.length) first = this.#readyRevision;
-    if (seen >= first) this.#seenRevision = Math.max(this.#seenRevision, seen);
+    if (seen < first || seen <= this.#seenRevision) return;
+    this.#seenRevision = seen;
+    // The item's own messages are not recorded yet, so this revision covers all positions.
+    if (this.#positions.size > this.#positionsMax) void this.#prune();
+  }
+
+  /** Drop the positions of deleted topics. The stream does not announce a deletion, so the topics are listed. */
+  async #prune(): Promise<void> {
+    const gone = new Map(this.#positions);
+    this.#positionsMax = Infinity;
+    const kept = await this.#listTopics().catch(ignore);
+    if (kept) {
+      for (const topic of [...kept, ...this.#givenTopics]) gone.delete(topic);
+      for (const [topic, sequence] of gone) {
+        if (this.#positions.get(topic) !== sequence) continue;
+        this.#positions.delete(topic);
+        this.#hasPruned = true;
+      }
+    }
+    // Waiting until they have doubled keeps the cost per topic constant.
+    this.#positionsMax = Math.max(2 * this.#positions.size, POSITIONS_UNCHECKED_MAX);
+  }
+
+  async #listTopics(): Promise<string[]> {
+    const { namespace, pattern } = this.#fixed;
+    const names: string[] = [];
+    let page = "";
+    do {
+      const result = await this.#connection.call("topics.list", { namespace, pattern, page });
+      for (const { topic } of result.topics) names.push(topic);
+      page = result.next;
+    } while (page);
+    return names;
   }
 
   /** Check a reported gap against the positions that the member was not sent. */

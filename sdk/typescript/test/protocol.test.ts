@@ -7,6 +7,7 @@ import { NO_ID } from "../src/connection.ts";
 import { WINDOW_MAX } from "../src/connection/conversation.ts";
 import { marginMs } from "../src/sessions.ts";
 import { suspendAwareClock } from "../src/time.ts";
+import { POSITIONS_UNCHECKED_MAX } from "../src/topics.ts";
 import { afterwards, open, take, until } from "./support.ts";
 
 const CLOCK_MS = 5_000_000;
@@ -235,4 +236,25 @@ test("a stream of large messages pauses until they have been read", async (t) =>
   assert.deepEqual(cluster.requests.map(({ op }) => op), ["stream.cancel"]);
   await take(stream, 16);
   assert.deepEqual((await next("topics.subscribe")).params.after, { t: 16 });
+});
+
+test("a subscription drops the positions of deleted topics, and then resumes by revision", async (t) => {
+  const { next } = scripted(t);
+  const opening = (await open(t, { endpoints: A })).topics.subscribe(">", { after: { given: 7 } });
+  const request = await next("topics.subscribe");
+  request.answer(null);
+  request.item({ type: "ready", revision: 1, clock_ms: 1 });
+  await opening;
+  let revision = 1;
+  const deliver = (topic: string, sequence = 1) =>
+    request.item({ type: "messages", revision: ++revision, messages: [{ topic, sequence, payload: "", headers: {} }] });
+  for (let count = 0; count <= POSITIONS_UNCHECKED_MAX; count++) deliver(`t${count}`);
+  deliver("newest");
+  (await next("topics.list")).answer({ topics: [{ topic: "t0" }], next: "more" });
+  deliver("t2", 2);
+  (await next("topics.list")).answer({ topics: [{ topic: "t1" }], next: "" });
+  await turn();
+  request.socket.close();
+  const { after, seen_revision } = (await next("topics.subscribe")).params;
+  assert.deepEqual([after, seen_revision], [{ given: 7, t0: 1, t1: 1, t2: 2, newest: 1 }, revision - 1]);
 });
