@@ -61,10 +61,17 @@ export async function open(t: TestContext, options: Partial<ClientOptions> = {})
   return client;
 }
 
-/** Return a list that gets every stream that a client's primitives return. */
-function collectStreams(client: Client): Stream<unknown>[] {
-  const streams: Stream<unknown>[] = [];
-  const collect = (result: any) => result?.[Symbol.asyncIterator] && streams.push(result);
+/** Return a set that holds each stream that a client's primitives return, until the test closes it. */
+function collectStreams(client: Client): Set<Stream<unknown>> {
+  const streams = new Set<Stream<unknown>>();
+  const collect = (stream: Stream<unknown>) => {
+    const close = stream.close.bind(stream);
+    streams.add(stream);
+    stream.close = () => {
+      streams.delete(stream);
+      close();
+    };
+  };
   for (const part of Object.values(client)) {
     if (part === client.connection || part.constructor === Object || typeof part === "function") continue;
     for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(part))) {
@@ -72,7 +79,7 @@ function collectStreams(client: Client): Stream<unknown>[] {
       const method = part[name].bind(part);
       part[name] = async (...parameters: unknown[]) => {
         const result = await method(...parameters);
-        collect(result);
+        if (result?.[Symbol.asyncIterator]) collect(result);
         return result;
       };
     }

@@ -54,7 +54,7 @@ def test_failover_and_timeouts_with_each_credential(tmp_path: Path) -> None:
 
 def test_every_test_file_is_run() -> None:
     found = {path.name.removesuffix(".test.ts") for path in CLIENT.glob("test/*.test.ts")}
-    assert found == {*QUICK, *SLOW, "authentication", "failover", "credentials"}
+    assert found == {*QUICK, *SLOW, "authentication", "failover", "credentials", "leaks"}
 
 
 def test_errors_are_classified_as_in_python() -> None:

@@ -1,0 +1,88 @@
+/** Repeats each primitive, after which a second batch must add no objects. Needs a member that requires a login. */
+
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { test } from "node:test";
+import { growth, takeCensus } from "./census.ts";
+import { EXERCISES, NOT_REPEATED, type Use } from "./primitives.ts";
+import { login, open, unique } from "./support.ts";
+
+const REPEATS = Number(process.env.TEST_REPEATS);
+/** Uses overlap, so that they share the member's writes to its disk. */
+const AT_ONCE = 20;
+/** The size of the first batch. It is small, so that a cache that has no name cannot fill up. */
+const WARM_UP = 2 * AT_ONCE;
+const SOURCE = new URL("../src/", import.meta.url);
+
+/** List the methods of the classes and interfaces that the entry points export, as `Type.method`. */
+function publicMethods(): string[] {
+  const read = (path: string) => readFileSync(new URL(path, SOURCE), "utf8");
+  const exported = new Set((read("index.ts") + read("connection.ts")).match(/\w+/g));
+  const paths = readdirSync(SOURCE, { recursive: true, encoding: "utf8" });
+  const source = paths.filter((path) => path.endsWith(".ts") && !path.startsWith("generated")).map(read).join("");
+  const methods = new Set<string>();
+  for (const [, type, body] of source.matchAll(/^export (?:class|interface) (\w+)(.*?)^\}/gms)) {
+    if (!exported.has(type!)) continue;
+    for (const [, name] of body!.matchAll(/^ {2}(?:static )?(?:async )?\*?(\w+)[<(]/gm)) {
+      if (name !== "constructor") methods.add(`${type}.${name}`);
+    }
+  }
+  return [...methods];
+}
+
+async function repeat(use: Use, count: number, atOnce: number): Promise<void> {
+  let started = 0;
+  const work = async () => {
+    while (started++ < count) await use(unique());
+  };
+  await Promise.all(Array.from({ length: atOnce }, work));
+  await use.emptyCache?.();
+}
+
+test("every public method is repeated, or is on the list of exceptions", () => {
+  const covered = Object.values(EXERCISES).flatMap(({ covers }) => covers);
+  assert.deepEqual([...covered, ...Object.keys(NOT_REPEATED)].toSorted(), publicMethods().toSorted());
+  for (const { covers, prepare } of Object.values(EXERCISES)) {
+    for (const method of covers) assert.ok(String(prepare).includes(`.${method.split(".")[1]}(`), `${method} is not used`);
+  }
+});
+
+test("the census notices a table of numbers, a table of names and a listener", async () => {
+  const [numbers, names, signal] = [[] as number[], new Set<string>(), new EventTarget()];
+  const before = await takeCensus();
+  for (let count = 0; count < REPEATS; count++) {
+    numbers.push(1);
+    names.add(unique());
+    signal.addEventListener(String(count), function forgotten() {});
+  }
+  const grown = Object.keys(growth(before, await takeCensus()));
+  for (const kind of ["elements of arrays", "string", "closure forgotten"]) assert.ok(grown.includes(kind), kind);
+  assert.ok(numbers.length && names.size && signal);
+});
+
+test("a second batch adds no objects", async (t) => {
+  const client = await open(t);
+  const { token } = await client.connection.call("auth.login", { user: login.user!, password: login.password! });
+  const setting = { client, token, open: open.bind(null, t), signal: new AbortController().signal };
+  const batches = new Map<string, (count: number) => Promise<void>>();
+  for (const [title, { prepare, isSerial }] of Object.entries(EXERCISES)) {
+    const use = await prepare(setting);
+    batches.set(title, (count) => repeat(use, count, isSerial ? 1 : AT_ONCE));
+  }
+  for (const batch of batches.values()) await batch(WARM_UP);
+  const before = await takeCensus();
+  for (const batch of batches.values()) await batch(REPEATS);
+  let latest = await takeCensus();
+  const grown = growth(before, latest);
+  if (!Object.keys(grown).length) return;
+
+  // A census is costly, so the exercises are measured one by one only to name the cause.
+  t.diagnostic(`these counts have grown: ${JSON.stringify(grown)}`);
+  for (const [title, batch] of batches) {
+    const previous = latest;
+    await batch(REPEATS);
+    latest = await takeCensus();
+    assert.deepEqual({ [title]: growth(previous, latest) }, { [title]: {} });
+  }
+  assert.deepEqual(grown, {});
+});
