@@ -9,13 +9,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import gc
 import logging
+import sqlite3
 import sys
 import threading
 from array import array
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator
+from importlib.machinery import ModuleSpec
+from types import CodeType, FunctionType, GetSetDescriptorType, MemberDescriptorType
 from typing import Any, Final
 
 SLACK: Final = 15
@@ -27,8 +31,12 @@ PACKAGES: Final = ("coordinator", "coordinator_sdk")
 
 _SCALARS: Final = frozenset({int, float, str, bytes, bool, type(None)})
 """Counted as entries of whatever holds them; as objects, equal values may or may not be shared."""
-_CONTAINERS: Final = (dict, list, set, frozenset, tuple, deque, array, bytearray)
-_SHOWN_MAX: Final = 8
+_STATIC: Final = frozenset(
+    {CodeType, GetSetDescriptorType, MemberDescriptorType, ModuleSpec, property}
+)
+"""Left out to save time."""
+_CONTAINERS: Final = (dict, list, set, frozenset, tuple, deque, array)
+_SHOWN_MAX: Final = 12
 
 
 class Census:
@@ -37,7 +45,8 @@ class Census:
     Args:
         roots: Where to start, such as a server or a client. The running event loop and the
             globals of `packages` are roots too; the caller's own task is not.
-        caches: Returns bounded caches; what only they hold is left out.
+        caches: Returns bounded caches; what only they hold is left out. So is the cache of a
+            function that `functools.lru_cache` has given a size.
         packages: The packages whose modules are entered.
     """
 
@@ -91,14 +100,21 @@ class Census:
             is_entered = name.partition(".")[0] in self._packages
             (level if is_entered else ends).extend((module, getattr(module, "__dict__", None)))
         seen = set(map(id, ends))
+        skipped = _SCALARS | _STATIC
         kept: list[list[Any]] = []  # Another thread must not free an object whose id is in `seen`.
         while level:
-            found = {id(each): each for each in level if type(each) not in _SCALARS}
+            found = {id(each): each for each in level if type(each) not in skipped}
             level = [found[new] for new in found.keys() - seen]
             seen.update(found)
             kept.append(level)
+            for loop in [each for each in level if isinstance(each, asyncio.BaseEventLoop)]:
+                timers = vars(loop)["_scheduled"]  # Cancelled timers leave this heap in batches.
+                seen.add(id(timers))
+                running = [each for each in timers if not each.cancelled() and id(each) not in seen]
+                seen.update(map(id, running))
+                level += running
             yield level
-            level = gc.get_referents(*level)
+            level = _held_by(level)
 
     def _suspects(self) -> list[str]:
         """Describe the containers that have grown most, each by a path from a root."""
@@ -116,6 +132,21 @@ class Census:
         return [
             f"  +{more} {_path(each, holders)}" for more, each in grown[:_SHOWN_MAX] if more > SLACK
         ]
+
+
+def _held_by(objects: list[Any]) -> list[Any]:
+    """Return what some objects refer to, except what the standard library keeps within a bound."""
+    held: list[Any] = []
+    plain: list[Any] = []
+    for each in objects:
+        kind = type(each)
+        if kind is FunctionType:
+            held += each.__closure__, each.__defaults__
+        elif kind is functools._lru_cache_wrapper:
+            plain += [each] if each.cache_info().maxsize is None else []
+        elif kind is not sqlite3.Connection:  # It forgets its closed cursors in batches.
+            plain.append(each)
+    return held + gc.get_referents(*plain)
 
 
 def _path(target: object, holders: dict[int, Any]) -> str:

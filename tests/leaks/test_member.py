@@ -1,0 +1,88 @@
+"""A member keeps nothing for an operation that has been undone, however often it is repeated."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, ConsumerGroupSet
+from coordinator_sdk.protocol.kv import Compact, Put, Watch
+from coordinator_sdk.protocol.services import ServiceWatch
+from coordinator_sdk.protocol.sessions import SessionOpen
+from coordinator_sdk.protocol.signals import TopicListen
+from coordinator_sdk.protocol.topics import TopicSubscribe
+from tests.leaks.batches import SIZES, assert_stops_growing, repeat
+from tests.leaks.census import Census
+from tests.leaks.cycles import CYCLES, LASTING, NAMESPACE, NOT_REPEATED, Cycle, Round
+from tests.leaks.line import connected
+from tests.leaks.member import DAY_MS, ProductionMember, production_member
+
+OBSERVERS = (
+    ConsumerGroupSet(NAMESPACE, LASTING, f"{LASTING}.>"),
+    ConsumerGroupFollow(NAMESPACE, LASTING),
+    TopicSubscribe(NAMESPACE, ">"),
+    TopicListen(NAMESPACE, ">"),
+    ServiceWatch(NAMESPACE),
+    Watch(b"\0", b"\0"),
+)
+"""They open the streams that stay open throughout, and see every name."""
+
+
+@pytest.fixture
+async def member(tmp_path: Path) -> AsyncIterator[ProductionMember]:
+    async with production_member(tmp_path) as running:
+        yield running
+
+
+def table_of(member: ProductionMember) -> dict[str, Any]:
+    """Return the request types that a member serves, by tag."""
+    return {kind.__struct_config__.tag: kind for kind in member.app.state.dispatcher.operations}
+
+
+def family_of(tag: str) -> str:
+    return tag.partition(".")[0]
+
+
+@pytest.mark.slow
+async def test_every_operation_has_a_cycle_or_a_reason(member: ProductionMember) -> None:
+    tags = table_of(member).keys()
+    families = {family for each in CYCLES.values() for family in each}
+    assert {family_of(tag) for tag in tags - NOT_REPEATED.keys()} <= families
+    assert NOT_REPEATED.keys() <= tags
+
+
+@pytest.mark.parametrize("size", SIZES)
+@pytest.mark.parametrize("cycle", CYCLES)
+async def test_a_second_batch_adds_nothing(
+    member: ProductionMember, cycle: Cycle, size: int
+) -> None:
+    kinds, alone = table_of(member), asyncio.Lock()
+    async with connected(member.url) as line:
+        session = (await line.call(SessionOpen(DAY_MS, application="leaks"))).session
+        for request in OBSERVERS:
+            await line.open(request)
+
+        async def run_round(name: str) -> None:
+            round = Round(member.url, line, kinds, alone, name, {"session": session})
+            await cycle(round)
+            await round.end()
+
+        async def run_batch(count: int) -> None:
+            await repeat(run_round, count)
+            await member.scrape()
+            await member.pass_retention([session])
+            await line.log_in()
+            revision = (await line.call(Put(b"last", b""))).revision
+            await line.call(Compact(revision, physical=True))
+            await member.finish_due_work([session])
+
+        await assert_stops_growing(
+            run_batch, partial(Census, member.app, caches=member.caches), size
+        )
+    wanted = {tag for tag in kinds.keys() - NOT_REPEATED.keys() if family_of(tag) in CYCLES[cycle]}
+    assert {tag for tag in wanted if line.succeeded[tag] < size} == set(), "add these to the cycle"
