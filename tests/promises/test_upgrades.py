@@ -25,7 +25,7 @@ from tests.support.stepped import MEMBER, SteppedMember
 def test_new_commands_wait_for_the_last_upgrade():
     """Until the last member is upgraded, a newer command is rejected with the names of the members
     still to upgrade, and never reaches the log; everything else keeps working."""
-    member = SteppedMember()
+    member = SteppedMember(format=OLDEST)
     machine, raw = member.machine, raw_of(member.replica)
     member.execute(MemberAdd(["http://127.0.0.1:8"], member=8))
     publish(member, MEMBER, FORMAT)

@@ -48,7 +48,7 @@ class Counted(FakeMachine):
 
     def counted(self) -> dict[str, int]:
         """Give what the tally has counted, once it has looked at everything."""
-        while not self.tally.refine(self):  # type: ignore[arg-type]
+        while not self.tally.refine(self):
             pass
         return {labels[0][1]: int(number) for labels, number in self.tally.by_state()}
 
@@ -137,7 +137,7 @@ def test_a_change_recounts_only_the_affected_group() -> None:
         for number in range(2000):
             txn.perform(TopicPublish(NS, f"t{number}", b"x"))
             txn.perform(ConsumerGroupSet(NS, f"g{number}", f"t{number}"))
-    assert not machine.tally.refine(machine)  # type: ignore[arg-type]
+    assert not machine.tally.refine(machine)
     assert machine.tally.recounted <= PAIRS_PER_CALL
     assert machine.counted()["unread"] == 2000
     looked = machine.tally.recounted

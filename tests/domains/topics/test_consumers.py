@@ -289,7 +289,9 @@ def test_effects_are_atomic_with_the_acknowledgement(machine: FakeMachine) -> No
     assert machine.state.keyspace.get(USER, b"bill/1") is None
     now = take(machine, 2)
     machine.apply(MessageComplete(NS, GROUP, 2, now.token, 0, **effects))
-    assert machine.state.keyspace.get(USER, b"bill/1").value == b"7"
+    bill = machine.state.keyspace.get(USER, b"bill/1")
+    assert bill is not None
+    assert bill.value == b"7"
     with pytest.raises(NotHeld):
         machine.apply(MessageComplete(NS, GROUP, 2, now.token, 0, **effects))
 

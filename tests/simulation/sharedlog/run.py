@@ -13,6 +13,7 @@ from unittest.mock import patch
 from coordinator.engines.shared.core import order, ports, validation
 from coordinator.engines.shared.core.appending import AppendBatch, BatchAppender
 from coordinator.replica.replica import Replica
+from coordinator.wire.command import FORMAT
 from coordinator_sdk.protocol.kv import Put
 from tests.engines.shared_core.memory import MemorySystem
 from tests.simulation import checkers
@@ -207,6 +208,7 @@ class SharedRun:
     async def _play(self) -> None:
         for host in self.hosts:
             host.boot()
+        await self._until_current_format()
         work = self.workload
         names = [name for name, count in JOBS.items() for _ in range(count)]
         names += [name for name in SOMETIMES if self.rng.random() < 0.2 for _ in range(2)]
@@ -239,6 +241,15 @@ class SharedRun:
                 await self._until_agreed()
         except TimeoutError:
             self.record.violate(f"no end after {END_SECONDS} s: {what}")
+
+    async def _until_current_format(self) -> None:
+        """Wait until the new cluster has the current format, which an early fault would delay."""
+        end = self.loop.now + END_SECONDS
+        while not all(host.node and host.node.machine.format == FORMAT for host in self.hosts):
+            if self.loop.now > end:
+                self.record.violate("the replicas do not reach the current format")
+                return
+            await asyncio.sleep(0.05)
 
     async def _until_agreed(self) -> None:
         """Wait until all replicas stand at the same entry."""

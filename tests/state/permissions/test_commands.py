@@ -58,6 +58,8 @@ from tests.replica.commands import a_struct
 from tests.state.permissions.people import ROOT, allow, both, guarded, read, who, write
 from tests.support.stepped import SteppedMember, state_of
 
+BOTH_RULE_SETS = pytest.mark.parametrize("format", [5, FORMAT])
+"""Format 6 changed the rules for leases, sessions and grants; the earlier ones are frozen."""
 BODIES = sorted(Machine(DOMAINS).applies, key=lambda kind: kind.__name__)
 
 
@@ -238,9 +240,10 @@ def test_large_commands_are_authorized_before_the_first_slice():
 # ---------------------------------------------------------------- leases and sessions
 
 
-def test_using_a_lease_needs_write_access_to_all_its_keys():
+@BOTH_RULE_SETS
+def test_using_a_lease_needs_write_access_to_all_its_keys(format: int):
     """Only a user who may write all keys of a lease can attach a key to it, or end it."""
-    member = guarded()
+    member = guarded(SteppedMember(format=format))
     allow(member, "a", both(b"a", b"b"))
     allow(member, "b", both(b"b", b"c"))
     allow(member, "c", read(b"a", b"z"))
@@ -259,9 +262,10 @@ def test_using_a_lease_needs_write_access_to_all_its_keys():
     assert member.value(b"a1") is None
 
 
-def test_a_session_belongs_to_the_user_who_opened_it():
+@BOTH_RULE_SETS
+def test_a_session_belongs_to_the_user_who_opened_it(format: int):
     """Only the opener and users who may operate sessions can close one or attach keys to it."""
-    member = guarded()
+    member = guarded(SteppedMember(format=format))
     allow(member, "a", DomainPermission("session:open", "*", "app"), both(b"k"))
     allow(member, "b", "session:open", both(b"k"))
     allow(member, "o", DomainPermission("session:operate", "*", "app"))
@@ -278,9 +282,9 @@ def test_a_session_belongs_to_the_user_who_opened_it():
     assert may(member, ROOT, SessionClose(12))
 
 
-def with_locks() -> SteppedMember:
+def with_locks(format: int) -> SteppedMember:
     """Give a member with a session 1 of user a, who holds `x`, and a session 2 of user b."""
-    member = guarded()
+    member = guarded(SteppedMember(format=format))
     jobs = DomainPermission("lock:acquire", "default", "x*")
     allow(member, "a", "session:open", jobs)
     allow(member, "b", "session:open", jobs)
@@ -292,9 +296,10 @@ def with_locks() -> SteppedMember:
     return member
 
 
-def test_locks_belong_to_the_session_of_their_user():
+@BOTH_RULE_SETS
+def test_locks_belong_to_the_session_of_their_user(format: int):
     """Another user can't acquire, release or cancel with a session and ticket that it knows."""
-    member = with_locks()
+    member = with_locks(format)
     token = member.execute(LockAcquire("default", "x", 1, "me", "t1"), **who(member, "a")).token
     assert not may(member, "b", LockAcquire("default", "x", 1, "me", "t1"))
     assert not may(member, "b", LockRelease("default", "x", 1, "me", token))
@@ -312,9 +317,10 @@ def test_locks_belong_to_the_session_of_their_user():
     )
 
 
-def test_candidacies_belong_to_their_user():
+@BOTH_RULE_SETS
+def test_candidacies_belong_to_their_user(format: int):
     """As with locks; a user who may operate elections can withdraw any candidacy."""
-    member = guarded()
+    member = guarded(SteppedMember(format=format))
     allow(member, "a", "session:open", "election:campaign")
     allow(member, "b", "session:open", "election:campaign")
     allow(member, "o", "election:operate")
@@ -369,10 +375,11 @@ def test_publishing_and_creating_topics_are_separate_rights():
     assert not may(member, "a", PlannedMessageCancel("default", "orders", "1"))
 
 
-def test_a_guard_reveals_nothing_about_a_foreign_lock():
+@BOTH_RULE_SETS
+def test_a_guard_reveals_nothing_about_a_foreign_lock(format: int):
     """A guard with another user's lock is rejected the same way, whether or not its token is
     live."""
-    member = with_locks()
+    member = with_locks(format)
     allow(member, "c", both(b"k"), "topic:publish")
     allow(member, "r", both(b"k"), "lock:read")
     allow(member, "a", both(b"k"))
