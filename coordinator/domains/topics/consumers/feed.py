@@ -110,11 +110,12 @@ class FollowedGroup:
         self.pattern = " ".join(records.patterns_of(record))
         self.created_revision = record.created_revision
         self.headers = record.headers
+        self._has_index = bool(record.patterns)
         self._feed = feed
         self._followers: dict[Follower, None] = {}
         self._waiting: deque[Follower] = deque()
         self._behind: dict[str, None] = {}
-        """Topics that may have messages which nobody has taken."""
+        """Topics that may have messages which nobody has taken, unless the group has an index."""
         self._offered: dict[str, object] = {}
         """The next sequence of each topic when a member was last notified of it; under the empty
         name, the revision of the redelivery that a member was last notified of. From format 6
@@ -128,10 +129,11 @@ class FollowedGroup:
 
     def has_changed(self, record: ConsumerGroupRecord) -> bool:
         """Return whether a record selects other messages, or is of a new or rewound group."""
-        return (self.pattern, self.created_revision, self.headers) != (
+        return (self.pattern, self.created_revision, self.headers, self._has_index) != (
             " ".join(records.patterns_of(record)),
             record.created_revision,
             record.headers,
+            bool(record.patterns),
         )
 
     def update(self, record: ConsumerGroupRecord) -> None:
@@ -139,6 +141,7 @@ class FollowedGroup:
         self.pattern = " ".join(records.patterns_of(record))
         self.created_revision = record.created_revision
         self.headers = record.headers
+        self._has_index = bool(record.patterns)
         self._scanned_up_to.clear()
 
     def join(self, follower: Follower) -> None:
@@ -170,7 +173,8 @@ class FollowedGroup:
 
     def mark(self, names: list[str]) -> None:
         """Mark topics as having new messages."""
-        self._behind.update(dict.fromkeys(names))
+        if not self._has_index:
+            self._behind.update(dict.fromkeys(names))
         self.check_soon()
 
     def check_soon(self) -> None:
