@@ -128,21 +128,21 @@ async def test_retention_leaves_a_gap(small):
     assert sequences(connection, id) == [4, 5]
 
 
-async def test_one_watch_feeds_all_subscriptions_of_a_namespace(small):
-    """A namespace's subscriptions share a watch, which ends with the last of them."""
+async def test_two_watches_feed_all_subscriptions_of_a_namespace(small):
+    """A namespace's subscriptions share the watches of messages and topics, until the last ends."""
     one, other = small.connect(), small.connect()
     ids = [one.send_request(TopicSubscribe(NS, pattern)) for pattern in ("a", "b.*", ">")]
     ids.append(other.send_request(TopicSubscribe(NS, "a")))
     elsewhere = other.send_request(TopicSubscribe("elsewhere", ">"))
     await turns()
-    assert len(small.node.hub) == 2
+    assert len(small.node.hub) == 4
     publish(small)
     await turns()
     assert [sequences(one, id) for id in ids[:3]] == [[1], [], [1]]
     assert (sequences(other, ids[3]), sequences(other, elsewhere)) == ([1], [])
     one.end()
     other.cancel_stream(elsewhere)
-    assert len(small.node.hub) == 1
+    assert len(small.node.hub) == 2
     other.end()
     assert len(small.node.hub) == 0
     assert subscriptions.feeds(small.node) == {}
