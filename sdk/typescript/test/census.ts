@@ -4,26 +4,48 @@ import { text } from "node:stream/consumers";
 import { deserialize, getHeapSnapshot, serialize } from "node:v8";
 
 /** By how much a count may differ without a leak. It does not depend on the size of a batch. */
-const SLACK = 40;
-const NAMED_TYPES = ["object", "closure"];
-/** Compiled code and V8's own tables are left out, because they change as the program warms up. */
-const OTHER_TYPES = ["string", "concatenated string", "sliced string", "number", "symbol", "bigint"];
+const SLACK = 15;
+/** Compiled code changes as the program warms up, and a number only refers to its own text. */
+const SKIPPED_TYPES = ["code", "number"];
+/** About what an entry takes in the table of a map or a set. */
+const ENTRY_BYTES = 28;
 
 /** The counts by name. They are serialized, or the next census would count their names. */
 export type Census = Buffer;
 
-/** Count what a garbage collection leaves: objects by their class, and the elements of all arrays. */
+/** Count what is reachable: strings, objects by their class, and the entries of arrays, maps and sets. */
 export async function takeCensus(): Promise<Census> {
-  const { snapshot, nodes, strings } = JSON.parse(await text(getHeapSnapshot({ exposeNumericValues: true })));
-  const fields: string[] = snapshot.meta.node_fields;
-  const [typeAt, nameAt, edgesAt] = ["type", "name", "edge_count"].map((field) => fields.indexOf(field));
+  const { snapshot, nodes, edges, strings } = JSON.parse(await text(getHeapSnapshot({ exposeNumericValues: true })));
+  const { node_fields: nodeFields, edge_fields: edgeFields, node_types: [types], edge_types: [kinds] } = snapshot.meta;
+  const [typeAt, nameAt, sizeAt, edgesAt] = ["type", "name", "self_size", "edge_count"].map((field) =>
+    nodeFields.indexOf(field),
+  );
+  const [kindAt, labelAt, targetAt] = ["type", "name_or_index", "to_node"].map((field) => edgeFields.indexOf(field));
+  // A node is known by its offset, and its edges follow those of the node before it.
+  const firstEdges = new Uint32Array(nodes.length);
+  for (let node = 0, edge = 0; node < nodes.length; node += nodeFields.length) {
+    firstEdges[node] = edge;
+    edge += nodes[node + edgesAt] * edgeFields.length;
+  }
+
   const counts = new Map<string, number>();
-  const add = (name: string, count: number) => counts.set(name, (counts.get(name) ?? 0) + count);
-  for (let at = 0; at < nodes.length; at += fields.length) {
-    const [type, name] = [snapshot.meta.node_types[0][nodes[at + typeAt!]], strings[nodes[at + nameAt!]]];
-    if (NAMED_TYPES.includes(type)) add(`${type} ${name}`, 1);
-    else if (OTHER_TYPES.includes(type)) add(type, 1);
-    if (type === "object" && name === "Array") add("elements of arrays", nodes[at + edgesAt!]);
+  const add = (name: string, count = 1) => counts.set(name, (counts.get(name) ?? 0) + count);
+  const reached = new Set([0]);
+  for (const node of reached) {
+    const [type, name] = [types[nodes[node + typeAt]], strings[nodes[node + nameAt]]];
+    if (SKIPPED_TYPES.includes(type) || name === "(Internalized strings)") continue;
+    if (type === "object" || type === "closure") add(`${type} ${name}`);
+    else if (type.endsWith("string")) add("string");
+    for (let count = nodes[node + edgesAt], edge = firstEdges[node]!; count--; edge += edgeFields.length) {
+      const [kind, target] = [kinds[edges[edge + kindAt]], edges[edge + targetAt]];
+      if (kind === "weak") continue;
+      reached.add(target);
+      if (type !== "object") continue;
+      if (kind === "element") add("elements of arrays");
+      else if (kind === "internal" && strings[edges[edge + labelAt]] === "table" && !name.startsWith("Weak")) {
+        add("entries of maps and sets", Math.floor(nodes[target + sizeAt] / ENTRY_BYTES));
+      }
+    }
   }
   return serialize(counts);
 }

@@ -43,21 +43,26 @@ test("every public method is repeated, or is on the list of exceptions", () => {
   const covered = Object.values(EXERCISES).flatMap(({ covers }) => covers);
   assert.deepEqual([...covered, ...Object.keys(NOT_REPEATED)].toSorted(), publicMethods().toSorted());
   for (const { covers, prepare } of Object.values(EXERCISES)) {
-    for (const method of covers) assert.ok(String(prepare).includes(`.${method.split(".")[1]}(`), `${method} is not used`);
+    const unused = covers.filter((method) => !String(prepare).includes(`.${method.split(".")[1]}(`));
+    assert.deepEqual(unused, []);
   }
 });
 
-test("the census notices a table of numbers, a table of names and a listener", async () => {
-  const [numbers, names, signal] = [[] as number[], new Set<string>(), new EventTarget()];
+test("the census notices numbers, names and listeners that are kept", async () => {
+  const [list, table, listeners] = [[] as number[], new Map<number, number>(), new Set<() => string>()];
   const before = await takeCensus();
   for (let count = 0; count < REPEATS; count++) {
-    numbers.push(1);
-    names.add(unique());
-    signal.addEventListener(String(count), function forgotten() {});
+    const name = unique();
+    list.push(1);
+    table.set(count, 1);
+    listeners.add(function forgotten() {
+      return name;
+    });
   }
-  const grown = Object.keys(growth(before, await takeCensus()));
-  for (const kind of ["elements of arrays", "string", "closure forgotten"]) assert.ok(grown.includes(kind), kind);
-  assert.ok(numbers.length && names.size && signal);
+  const grown = growth(before, await takeCensus());
+  assert.ok(grown["elements of arrays"]! >= list.length / 2, JSON.stringify(grown));
+  assert.ok(grown["entries of maps and sets"]! >= table.size + listeners.size, JSON.stringify(grown));
+  assert.ok(grown["closure forgotten"] && grown.string, JSON.stringify(grown));
 });
 
 test("a second batch adds no objects", async (t) => {

@@ -224,7 +224,7 @@ export const EXERCISES: Record<string, Exercise> = {
     },
   },
   "a new connection of one client": {
-    covers: ["Connection.reconnect", "Connection.login", "Connection.ready", "Connection.subscribe", "Connection.failOver"],
+    covers: ["reconnect", "login", "ready", "subscribe", "failOver"].map((method) => `Connection.${method}`),
     isSerial: true,
     async prepare({ open, token }) {
       // Both endpoints name the same member, so that the client has one to fail over to.
