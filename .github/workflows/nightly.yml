@@ -21,6 +21,7 @@ jobs:
           - test-nightly PARTS=drills
           - test-nightly PARTS=programs
           - test-nightly PARTS=agent
+          - test-nightly PARTS=leaks
           - test-nightly PARTS=kubernetes-login
           - test-nightly PARTS=coverage
     runs-on: ubuntu-latest
