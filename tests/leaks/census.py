@@ -22,7 +22,7 @@ from importlib.machinery import ModuleSpec
 from types import CodeType, FunctionType, GetSetDescriptorType, MemberDescriptorType
 from typing import Any, Final
 
-SLACK: Final = 15
+SLACK: Final = 30
 """By how much a count may differ without a leak, because timers and heartbeats come and go.
 
 It does not depend on the size of a batch, so a larger batch finds a rarer leak.

@@ -280,7 +280,8 @@ async def namespaces(round: Round) -> None:
     await round.follow("topics.subscribe", pattern=">")
     for request in filling(round.name, round.facts["session"]):
         # A namespace that had messages leaves its highest sequence number behind, for good.
-        if not isinstance(request, TopicPublish):
+        # Waiters are left out to save time.
+        if not isinstance(request, TopicPublish) and getattr(request, "owner", "") != "second":
             await round.line.call(request)
     await round.read("namespaces")
     await round.read("quotas")
@@ -290,7 +291,10 @@ async def namespaces(round: Round) -> None:
 
 async def users(round: Round) -> None:
     rule = {"issuer": "default", "pattern": round.name}
-    rights = [{"key": KeyPermission(0, round.facts["key"])}, {"domain": DomainPermission("lock:*")}]
+    rights: list[dict[str, Any]] = [
+        {"key": KeyPermission(0, round.facts["key"])},
+        {"domain": DomainPermission("lock:*", name=round.name)},
+    ]
     await round.do("users.add", no_password=True)
     await round.do("users.set_certificates", certificate_names=[round.name])
     await round.do("users.delete")

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from coordinator.domains.topics.consumers import acknowledgements
+from coordinator.domains.topics.consumers.totals import ConsumerTally
 from coordinator.domains.topics.subscriptions import feeds
 from coordinator.testing import EmbeddedMember
 from coordinator_sdk.protocol import shapes
@@ -69,6 +70,8 @@ class ProductionMember:
         yield from (feed.fanout._routes for feed in feeds(node).values())  # ROUTES_MAX
         yield acknowledgements._OF_MEMBER.get(node)  # REMEMBERED_MAX
         yield node.machine.usage._record_owners._by_head  # HEADS_MAX
+        tallies = state.totals.tallies
+        yield from (each.changed for each in tallies if type(each) is ConsumerTally)  # CHANGED_MAX
         yield shapes._STRUCTS  # One for each struct type.
         # No cache, but a promise: the id of a removed member is never accepted again.
         yield node.machine.removed

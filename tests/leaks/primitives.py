@@ -20,7 +20,7 @@ from coordinator_sdk.errors import AcquireTimeout, NotServed
 
 NOT_REPEATED: Final = dict.fromkeys(
     ("auth", "cluster", "discovery", "latches", "namespaces", "quotas", "semaphores"),
-    "Each method is a plain request, like those of `kv`.",
+    "It keeps nothing between calls, and its requests take the same path as those of `kv`.",
 )
 """The parts of a client that have no cycle, each with the reason."""
 

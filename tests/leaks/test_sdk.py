@@ -47,7 +47,9 @@ async def run_batch(client: Any, step: Step, count: int, at_once: int) -> None:
     else:
         loop = asyncio.get_running_loop()
         with ThreadPoolExecutor(at_once) as pool:
-            await repeat(partial(loop.run_in_executor, pool, run_blocking), count, at_once)
+            await repeat(
+                lambda name: loop.run_in_executor(pool, run_blocking, name), count, at_once
+            )
     gc.collect()  # Weak collections hold an object with a cycle until then.
 
 
@@ -69,7 +71,16 @@ async def test_a_second_batch_adds_nothing(client: Any, cycle: Cycle, size: int)
     await assert_no_leak(client, partial(cycle, client), size, AT_ONCE)
 
 
-@pytest.mark.parametrize("size", SIZES)
+@pytest.mark.parametrize(
+    ("client", "size"),
+    [
+        # The synchronous client wraps the same objects, so only the nightly run has it too.
+        pytest.param(kind, *size.values, marks=size.marks, id=f"{name}-{size.values[0]}")
+        for name, kind, sizes in (("async", Client, SIZES), ("sync", sync.Client, SIZES[1:]))
+        for size in sizes
+    ],
+    indirect=["client"],
+)
 @pytest.mark.parametrize("opened", KEPT_OPEN)
 async def test_an_object_that_stays_open_stops_growing(client: Any, opened: Any, size: int) -> None:
     async with opened(client) as step:
