@@ -1,8 +1,9 @@
 /** Repeats each primitive, after which a second batch must add no objects. Needs a member that requires a login. */
 
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { readdirSync, readFileSync } from "node:fs";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { growth, takeCensus } from "./census.ts";
 import { EXERCISES, NOT_REPEATED, type Use } from "./primitives.ts";
 import { login, open, unique } from "./support.ts";
@@ -39,6 +40,11 @@ async function repeat(use: Use, count: number, atOnce: number): Promise<void> {
   await use.emptyCache?.();
 }
 
+/** Define a test outside the runner's records, which get an entry for each promise that descends from a test. */
+function untrackedTest(title: string, body: (t: TestContext) => Promise<void>): void {
+  test(title, (t) => new AsyncResource("untracked", { triggerAsyncId: 0 }).runInAsyncScope(body, undefined, t));
+}
+
 test("every public method is repeated, or is on the list of exceptions", () => {
   const covered = Object.values(EXERCISES).flatMap(({ covers }) => covers);
   assert.deepEqual([...covered, ...Object.keys(NOT_REPEATED)].toSorted(), publicMethods().toSorted());
@@ -48,7 +54,7 @@ test("every public method is repeated, or is on the list of exceptions", () => {
   }
 });
 
-test("the census notices numbers, names and listeners that are kept", async () => {
+untrackedTest("the census notices numbers, names and listeners that are kept", async () => {
   const [list, table, listeners] = [[] as number[], new Map<number, number>(), new Set<() => string>()];
   const before = await takeCensus();
   for (let count = 0; count < REPEATS; count++) {
@@ -65,7 +71,7 @@ test("the census notices numbers, names and listeners that are kept", async () =
   assert.ok(grown["closure forgotten"] && grown.string, JSON.stringify(grown));
 });
 
-test("a second batch adds no objects", async (t) => {
+untrackedTest("a second batch adds no objects", async (t) => {
   const client = await open(t);
   const { token } = await client.connection.call("auth.login", { user: login.user!, password: login.password! });
   const setting = { client, token, open: open.bind(null, t), signal: new AbortController().signal };
