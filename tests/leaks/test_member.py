@@ -31,6 +31,8 @@ OBSERVERS = (
     Watch(b"\0", b"\0"),
 )
 """They open the streams that stay open throughout, and see every name."""
+RETAINED_MAX = 1000
+"""Most rounds before time passes; the cluster retains no more discovery tokens than this."""
 
 
 @pytest.fixture
@@ -73,10 +75,11 @@ async def test_a_second_batch_adds_nothing(
             await round.end()
 
         async def run_batch(count: int) -> None:
-            await repeat(run_round, count)
-            await member.scrape()
-            await member.pass_retention([session])
-            await line.log_in()
+            for done in range(0, count, RETAINED_MAX):
+                await repeat(run_round, min(RETAINED_MAX, count - done))
+                await member.scrape()
+                await member.pass_retention([session])
+                await line.log_in()
             revision = (await line.call(Put(b"last", b""))).revision
             await line.call(Compact(revision, physical=True))
             await member.finish_due_work([session])
