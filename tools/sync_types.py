@@ -14,6 +14,7 @@ import re
 import subprocess
 import sys
 import textwrap
+from importlib.util import resolve_name
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ForwardRef, Generic, TypeVar, get_args, get_origin
 
@@ -159,15 +160,14 @@ class Stub:
 @functools.cache
 def imports_of(module: ModuleType) -> dict[str, str]:
     """Return the statements by which a module imports each name, including type-only imports."""
-    package = module.__name__.split(".")
+    package = str(module.__package__)
     imports = {}
     for node in ast.walk(ast.parse(Path(str(module.__file__)).read_text(encoding="utf-8"))):
         if isinstance(node, ast.Import):
             for alias in node.names:
                 imports[alias.asname or alias.name] = f"import {alias.name}"
         elif isinstance(node, ast.ImportFrom):
-            home = [*package[: -node.level], node.module] if node.level else [node.module]
-            origin = ".".join(filter(None, home))
+            origin = resolve_name("." * node.level + (node.module or ""), package)
             for alias in node.names:
                 renamed = f" as {alias.asname}" if alias.asname else ""
                 imports[alias.asname or alias.name] = f"from {origin} import {alias.name}{renamed}"

@@ -9,18 +9,19 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from . import _pickles
 from ._version import __version__
 from .errors import *
 
 del error_from_wire  # not an exception class
+_pickles.alias_former_modules()
 
 if TYPE_CHECKING:
     from . import ops
+    from ._base.publishing import NewMessage
     from ._connection.endpoints import RetryPolicy
     from ._connection.events import ClientEvent
     from ._connection.leader_search import Leaderless
-    from ._streaming.key_events import Event
-    from ._topics.publishing import NewMessage
     from .cache import Cache
     from .client import Client
     from .config import ConfigVersion, LiveConfig
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from .groups import GroupMember
     from .jobs import Run
     from .kv import KeyWatch
+    from .kv._events import Event
     from .latches import Latch
     from .leases import Lease
     from .limits import Budget
@@ -64,7 +66,7 @@ _MODULES = {
     "ElectionChange": ".protocol.elections",
     "ElectionInfo": ".protocol.elections",
     "ElectionWatch": ".elections",
-    "Event": "._streaming.key_events",
+    "Event": ".kv._events",
     "GroupInfo": ".protocol.groups",
     "GroupMember": ".groups",
     "Consumer": ".consumers",
@@ -84,7 +86,7 @@ _MODULES = {
     "Lock": ".locks",
     "LockInfo": ".protocol.locks",
     "LockSet": ".locks",
-    "NewMessage": "._topics.publishing",
+    "NewMessage": "._base.publishing",
     "Password": ".credentials",
     "Pick": ".picker",
     "Picker": ".picker",

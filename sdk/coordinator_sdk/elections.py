@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from ._base.arguments import Bytes, Duration, to_bytes
 from ._base.health import CHECK_EVERY, CHECK_FAILURES, health_check
 from ._base.unused_warnings import warn_if_unused
+from ._connection.client_stream import ClientStream
 from ._grants.handover import HandsOver, Replaceable
-from ._streaming.reader import Reader
-from ._streaming.streams import LeaderStream
-from .errors import LeadershipLost, NotHeld
+from ._parts.reader import Reader
+from .errors import Compacted, CoordinatorError, LeadershipLost, NotHeld
 from .protocol.elections import (
     ElectionCampaign,
     ElectionCancel,
@@ -19,6 +19,7 @@ from .protocol.elections import (
     ElectionHandOver,
     ElectionInfo,
     ElectionList,
+    ElectionObserve,
     ElectionProclaim,
     ElectionResign,
     ElectionResult,
@@ -27,7 +28,10 @@ from .protocol.elections import (
 from .sessions import DEFAULT_TTL
 
 if TYPE_CHECKING:
+    from msgspec import Raw
+
     from ._base.health import Check
+    from .protocol.requests import BaseRequest
     from .sessions import OpenSession
 
 __all__ = ["ElectionWatch", "Elections", "Leadership"]
@@ -127,6 +131,36 @@ class Leadership(Replaceable):
         )
 
 
+class _LeaderStream(ClientStream[ElectionChange]):
+    """Every change of the leadership of an election."""
+
+    def __init__(self, namespace: str, name: str, start_revision: int = 0) -> None:
+        super().__init__()
+        self._namespace, self._name = namespace, name
+        self._seen = start_revision
+
+    def request(self) -> BaseRequest[Any]:
+        return ElectionObserve(
+            self._namespace, self._name, start_revision=self._seen, credit=self.room()
+        )
+
+    def deliver(self, raw: Raw) -> None:
+        change = ElectionObserve.decode_item(raw)
+        if change.revision > self._seen:
+            self._seen = change.revision
+            self.items.append(change)
+            self._notify()
+        else:
+            self.owed += 1
+        self._establish()
+
+    def survives(self, error: CoordinatorError) -> bool:
+        if isinstance(error, Compacted) and self._seen:
+            self._seen = 0  # compacted: continue from the current state
+            return True
+        return False
+
+
 class ElectionWatch(Reader[ElectionChange]):
     """An iterator over the changes of an election's leader; created by `Elections.observe`."""
 
@@ -191,5 +225,5 @@ class Elections(HandsOver[ElectionInfo]):
             An asynchronous iterator of changes. If history was compacted during a long outage, it
             continues from the current state.
         """
-        stream = LeaderStream(self._namespace, name, start_revision)
+        stream = _LeaderStream(self._namespace, name, start_revision)
         return warn_if_unused(ElectionWatch(self._link, stream))

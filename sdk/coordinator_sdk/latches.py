@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from ._base.arguments import Duration, check_seconds, check_timeout, to_milliseconds, to_str_list
 from ._connection.process import process_facts
-from ._grants.queries import Grants
+from ._parts.callback_stream import wait_for_item
+from ._parts.listing import Grants
 from ._parts.timeouts import GRACE_SECONDS, NO_TIMEOUT, deadline_after, seconds_until
-from ._streaming.callback_stream import wait_for_item
 from .errors import AcquireTimeout, UpgradeNeeded
 from .protocol.latches import (
     EXPIRING_LATCHES,

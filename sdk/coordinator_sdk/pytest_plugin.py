@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Mapping
 
     from . import sync
-    from ._testing.embedded import EmbeddedCluster, EmbeddedCoordinator
-    from ._testing.holdings import Holdings
     from .client import Client
     from .sessions import Dependent
+    from .testing._embedded import EmbeddedCluster, EmbeddedCoordinator
+    from .testing._holdings import Holdings
 
 MAY_HOLD = "coordinator_may_hold"
 _HOLDINGS: pytest.StashKey[Holdings] = pytest.StashKey()
@@ -77,8 +77,8 @@ def _tracking(
 ) -> Iterator[None]:
     """Point default clients at ``url``, without credentials, and track what they acquire."""
     from . import credentials
-    from ._testing.holdings import Holdings
     from .client import ENDPOINTS_VARIABLE
+    from .testing._holdings import Holdings
 
     monkeypatch.setenv(ENDPOINTS_VARIABLE, url)
     for kind in ("API_KEY", "TOKEN", "USER", "PASSWORD"):
@@ -113,7 +113,7 @@ def coordinator_server(
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCoordinator]:
     """An in-process coordinator for this test alone; ``Client()`` connects to it."""
-    from ._testing.embedded import embedded
+    from .testing._embedded import embedded
 
     with embedded(options=coordinator_options) as server:
         with _tracking(request, monkeypatch, server.url):
@@ -127,7 +127,7 @@ def coordinator_cluster(
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCluster]:
     """An in-process three-member cluster for this test alone; ``Client()`` connects to it."""
-    from ._testing.embedded import embedded_cluster
+    from .testing._embedded import embedded_cluster
 
     with embedded_cluster(options=coordinator_options) as cluster:
         with _tracking(request, monkeypatch, cluster.url):
@@ -137,7 +137,7 @@ def coordinator_cluster(
 @pytest.fixture
 def coordinator_client(request: pytest.FixtureRequest) -> Iterator[Client]:
     """An asyncio client of the test's coordinator or cluster; it connects on first use."""
-    from ._testing.loop_client import LoopClient
+    from .testing._loop_client import LoopClient
 
     client = LoopClient(_url(request))
     try:

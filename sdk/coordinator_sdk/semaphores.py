@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ._grants.queries import Grants
+from ._parts.listing import Grants
 from .errors import NotFound
 from .protocol.semaphores import (
     SemaphoreCancel,

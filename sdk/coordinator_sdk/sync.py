@@ -41,7 +41,6 @@ from . import schedules as _schedules
 from . import semaphores as _semaphores
 from . import services as _services
 from . import sessions as _sessions
-from . import shares as _shares
 from . import topics as _topics
 from ._base.arguments import Duration, to_seconds
 from ._base.decorators import wrap_in_with
@@ -77,11 +76,12 @@ from ._blocking.wrappers import (
 from ._grants.callers import current_caller
 from ._grants.grants import Grant as _Grant
 from ._grants.grants import Held as _Held
-from ._streaming.key_events import Event
 from ._workers import sigterm
 from ._workers.slot import CallerMark
 from ._workers.worker import grace_after
 from .errors import ClientClosed
+from .groups import _shares
+from .kv._events import Event
 from .protocol.elections import ElectionChange
 from .protocol.frames import Header
 from .protocol.kv import Txn
@@ -553,7 +553,7 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
         version: str = "",
     ) -> grpc.Channel:
         """See the asynchronous method."""
-        from ._instances.channels import SyncServiceChannel
+        from .services._grpc_channels import SyncServiceChannel
 
         return SyncServiceChannel(
             self._living_client(), service, zone, disk, connect, tags=tags, version=version

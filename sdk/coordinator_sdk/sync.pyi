@@ -11,19 +11,19 @@ import grpc
 import httpx
 from msgspec import UNSET, UnsetType
 
-from ._backup.download import Progress, SnapshotInfo
 from ._base.arguments import Bytes, Duration, Guarding, Identified
 from ._base.health import Check
-from ._config.document import ConfigVersion
+from ._base.publishing import NewMessage
 from ._connection.endpoints import RetryPolicy
 from ._connection.events import ClientEvent, Telemetry
 from ._connection.leader_search import Leaderless
-from ._streaming.key_events import Event
-from ._topics.publishing import NewMessage
 from .cluster import MetricHistory
+from .cluster._backup_download import Progress, SnapshotInfo
+from .config._document import ConfigVersion
 from .credentials import TLS, Credential
 from .errors import CoordinatorError
 from .kv import SortBy
+from .kv._events import Event
 from .ops import Op
 from .picker import Picker
 from .probes import Grpc, Http, Tcp

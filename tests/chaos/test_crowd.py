@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from coordinator_sdk import Client, CoordinatorError, Password
-from coordinator_sdk._testing.ports import free_port
 from coordinator_sdk.testing import CoordinatorProcess
+from coordinator_sdk.testing._ports import free_port
 
 FILES = 256
 CROWD = 1000

@@ -18,8 +18,8 @@ from coordinator_sdk import (
     NotFound,
     PermissionDenied,
 )
-from coordinator_sdk._grants.run_followers import STREAMS_MAX
 from coordinator_sdk.credentials import Password
+from coordinator_sdk.jobs._run_followers import STREAMS_MAX
 from coordinator_sdk.protocol.kv import EventType
 from coordinator_sdk.protocol.namespaces import NamespaceList
 from coordinator_sdk.protocol.search import NameSearch

@@ -24,8 +24,8 @@ from coordinator_sdk._blocking.background import SWEEP_SECONDS
 from coordinator_sdk._blocking.portal import EXIT_SECONDS
 from coordinator_sdk._connection.calls import LEAVE_SECONDS
 from coordinator_sdk._connection.renewal import MARGIN_SECONDS_MIN, margin
-from coordinator_sdk._grants.limit_batches import SPENDING_SECONDS
 from coordinator_sdk.cache import _RETAIN_SECONDS
+from coordinator_sdk.limits._batches import SPENDING_SECONDS
 from coordinator_sdk.protocol.jobs import OUTCOME_BYTES_MAX
 from coordinator_sdk.protocol.topics import Retention
 from tests.promises.figures import CLOCKS_DIFFER, EXPIRY_LATE_SECONDS, SHORTEST_TTL

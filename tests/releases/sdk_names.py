@@ -57,12 +57,14 @@ class Names:
         self._trees = {
             module.__name__: ast.parse(inspect.getsource(module)) for module in self._modules
         }
-        self._definitions = {
-            f"{module}:{node.name}": node
-            for module, tree in self._trees.items()
-            for node in tree.body
-            if isinstance(node, ast.ClassDef)
-        }
+        self._definitions: dict[str, ast.ClassDef] = {}
+        self._sources: dict[str, str] = {}
+        """The module that defines each class, whose ``__module__`` may name another one."""
+        for module, tree in self._trees.items():
+            for node in tree.body:
+                if isinstance(node, ast.ClassDef):
+                    key = f"{getattr(sys.modules[module], node.name).__module__}:{node.name}"
+                    self._definitions[key], self._sources[key] = node, module
 
     def graph(self) -> Graph:
         """Return the graph."""
@@ -82,7 +84,8 @@ class Names:
     def _exported(self, module: ModuleType) -> set[str]:
         """Return what a module exports or defines; with ``--imported`` also what it imports."""
         names = set(getattr(module, "__all__", ()))
-        for node in self._trees[module.__name__].body:
+        tree = self._trees[module.__name__]
+        for node in tree.body:
             match node:
                 case (
                     ast.ClassDef(name)
@@ -92,6 +95,8 @@ class Names:
                     | ast.AnnAssign(ast.Name(name))
                 ):
                     names.add(name)
+                case ast.ImportFrom(names=imported) if _only_reexports(tree):
+                    names.update(alias.name for alias in imported)
         return names | set(vars(module)) if "--imported" in sys.argv else names
 
     def _members(self, kind: type) -> dict[str, list[str]]:
@@ -99,13 +104,14 @@ class Names:
         members: dict[str, set[str]] = {}
         arguments = [node for given in _type_arguments(kind) for node in self._classes_of(given)]
         for base in kind.__mro__:
-            definition = self._definitions.get(f"{base.__module__}:{base.__name__}")
+            key = f"{base.__module__}:{base.__name__}"
+            definition = self._definitions.get(key)
             if definition is not None:
                 for name in vars(base):
                     value = inspect.getattr_static(kind, name, None)
                     members.setdefault(name, set()).update(self._classes_of(value, arguments))
                 for name, text in _attributes(definition):
-                    members.setdefault(name, set()).update(self._named(text, base.__module__))
+                    members.setdefault(name, set()).update(self._named(text, self._sources[key]))
         if kind.__module__ == SYNC:  # Its methods copy the annotations of the asynchronous ones.
             members = {name: set(map(self._twin, nodes)) for name, nodes in members.items()}
         return {name: sorted(nodes) for name, nodes in members.items() if name[0] != "_"}
@@ -151,6 +157,11 @@ class Names:
             elif not inspect.isfunction(value):
                 nodes += self._classes_of(value)
         return nodes
+
+
+def _only_reexports(tree: ast.Module) -> bool:
+    """Whether a module defines no class or function, so that its imports are its purpose."""
+    return not any(isinstance(node, ast.ClassDef | ast.FunctionDef) for node in ast.walk(tree))
 
 
 def _type_arguments(kind: Any) -> Iterator[Any]:

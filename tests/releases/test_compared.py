@@ -26,6 +26,18 @@ print(json.dumps({
     kind.__struct_config__.tag: kind.__struct_fields__ for kind in tagged_requests(ChangeRequest)
 }))
 """
+PICKLE = """
+import pickle
+from coordinator_sdk import ConfigVersion, Event, KeyValue, NewMessage, RetryPolicy
+from coordinator_sdk._streaming.key_events import SyntheticEvent
+from coordinator_sdk.cluster import SnapshotInfo
+
+record = KeyValue(b"k", b"v", 2, 2, 1, 0)
+values = [Event(0, record), SyntheticEvent(1, record), NewMessage("t", "m"), ConfigVersion("c")]
+values += [SnapshotInfo(1, "0", 2), RetryPolicy()]
+print(pickle.dumps(values).hex())
+print(values)
+"""
 
 
 def test_retries_are_compared_by_the_released_fields(tmp_path: Path) -> None:
@@ -84,6 +96,15 @@ def test_no_sdk_name_vanishes(release: Release, current_names: Graph) -> None:
     released = json.loads(done.stdout)
     assert "revoke" in released["coordinator_sdk.leases:Lease"]
     assert vanished(released, current_names) == []
+
+
+def test_pickles_of_the_last_release_load(tmp_path: Path) -> None:
+    """Values keep their type through a pickle, even if their private module has moved."""
+    released = unpack(max(FORMATS), tmp_path / "released").run("-c", PICKLE)
+    assert released.returncode == 0, released.stderr
+    pickled, shown = released.stdout.splitlines()
+    loaded = run("-c", "import pickle; print(pickle.loads(bytes.fromhex(input())))", stdin=pickled)
+    assert (loaded.stderr, loaded.stdout.strip()) == ("", shown)
 
 
 def test_a_private_class_may_be_renamed_but_keeps_its_names() -> None:

@@ -33,7 +33,7 @@ from coordinator_sdk import (
     cache,
     sync,
 )
-from coordinator_sdk._config.archive import ARCHIVED_BYTES_MAX, ARCHIVED_MAX
+from coordinator_sdk.config._archive import ARCHIVED_BYTES_MAX, ARCHIVED_MAX
 from coordinator_sdk.testing import free_port
 from tests.support.member import Running, running
 from tests.support.waiting import until

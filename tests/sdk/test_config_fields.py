@@ -7,8 +7,8 @@ import msgspec
 import pydantic
 import pytest
 
-from coordinator_sdk._config.document_type import DocumentType
-from coordinator_sdk._config.unknown_fields import unknown_fields
+from coordinator_sdk.config._document_type import DocumentType
+from coordinator_sdk.config._unknown_fields import unknown_fields
 
 
 @dataclass

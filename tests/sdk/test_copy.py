@@ -10,10 +10,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from coordinator_sdk._cache import copy_file as _copy_file
-from coordinator_sdk._cache.copy import CopyScope, LocalCopy
-from coordinator_sdk._cache.copy_file import CopyFile, StoredCopy, boot_id
-from coordinator_sdk._streaming.streams import ServiceStream
+from coordinator_sdk.cache import _copy_file
+from coordinator_sdk.cache._copy import CopyScope, LocalCopy
+from coordinator_sdk.cache._copy_file import CopyFile, StoredCopy, boot_id
+from coordinator_sdk.cache._service_stream import ServiceStream
 from coordinator_sdk.protocol import kv
 from coordinator_sdk.protocol.services import Instance, ServiceChange
 

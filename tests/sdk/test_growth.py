@@ -7,13 +7,13 @@ import pytest
 
 from coordinator_sdk import Client
 from coordinator_sdk._connection.connection import now
-from coordinator_sdk._streaming.streams import InstancesStream
 from coordinator_sdk.protocol.services import (
     PASSING,
     Instance,
     ServiceChange,
     ServiceSnapshot,
 )
+from coordinator_sdk.services._watch_stream import InstancesStream
 from coordinator_sdk.sessions import Session
 from tests.support.steps import steps_of
 

@@ -62,8 +62,8 @@ def test_a_client_imports_only_what_it_uses() -> None:
     """A program that reads keys does not pay for locks, topics and the rest."""
     code = (
         "import sys; from coordinator_sdk import Client; client = Client(); client.kv;"
-        "ours = {name for name in sys.modules if name.startswith('coordinator_sdk')};"
-        "assert len(ours) <= 60, sorted(ours);"
+        "loaded = {m.__name__ for n, m in sys.modules.items() if n.startswith('coordinator_sdk')};"
+        "assert len(loaded) <= 60, sorted(loaded);"
         "client.locks; assert 'coordinator_sdk.locks' in sys.modules"
     )
     subprocess.run([sys.executable, "-c", code], check=True)

@@ -14,7 +14,7 @@ from coordinator.operations import maintenance
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import DiskFull
 from coordinator_sdk import Client
-from coordinator_sdk._backup.target import GivenUp, opened
+from coordinator_sdk.cluster._backup_target import GivenUp, opened
 from coordinator_sdk.errors import (
     ClientError,
     ClusterMismatch,

@@ -27,7 +27,8 @@ def missing(root: Path, name: str) -> list[str]:
     absent = []
     for part in parts(name):
         path = root / part
-        complete = any(path.glob("test_*.py")) if part.endswith("/") else path.is_file()
+        is_module = path.is_file() or (path.with_suffix("") / "__init__.py").is_file()
+        complete = any(path.glob("test_*.py")) if part.endswith("/") else is_module
         if not complete:
             absent.append(f"domain {name}: {part} is missing")
     return absent

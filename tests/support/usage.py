@@ -10,7 +10,7 @@ from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM, USER
 from coordinator.state.quotas import records
 from coordinator.state.quotas.kinds import GRANT_RECORDS, objects
 from coordinator.wire import systemkey
-from coordinator_sdk._config.document import folder_of
+from coordinator_sdk.config._document import folder_of
 from coordinator_sdk.protocol.quotas import KindUsage
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from coordinator.cli.command import CommandSet, Context, reads, worker_flags
 from coordinator.cli.domains import listing, messages
 from coordinator.cli.domains.piped import header_variables, require_program, run_piped
 from coordinator.cli.values import integer, pairs, seconds
-from coordinator_sdk._topics.settings import DEFAULT_PREFETCH, DEFAULT_PREFETCH_BYTES
+from coordinator_sdk.consumers._settings import DEFAULT_PREFETCH, DEFAULT_PREFETCH_BYTES
 from coordinator_sdk.errors import CoordinatorError, MessageLost, UnknownOperation
 
 if TYPE_CHECKING:

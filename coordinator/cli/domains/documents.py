@@ -14,8 +14,8 @@ import msgspec
 
 from coordinator.cli import output
 from coordinator.cli.errors import BAD_INPUT, CommandError, UsageError
-from coordinator_sdk._config.document_type import LISTED_MAX, DocumentType
-from coordinator_sdk._config.unknown_fields import unknown_fields
+from coordinator_sdk.config._document_type import LISTED_MAX, DocumentType
+from coordinator_sdk.config._unknown_fields import unknown_fields
 from coordinator_sdk.files import _explain, text_of
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import msgspec
 
 from coordinator.cli import output
-from coordinator_sdk._instances.run_channel import SOCKET_VARIABLE, Report
+from coordinator_sdk.web._run_channel import SOCKET_VARIABLE, Report
 
 if TYPE_CHECKING:
     from coordinator_sdk.web import ServedPort

@@ -15,9 +15,6 @@ if TYPE_CHECKING:
 
 UnusedT = TypeVar("UnusedT", bound="WarnsIfUnused")
 
-_OWN_PACKAGES = ("coordinator_sdk", "coordinator_sdk._base")
-"""The packages whose frames lie between a user's call and `warn_if_unused`."""
-
 
 class WarnsIfUnused:
     """Base of objects that do nothing until they are awaited, entered or iterated over."""
@@ -62,10 +59,16 @@ def _is_executing(code: CodeType, line: int) -> bool:
     return False
 
 
+def _is_in_api(frame: FrameType) -> bool:
+    """Return whether a frame is one of those between a user's call and `warn_if_unused`."""
+    parent = str(frame.f_globals.get("__name__")).rpartition(".")[0]
+    return parent in ("coordinator_sdk", "coordinator_sdk._base")
+
+
 def warn_if_unused(thing: UnusedT) -> UnusedT:
     """Record the user's line that created an object, for its warning, and return the object."""
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and frame.f_globals.get("__package__") in _OWN_PACKAGES:
+    while frame is not None and _is_in_api(frame):
         frame = frame.f_back
     return set_creation_site(thing, frame, is_sync=False)
 

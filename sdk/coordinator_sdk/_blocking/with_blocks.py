@@ -21,7 +21,7 @@ from .wrappers import Attribute, SyncWrapper
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from .._topics.received import ReceivedMessage
+    from ..consumers._message import ReceivedMessage
     from ..signals import Question
     from .background import Background, CleanupRef
 

@@ -45,10 +45,10 @@ if TYPE_CHECKING:
     from msgspec import Raw
 
     from .._base.health import HealthCheck
+    from .._parts.listing import Grants
     from ..protocol.requests import BaseRequest, ChangeRequest, RepeatableRequest
     from ..sessions import OpenSession
     from .handover import LeaveRequest
-    from .queries import Grants
 
 FOLLOW_GRANT_AFTER_SECONDS = 0.05
 """Delay before a second stream follows a grant, on a member without the feature `GRANTS`."""

@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from .._base.arguments import Duration, to_milliseconds
+from .._parts.listing import Grants, InfoT
 from .grants import Grant
-from .queries import Grants, InfoT
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -1,1 +1,1 @@
-"""What the parts of a client share on top of the connection: base classes, paging, releasing."""
+"""What the features share on top of the connection: base classes, lists, streams and retries."""

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator_sdk import AcquireTimeout, Client, Conflict, InvalidRequest, LimitDiffers, sync
-from coordinator_sdk._grants.limit_batches import Demand
+from coordinator_sdk.limits._batches import Demand
 from coordinator_sdk.testing import CoordinatorProcess
 from tests.support.ctl import Ctl
 

@@ -15,9 +15,10 @@ import pytest
 from coordinator.api.reading import NowView
 from coordinator.domains.limits.budgets import BUDGETS
 from coordinator.domains.limits.refills import Refills
-from coordinator_sdk._grants import grants, limit_batches
+from coordinator_sdk._grants import grants
 from coordinator_sdk.errors import AcquireTimeout, CoordinatorError, UpgradeNeeded
 from coordinator_sdk.limits import Budget, RateLimits
+from coordinator_sdk.limits import _batches as limit_batches
 from coordinator_sdk.protocol.cluster import GRANTS
 from coordinator_sdk.protocol.limits import LimitCharge
 from coordinator_sdk.protocol.tickets import QUEUED

@@ -12,8 +12,8 @@ import pytest
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import DOMAIN
 from coordinator_sdk._base.health import CHECK_FAILURES, CHECK_SUCCESSES, HealthCheck
-from coordinator_sdk._instances.incarnation import listening_sockets
 from coordinator_sdk.protocol.services import ServiceRegister, ServiceSetStatus, StatusReport
+from coordinator_sdk.services._incarnation import listening_sockets
 from tests.domains.fake_txn import FakeMachine
 from tests.support.waiting import until
 

@@ -9,11 +9,6 @@ from typing import Any
 import msgspec
 import pytest
 
-from coordinator_sdk._streaming.messages import (
-    POSITIONS_BYTES_MAX,
-    POSITIONS_UNCHECKED_MAX,
-    MessageStream,
-)
 from coordinator_sdk.protocol.topics import (
     RESUMING,
     Retention,
@@ -23,6 +18,11 @@ from coordinator_sdk.protocol.topics import (
     TopicInfo,
     TopicMessage,
     TopicSubscribe,
+)
+from coordinator_sdk.topics._message_stream import (
+    POSITIONS_BYTES_MAX,
+    POSITIONS_UNCHECKED_MAX,
+    MessageStream,
 )
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
 

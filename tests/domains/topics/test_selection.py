@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from coordinator.domains.topics import fanout, selection
-from coordinator_sdk._streaming.messages import MessageStream
 from coordinator_sdk.protocol.topics import (
     Retention,
     TopicCreate,
@@ -18,6 +17,7 @@ from coordinator_sdk.protocol.topics import (
     TopicPublish,
     TopicSubscribe,
 )
+from coordinator_sdk.topics._message_stream import MessageStream
 from tests.domains.topics.bench import NS, Bench, FakeOutlet
 from tests.support.steps import steps_of
 

@@ -15,9 +15,7 @@ from coordinator_sdk._connection.client_stream import ClientStream
 from coordinator_sdk._connection.conversation import BATCH_REQUESTS_MAX, STUCK_SECONDS
 from coordinator_sdk._connection.endpoints import RetryPolicy
 from coordinator_sdk._connection.framing import frame
-from coordinator_sdk._streaming.key_events import EventStream
-from coordinator_sdk._streaming.messages import MessageStream
-from coordinator_sdk._streaming.streams import InstancesStream, LeaderStream
+from coordinator_sdk.elections import _LeaderStream as LeaderStream
 from coordinator_sdk.errors import (
     ClientClosed,
     ClusterMismatch,
@@ -31,9 +29,12 @@ from coordinator_sdk.errors import (
     OutcomeUnknown,
     Unavailable,
 )
+from coordinator_sdk.kv._events import EventStream
 from coordinator_sdk.protocol import cluster, kv, services, topics
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Header, Stream
+from coordinator_sdk.services._watch_stream import InstancesStream
+from coordinator_sdk.topics._message_stream import MessageStream
 from tests.sdk.connection.wire import Answer, Wire
 from tests.sdk.model import DECODER, Cluster
 

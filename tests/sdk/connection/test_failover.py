@@ -13,7 +13,7 @@ from functools import partial
 import pytest
 
 from coordinator_sdk import TLS, ApiKey, Client, CoordinatorError, Password, Token, sync
-from coordinator_sdk._testing.own_clients import connections_to
+from coordinator_sdk.testing._own_clients import connections_to
 from tests.support import production
 from tests.support.processes import START_SECONDS, leader_of, start
 from tests.support.production import PASSWORD, USER, ProductionCluster, certificate

@@ -24,7 +24,7 @@ from coordinator_sdk import (
     WouldDeadlock,
     sync,
 )
-from coordinator_sdk._grants.run_followers import STREAMS_MAX
+from coordinator_sdk.jobs._run_followers import STREAMS_MAX
 from coordinator_sdk.protocol.jobs import JobInfo
 from coordinator_sdk.testing import CoordinatorProcess, running
 

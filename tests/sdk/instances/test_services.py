@@ -10,10 +10,10 @@ from msgspec import Raw
 from coordinator_sdk import Client, InvalidRequest, LeaseNotFound, NotFound, TopicTruncated
 from coordinator_sdk._connection.clock import now
 from coordinator_sdk._connection.renewal import LOST
-from coordinator_sdk._streaming.messages import MessageStream
 from coordinator_sdk.protocol import topics
 from coordinator_sdk.protocol.codec import MSGPACK
 from coordinator_sdk.protocol.frames import Stream
+from coordinator_sdk.topics._message_stream import MessageStream
 from tests.sdk.model import ModelConnection
 from tests.sdk.server import FakeServer
 from tests.support.waiting import until

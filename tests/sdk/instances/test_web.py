@@ -29,14 +29,14 @@ from coordinator_sdk import (
     web,
 )
 from coordinator_sdk._connection.endpoints import parse_endpoint
-from coordinator_sdk._instances import served_port
-from coordinator_sdk._instances.served_port import is_open, normalize_address, own_address
-from coordinator_sdk._instances.stop_signal import HeldSignal
 from coordinator_sdk.errors import ClientClosed
 from coordinator_sdk.sessions import Sessions
 from coordinator_sdk.sync import Client as SyncClient
 from coordinator_sdk.testing import CoordinatorProcess, free_port, running
 from coordinator_sdk.web import ServedPort, coordinated
+from coordinator_sdk.web import _served_port as served_port
+from coordinator_sdk.web._served_port import is_open, normalize_address, own_address
+from coordinator_sdk.web._stop_signal import HeldSignal
 from tests.support.waiting import block_until
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]

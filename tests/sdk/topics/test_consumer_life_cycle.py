@@ -16,9 +16,9 @@ import pytest
 from coordinator.domains.topics import model
 from coordinator_sdk import Client, InvalidRequest, MessageLost, ReceivedMessage, sync
 from coordinator_sdk._blocking.wrappers import unwrap
-from coordinator_sdk._topics import consumer as _consumer
-from coordinator_sdk._topics import settings
-from coordinator_sdk._topics.isolation import ISOLATION
+from coordinator_sdk.consumers import _consumer
+from coordinator_sdk.consumers import _settings as settings
+from coordinator_sdk.consumers._isolation import ISOLATION
 from coordinator_sdk.protocol.consumers import MessageSettle
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.testing import CoordinatorProcess, running

@@ -27,9 +27,8 @@ from coordinator_sdk import (
     consumers,
     sync,
 )
-from coordinator_sdk._topics import consumer as _consumer
-from coordinator_sdk._topics import received as _received
-from coordinator_sdk.consumers import Consumer
+from coordinator_sdk.consumers import Consumer, _consumer
+from coordinator_sdk.consumers import _message as _received
 from coordinator_sdk.protocol.consumers import ConsumerGroupInfo, MessageSettle, MessageTake
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.sessions import SessionClose

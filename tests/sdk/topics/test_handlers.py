@@ -11,9 +11,9 @@ from typing import Any, Self
 import pytest
 
 from coordinator_sdk import Client, InvalidRequest, NotFound, OutcomeUnknown, ReceivedMessage, sync
-from coordinator_sdk._topics import handlers as handlers
 from coordinator_sdk.consumers import Consumer
 from coordinator_sdk.testing import CoordinatorProcess, running
+from coordinator_sdk.topics import _handlers as handlers
 
 
 @pytest.fixture(scope="module")

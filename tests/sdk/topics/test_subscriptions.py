@@ -11,10 +11,10 @@ import httpx
 import pytest
 
 from coordinator_sdk import Client, Subscription, TopicTruncated, sync
-from coordinator_sdk._streaming.messages import BUFFER_BYTES_MAX
 from coordinator_sdk.errors import ConnectionLost, InvalidRequest
 from coordinator_sdk.protocol.topics import Retention
 from coordinator_sdk.testing import CoordinatorProcess, running
+from coordinator_sdk.topics._message_stream import BUFFER_BYTES_MAX
 from tests.support.waiting import block_until, poll, until
 
 pytestmark = pytest.mark.process

@@ -19,7 +19,7 @@ from coordinator.state.quotas.ledger import RECORDS_PER_STEP
 from coordinator.wire import systemkey
 from coordinator.wire.command import FORMAT, Envelope
 from coordinator.wire.raft import Entry
-from coordinator_sdk._config.document import keys_of
+from coordinator_sdk.config._document import keys_of
 from coordinator_sdk.errors import Exhausted, NoSpace
 from coordinator_sdk.protocol.kv import Compact, Delete, LeaseRevoke, Put, Txn
 from coordinator_sdk.protocol.locks import LockTxn

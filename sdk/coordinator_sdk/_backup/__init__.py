@@ -1,1 +1,0 @@
-"""Downloading a backup into a file."""

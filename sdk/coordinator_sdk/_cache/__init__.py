@@ -1,1 +1,0 @@
-"""Local copies of keys and services, in memory and on disk."""

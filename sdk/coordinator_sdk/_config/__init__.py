@@ -1,1 +1,0 @@
-"""Configuration documents, and their conversion to a program's types."""

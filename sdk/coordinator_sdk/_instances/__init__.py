@@ -1,1 +1,0 @@
-"""Service instances: registering, checking and draining one's own, and calling others."""

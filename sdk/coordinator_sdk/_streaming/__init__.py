@@ -1,1 +1,0 @@
-"""Asynchronous iterators and callbacks over the streams of a connection."""

@@ -1,1 +1,0 @@
-"""The implementation of `coordinator_sdk.testing` and of the pytest plugin."""

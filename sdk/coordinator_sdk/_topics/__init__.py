@@ -1,1 +1,0 @@
-"""Publishing messages, and consuming them in a group."""

@@ -1,0 +1,177 @@
+"""Download a backup from a member over plain HTTP, in a thread, and verify its checksum.
+
+A file appears under its name only once it is complete, checked and durable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import json
+import os
+import threading
+from collections.abc import Callable, Iterator
+from http.client import HTTPConnection, HTTPException, HTTPResponse
+from typing import TYPE_CHECKING, Any, BinaryIO
+
+from msgspec import Struct
+
+from ..errors import ClientError, ClusterMismatch, ConnectFailed, error_from_wire
+from ..reaching import connect
+from ._backup_target import BackupSink, GivenUp, opened
+
+if TYPE_CHECKING:
+    import socket
+
+    from .._connection.connection import ClusterConnection
+
+PATH = "/v1/maintenance/snapshot"
+CHUNK_BYTES = 256 << 10
+DIGEST_BYTES = 32
+CONNECT_SECONDS = 30.0
+READ_TIMEOUT_SECONDS = 600.0
+"""Generous, because the member makes the whole backup before it sends the first byte."""
+
+Progress = Callable[[int, int], None]
+"""Called with the bytes received and the total."""
+
+
+class SnapshotInfo(Struct, frozen=True):
+    """A backup that was taken.
+
+    Attributes:
+        size_bytes: Size of the file.
+        sha256: Its digest in hexadecimal; the file ends with this digest.
+        revision: The revision it holds.
+    """
+
+    size_bytes: int
+    sha256: str
+    revision: int
+
+
+class Download:
+    """One transfer. `run` blocks; `stop` may be called from any thread.
+
+    Args:
+        link: The client's connection; its current endpoint, TLS settings and credential are used.
+        progress: Called after every chunk, in the thread of `run`.
+    """
+
+    def __init__(self, link: ClusterConnection, progress: Progress | None) -> None:
+        self._endpoint = endpoint = link.endpoint
+        self._context, self._name = link.trust.context(endpoint), link.trust.name(endpoint)
+        self._headers = dict(link.prover.headers())
+        self._cluster = link.conversation.cluster
+        self._progress = progress
+        self._is_stopped = threading.Event()
+        self._connection = HTTPConnection(endpoint.host, endpoint.port)
+
+    def stop(self) -> None:
+        """Make `run` fail soon."""
+        self._is_stopped.set()
+        with contextlib.suppress(OSError):
+            if self._connection.sock is not None:
+                self._connection.sock.shutdown(2)  # SHUT_RDWR
+
+    def run(self, target: str | os.PathLike[str] | BinaryIO) -> SnapshotInfo:
+        """Download, verify and store the backup.
+
+        Raises:
+            ConnectFailed: The member can't be reached, or the connection broke.
+            ClusterMismatch: It belongs to another cluster.
+            ClientError: The backup arrived damaged.
+            CoordinatorError: The member refused.
+            OSError: The file can't be written.
+        """
+        if not isinstance(target, str | os.PathLike):
+            return self._transfer(target)
+        try:
+            with opened(target, self._is_stopped.is_set) as sink:
+                return self._transfer(sink)
+        except GivenUp:
+            raise ConnectFailed("the backup was canceled") from None
+
+    def _transfer(self, file: BackupSink) -> SnapshotInfo:
+        try:
+            with self._network_errors():
+                self._connection.sock = self._connect()
+                self._connection.request("GET", PATH, headers=self._headers)
+                response = self._connection.getresponse()
+                self._check(response)
+            size = int(response.headers["content-length"])
+            digest = self._receive(response, file, size)
+        finally:
+            self._connection.close()
+        if digest != response.headers["coordinator-snapshot-sha256"]:
+            raise ClientError("the backup was corrupted in transit: its checksum does not match")
+        return SnapshotInfo(size, digest, int(response.headers["coordinator-snapshot-revision"]))
+
+    def _connect(self) -> socket.socket:
+        """Connect like the rest of the client, to whichever address of the host answers."""
+
+        async def connected() -> socket.socket:
+            async with asyncio.timeout(CONNECT_SECONDS):
+                return await connect(self._endpoint.host, self._endpoint.port)
+
+        connection = asyncio.run(connected())
+        connection.settimeout(READ_TIMEOUT_SECONDS)
+        if self._context is None:
+            return connection
+        return self._context.wrap_socket(connection, server_hostname=self._name)
+
+    @contextlib.contextmanager
+    def _network_errors(self) -> Iterator[None]:
+        """Convert socket and HTTP errors in the body to `ConnectFailed`."""
+        try:
+            yield
+        except (OSError, HTTPException) as error:
+            reason = str(error) or type(error).__name__
+            raise ConnectFailed(
+                f"{self._endpoint.url}: the backup download failed: {reason}"
+            ) from error
+
+    def _check(self, response: HTTPResponse) -> None:
+        if response.status != 200:
+            raise _error_of(response)
+        cluster = int(response.headers["coordinator-cluster"], 16)
+        if self._cluster not in (0, cluster):
+            raise ClusterMismatch(
+                f"{self._endpoint.url} belongs to cluster {cluster:016x}, not to "
+                f"{self._cluster:016x}",
+                cluster=f"{cluster:016x}",
+            )
+
+    def _receive(self, response: HTTPResponse, file: BackupSink, size: int) -> str:
+        """Copy the response to the file, verify its trailing digest, and return that digest."""
+        digest = hashlib.sha256()
+        tail = b""
+        received = 0
+        while True:
+            with self._network_errors():
+                chunk = response.read(CHUNK_BYTES)
+            if not chunk:
+                break
+            if self._is_stopped.is_set():
+                raise ConnectFailed("the backup was canceled")
+            file.write(chunk)
+            received += len(chunk)
+            tail += chunk
+            digest.update(tail[:-DIGEST_BYTES])
+            tail = tail[-DIGEST_BYTES:]
+            if self._progress is not None:
+                self._progress(received, size)
+        if received != size:
+            raise ConnectFailed(f"the backup was interrupted after {received} of {size} bytes")
+        if digest.digest() != tail:
+            raise ClientError("the backup is damaged: its checksum does not match")
+        return tail.hex()
+
+
+def _error_of(response: HTTPResponse) -> Exception:
+    try:
+        error: dict[str, Any] = json.loads(response.read())["error"]
+        return error_from_wire(error["code"], error["message"], error["details"])
+    except (ValueError, KeyError, TypeError):
+        return ConnectFailed(f"the member answered with status {response.status}")

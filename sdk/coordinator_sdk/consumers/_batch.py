@@ -1,0 +1,251 @@
+"""The messages that a consumer has taken together: their deadlines, and reporting outcomes."""
+
+from __future__ import annotations
+
+import math
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from .._workers.slot import time_limit_error
+from ..errors import ClientClosed, NotFound, NotHeld
+from ..protocol.consumers import GivenBack, MessageSettle
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Iterable, Sequence
+
+    from ..protocol.consumers import ConsumerGroupResult, MessageComplete, MessagesSettled
+    from ..sessions import Session
+    from ._consumer import Consumer
+    from ._message import ReceivedMessage
+
+UNSTARTED_SECONDS = 1.0
+"""How long a consumer keeps a prefetched message before it returns it to the group."""
+TIMED_OUT = "its ack_within had expired"
+
+
+class ReceivedBatch:
+    """Messages fetched together; outcomes from the same turn of the loop share one request.
+
+    Each started message has its own deadline, which is never later than the cluster's. One timer
+    serves the earliest of them. All times are those of the event loop.
+
+    Attributes:
+        messages: The unsettled messages, by number.
+        ack_within: The group's setting, as last reported for this batch.
+        taken_at: When the batch was requested.
+        start_by: When the messages that have not started go back to the group.
+        is_alone: Whether its only message must run alone in the process.
+        unawaited: The messages that the next request acknowledges with no caller waiting.
+    """
+
+    def __init__(self, consumer: Consumer, session: Session) -> None:
+        self.consumer = consumer
+        self.session = session
+        self.loop = consumer._link.loop
+        self.token = 0
+        self.messages: dict[int, ReceivedMessage] = {}
+        self.ack_within = consumer._ack_within
+        self.taken_at = self.loop.time()
+        self.start_by = math.inf
+        self.is_alone = False
+        self.is_lost = False
+        self.reason_lost = ""
+        self.unawaited: list[ReceivedMessage] = []
+        self._next_request: MessageSettle | None = None
+        self._extended: list[int] = []
+        self._answer: asyncio.Future[Sequence[int]]
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = math.inf
+
+    # ------------------------------------------------------------- deadlines
+
+    def start(self, message: ReceivedMessage, moment: float) -> None:
+        """Set the deadlines of a message that a reader gets, and report its start if necessary."""
+        message._is_started = True
+        if message._is_begun:
+            message._expires_at = self.taken_at + self.ack_within
+        else:
+            message._is_begun = True
+            message._expires_at = moment + self.ack_within
+            self._request().begun.append(message._number)
+        if message._expires_at < self._timer_at:
+            self.check_at(message._expires_at)
+        if self.consumer._time_limit is not None:
+            message._limit_at = moment + self.consumer._time_limit
+            self.check_at(message._limit_at)
+
+    def extend(self, message: ReceivedMessage) -> asyncio.Future[Sequence[int]]:
+        """Restart the ``ack_within`` of one message."""
+        message._expires_at = self.loop.time() + self.ack_within
+        self._extended.append(message._number)
+        return self.report()
+
+    def check_at(self, moment: float) -> None:
+        """Check the deadlines at this time at the latest."""
+        if moment < self._timer_at:
+            self._stop_timer()
+            self._timer, self._timer_at = self.loop.call_at(moment, self._on_timer), moment
+
+    def _stop_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer, self._timer_at = None, math.inf
+
+    def _on_timer(self) -> None:
+        moment = max(self.loop.time(), self._timer_at)  # A timer may fire slightly early.
+        self._stop_timer()
+        if moment >= self.start_by:
+            self.start_by = math.inf
+            self.consumer._return_unstarted(self)
+        earliest = self.start_by
+        for message in list(self.messages.values()):
+            if message._limit_at <= moment:
+                message._time_out(str(time_limit_error(self.consumer._time_limit or 0)))
+            elif message._expires_at <= moment:
+                within = f"ack_within={self.ack_within:g} s"
+                message._time_out(
+                    f"it took longer than {within}; call `extend` during long-running work"
+                )
+            else:
+                earliest = min(earliest, message._limit_at, message._expires_at)
+        if self.messages:
+            self.check_at(earliest)
+
+    def update_ack_within(self, ack_within_ms: int, renewed: Iterable[int] = ()) -> None:
+        """Adopt the group's ``ack_within``, which another consumer may have changed.
+
+        A shorter time applies to all messages, a longer one only to those whose deadlines the
+        cluster has just ``renewed``.
+        """
+        within = ack_within_ms / 1000
+        if not within or within == self.ack_within:
+            return
+        change, self.ack_within = within - self.ack_within, within
+        self.consumer._ack_within = within
+        for number in self.messages.keys() if change < 0 else self.messages.keys() & set(renewed):
+            self.messages[number]._expires_at += change
+        if self.messages:
+            self.check_at(self.loop.time())
+
+    # ------------------------------------------------------------- reporting
+
+    def _request(self) -> MessageSettle:
+        """Return this turn's request."""
+        if self._next_request is None:
+            consumer = self.consumer
+            self._next_request = MessageSettle(
+                consumer._namespace, consumer.group, self.session.id, self.token
+            )
+            self._answer = consumer._track_request(self.loop.create_future())
+            consumer._unsent[self] = None
+            self.loop.call_soon(self.flush)
+        return self._next_request
+
+    def report(
+        self, *, done: Sequence[int] = (), back: Sequence[GivenBack] = (), at_once: bool = False
+    ) -> asyncio.Future[Sequence[int]]:
+        """Add outcomes to this turn's request.
+
+        Returns:
+            The shared answer: the numbers of the messages that this consumer had already lost.
+        """
+        body = self._request()
+        for number in done:
+            body.done.append(number)
+            self._forget(number)
+        for each in back:
+            body.back.append(each)
+            if at_once:
+                body.at_once.append(each.number)
+            self._forget(each.number)
+        return self._answer
+
+    def _forget(self, number: int) -> None:
+        """Remove a message that is lost or settled, or whose settlement is in flight."""
+        self.messages.pop(number, None)
+        if not self.messages:
+            self._stop_timer()
+            self.consumer._forget(self)
+
+    def flush(self) -> None:
+        """Send this turn's request, unless that has been done."""
+        body, self._next_request, answer = self._next_request, None, self._answer
+        if body is None:
+            return
+        del self.consumer._unsent[self]
+        unawaited, self.unawaited = self.unawaited, []
+        body.extend, self._extended = self._extended, []
+        body.begun = [number for number in body.begun if number in self.messages]
+        try:
+            call = self.consumer._link.call_uncancellable(body, self.ack_within)
+        except ClientClosed as error:  # It was closed in this turn of the loop.
+            call = self.loop.create_future()
+            call.set_exception(error)
+        renewed = body.begun + body.extend
+        call.add_done_callback(partial(self._on_answer, answer, renewed, unawaited))
+
+    def _on_answer(
+        self,
+        answer: asyncio.Future[Sequence[int]],
+        renewed: list[int],
+        unawaited: list[ReceivedMessage],
+        call: asyncio.Future[MessagesSettled],
+    ) -> None:
+        error = None if call.cancelled() else call.exception()
+        if error is not None:
+            if isinstance(error, (NotHeld, NotFound)):
+                self.lose(str(error))
+            for message in unawaited:
+                self.consumer._log(message, error)
+            answer.set_exception(error)
+            return
+        missing: Sequence[int] = ()
+        if not call.cancelled():
+            settled = call.result()
+            missing = settled.missing
+            self.update_ack_within(settled.ack_within_ms, renewed)
+            self.consumer._record_gaps(settled.gaps)
+        if missing:
+            self._lose_missing(missing, unawaited)
+        answer.set_result(missing)
+
+    def _lose_missing(self, missing: Sequence[int], unawaited: list[ReceivedMessage]) -> None:
+        for number in missing:
+            if (message := self.messages.get(number)) is not None:
+                message._lose(TIMED_OUT)
+                self._forget(number)
+        for message in unawaited:
+            if message._number in missing:
+                message._lose(TIMED_OUT)
+                self.consumer._log(message, message._lost_error())
+
+    def complete(self, body: MessageComplete) -> asyncio.Future[Any]:
+        """Acknowledge a message together with writes."""
+        answer = self.consumer._link.call_uncancellable(body, self.ack_within)
+        self._forget(body.number)
+        if self.messages:
+            answer.add_done_callback(self._on_completed)
+        return self.consumer._track_request(answer)
+
+    def _on_completed(self, call: asyncio.Future[ConsumerGroupResult]) -> None:
+        if not call.cancelled() and call.exception() is None:
+            self.update_ack_within(call.result().ack_within_ms)
+
+    def keep(self, message: ReceivedMessage) -> None:
+        """Put back a message whose acknowledgement was refused, unless the batch is lost by now."""
+        if self.is_lost:
+            message._lose(self.reason_lost)
+            return
+        self.messages[message._number] = message
+        self.consumer._batches[self] = None
+        self.check_at(min(message._expires_at, message._limit_at))
+
+    def lose(self, reason: str) -> None:
+        """Mark the batch and all its unsettled messages as lost."""
+        self.is_lost, self.reason_lost = True, reason
+        self._stop_timer()
+        messages, self.messages = list(self.messages.values()), {}
+        for message in messages:
+            message._lose(reason)
+        self.consumer._forget(self)

@@ -1,0 +1,677 @@
+"""A consumer of a group: it fetches messages in batches and hands them to readers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import random
+import weakref
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Any, Self
+
+from msgspec.structs import replace
+
+from .._base.arguments import to_seconds
+from .._base.unused_warnings import WarnsIfUnused
+from .._base.work import check_function, check_workers, error_text
+from .._connection.calls import LEAVE_SECONDS, note_failure
+from .._connection.client_stream import ClientStream
+from .._connection.connection import now
+from .._connection.failures import TRANSIENT_ERRORS
+from .._parts.timeouts import NO_TIMEOUT
+from .._workers.reads import current_taker, note_read
+from .._workers.worker import Worker, grace_after
+from ..errors import (
+    ClientClosed,
+    CoordinatorError,
+    Exhausted,
+    NotFound,
+    OutcomeUnknown,
+    SessionNotFound,
+)
+from ..protocol.consumers import (
+    TAKE_MAX,
+    ConsumerGroupFollow,
+    ConsumerGroupGet,
+    ConsumerGroupSet,
+    GivenBack,
+    MessagesReady,
+    MessagesTaken,
+    MessageTake,
+)
+from ._batch import UNSTARTED_SECONDS, ReceivedBatch
+from ._isolation import ISOLATION, POLL_SECONDS
+from ._message import ReceivedMessage
+from ._settings import ConsumerOptions, matches, set_group
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Coroutine
+
+    from msgspec import Raw
+
+    from .._base.arguments import Duration
+    from .._connection.connection import ClusterConnection
+    from .._workers.reads import Read, Taker
+    from ..protocol.requests import BaseRequest
+    from ..protocol.topics import TopicGap
+    from ..sessions import Session, Sessions
+
+_log = logging.getLogger("coordinator_sdk")
+
+PREFETCH_SECONDS = 0.1
+"""A consumer prefetches as many messages as its readers handle in this time."""
+ANY_TOPIC_EVERY = 4
+"""One in this many consecutive fetches asks for any topic, not just those reported as ready."""
+PASSED_ON_DELAY_MS = 1000
+"""Redelivery delay of a message that this consumer must not handle now, but another one may."""
+GAPS_KEPT = 100
+GAPS_LOGGED_EVERY = 60.0
+"""Seconds between warnings, so that a group that always lags retention does not flood the log."""
+
+
+class _ReadyStream(ClientStream[MessagesReady]):
+    """Notifies the consumer when messages are ready, once for each credit."""
+
+    def __init__(self, consumer: Consumer) -> None:
+        super().__init__()
+        self._consumer = consumer
+        self.is_armed = True  # Whether the server has credit for one notice.
+
+    def request(self) -> BaseRequest[Any]:
+        group = self._consumer._settings
+        return ConsumerGroupFollow(group.namespace, group.name, int(self.is_armed), group.pattern)
+
+    def deliver(self, raw: Raw) -> None:
+        item = ConsumerGroupFollow.decode_item(raw)
+        self.is_armed = False
+        self._consumer._messages_ready(item.topics)
+
+    def set_exception(self, exception: BaseException, /) -> None:
+        super().set_exception(exception)
+        if isinstance(exception, Exception):
+            self._consumer._end(exception)
+
+
+def _passed_on(number: int) -> GivenBack:
+    return GivenBack(number, delay_ms=PASSED_ON_DELAY_MS, is_unused=True)
+
+
+def _stop_taking(reference: weakref.ref[Consumer]) -> None:
+    if (consumer := reference()) is not None:
+        consumer._stop_taking()
+
+
+class Consumer(WarnsIfUnused):
+    """An iterator over one consumer's share of a group's messages; created by `Topics.consume`.
+
+    Any number of tasks may read it concurrently with ``async for``. It recovers automatically from
+    a broken connection or a lost session. The end of ``async with`` calls `close`.
+
+    Attributes:
+        group: Name of the consumer group.
+        gaps: The most recent ranges of messages that the group has lost: retention removed them
+            before they were handled, or they were dropped from the dead letters.
+    """
+
+    def __init__(
+        self,
+        link: ClusterConnection,
+        sessions: Sessions,
+        settings: ConsumerGroupSet,
+        ttl: float,
+        options: ConsumerOptions | None = None,
+    ) -> None:
+        self.group: str = settings.name
+        self.gaps: deque[TopicGap] = deque(maxlen=GAPS_KEPT)
+        self._link = link
+        self._sessions = sessions
+        self._namespace = settings.namespace
+        self._settings = replace(settings, joins=True)
+        self._ttl = ttl
+        self._options = options or ConsumerOptions()
+        self._time_limit = self._options.time_limit
+        # A reference cycle would delay the warning about a consumer that was never opened.
+        self._worker = Worker(link, partial(_stop_taking, weakref.ref(self)))
+        self._ack_within = 0.0
+        """The group's setting, known after joining; likewise `_tries`."""
+        self._tries = 0
+        self._ordered_by = settings.ordered_by
+        """The group's ordering header; None while it is unknown."""
+        self._has_asked_for_order = False
+        self._session: Session | None = None
+        self._stream: _ReadyStream | None = None
+        self._ready: deque[ReceivedMessage] = deque()
+        self._readers: deque[asyncio.Future[None]] = deque()
+        self._batches: dict[ReceivedBatch, None] = {}
+        """The batches that have unsettled messages."""
+        self._unsent: dict[ReceivedBatch, None] = {}
+        """The batches that have outcomes to report in this turn of the loop."""
+        self._pending: set[asyncio.Future[Any]] = set()
+        """Requests in flight, which `close` waits for."""
+        self._opening = asyncio.Lock()
+        self._opened_by: Read | None = None
+        self._joining: asyncio.Task[None] | None = None
+        self._topics: list[str] = []
+        self._may_have_more = False
+        self._fetches_since_notice = 0
+        self._gaps_logged_at = -GAPS_LOGGED_EVERY
+        self._backoffs = 0
+        """Consecutive fetches that the cluster refused as overloaded."""
+        self._is_busy = False
+        """Whether it is fetching messages, backing off, or opening a session."""
+        self._is_closed = False
+        self._error: Exception | None = None
+        self._started = 0
+        self._started_since = 0.0
+        self._has_seen_retry = False
+        self._confirmations_left = TAKE_MAX
+        """See `_confirm`."""
+        self._own_topic = ""
+        """The topic that has last matched the pattern."""
+        self._has_logged_foreign_topic = False
+
+    def _unused_warning(self) -> str:
+        return f"the consumer of {self.group!r} was never opened: use it in `async with`"
+
+    async def open(self) -> Self:
+        """Join the group, creating it if necessary.
+
+        Raises:
+            CoordinatorError: The group cannot be created or joined.
+        """
+        if not self._is_closed:
+            self._opened_by = note_read(current_taker())
+            await self._open()
+        if self._stream is None and self._link.closed:
+            raise ClientClosed("the client has been closed")
+        if self._is_closed:
+            raise ClientClosed(f"the consumer of group {self.group!r} was closed")
+        return self
+
+    async def _open(self) -> None:
+        """Join the group, unless another task has already opened or closed this consumer."""
+        self._creation_site = None
+        async with self._opening:
+            if self._stream is None and not self._worker.is_stopping:
+                ISOLATION.add(self)
+                joined = await set_group(self._link, self._settings)
+                self._ack_within, self._tries = joined.ack_within_ms / 1000, joined.tries
+                for difference in joined.differences:
+                    _log.warning(
+                        "consumer group %r: %s: changed by this consumer", self.group, difference
+                    )
+                await self._join()
+                if not self._worker.is_stopping:
+                    self._stream = _ReadyStream(self)
+                    self._link.open(self._stream, NO_TIMEOUT)
+
+    async def close(self, *, grace: Duration | None = None) -> None:
+        """Leave the group, after the messages that the program has taken are settled.
+
+        Messages that have not started return to the group at once, and the others after the grace
+        period; their ``async with`` bodies are cancelled with `MessageLost`. Neither uses up a try.
+        The caller is not waited for: a body keeps its message until it ends, and other messages
+        that the caller has taken return to the group.
+
+        Args:
+            grace: The grace period in seconds; by default the client's.
+        """
+        seconds = to_seconds(grace, "grace")
+        self._creation_site = None
+        self._is_closed = True
+        try:
+            await self._worker.stop(seconds)
+        finally:
+            await self._leave(LEAVE_SECONDS)
+            self._detach_session()
+
+    def _stop_taking(self) -> None:
+        """Fetch no more messages, return those that have not started, and wake the readers."""
+        if self._joining is not None:
+            self._joining.cancel()
+        if self._stream is not None:
+            self._link.close_stream(self._stream)
+        self._return_unstarted()
+        for batch in self._batches:
+            for message in batch.messages.values():
+                message._begin_taker_slot(self._opened_by)
+        self._wake()
+
+    async def _leave(self, within: float) -> None:
+        """Return the messages that no body holds, and wait until all outcomes are reported."""
+        for batch in list(self._batches):
+            for message in list(batch.messages.values()):
+                if message._slot is None:
+                    message._interrupt()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(within):
+                while self._pending:
+                    await asyncio.wait(self._pending)
+
+    async def handle(
+        self, function: Callable[[ReceivedMessage], Awaitable[object]], *, workers: int = 1
+    ) -> None:
+        """Call a function with each message, until the consumer stops or this call is cancelled.
+
+        The function runs inside the ``async with`` of its message. If it raises, the error is
+        logged, the message returns to the group, and the next one is handled. If a message has no
+        writes attached, the next one starts without waiting for the acknowledgement.
+
+        Args:
+            function: An asynchronous function that takes a `ReceivedMessage`.
+            workers: Number of messages handled concurrently.
+
+        Raises:
+            NotFound: The group was removed.
+            InvalidRequest: The function is not asynchronous.
+        """
+        check_workers(workers)
+        check_function(function, is_async=True)
+        self._creation_site = None
+        await self._worker.serve(partial(self._handle_next, function), workers)
+        await self._end_of_items()
+
+    async def _handle_next(self, function: Callable[[ReceivedMessage], Awaitable[object]]) -> None:
+        message = await self._next()
+        message._is_ack_awaited = False
+        try:
+            async with message:
+                await function(message)
+        except asyncio.CancelledError as error:
+            task = asyncio.current_task()
+            if task is None or task.cancelling():
+                raise
+            self._log(message, error)  # Only something that the function awaited was cancelled.
+        except Exception as error:
+            self._log(message, error)
+
+    def _log(self, message: ReceivedMessage, error: BaseException) -> None:
+        _log.warning(
+            "consumer group %r: %s %s: %s",
+            self.group,
+            message._title,
+            "is a dead letter" if message._is_dead_letter else "will be redelivered",
+            error_text(error),
+            exc_info=error,
+        )
+
+    def __aiter__(self) -> Self:
+        return self
+
+    def __anext__(self) -> Coroutine[Any, Any, ReceivedMessage]:
+        # Not a coroutine function: the message is the caller's even if another task runs the read.
+        taker = current_taker()
+        return self._read(taker, note_read(taker))
+
+    async def _read(self, taker: Taker, read: Read) -> ReceivedMessage:
+        self._creation_site = None
+        await self._worker.pace()
+        try:
+            message = await self._next()
+            message._taken_by = taker, read
+        except StopAsyncIteration:
+            await self._end_of_items()
+            raise
+        finally:
+            del taker  # A task that fails here would keep its reader's variables alive in a cycle.
+        return message
+
+    async def _end_of_items(self) -> None:
+        try:
+            await self._worker.end_of_items()
+        except ClientClosed:
+            if not self._is_closed:  # The readers of a closed consumer end normally.
+                raise
+
+    async def _next(self) -> ReceivedMessage:
+        """Wait for a message, and start it."""
+        while not self._worker.is_stopping:
+            if self._stream is None:
+                await self._open()
+                continue
+            if self._error is not None:
+                raise self._error
+            if ISOLATION.is_restricted and ISOLATION.must_pause(self):
+                self._return_unstarted()
+                await asyncio.sleep(POLL_SECONDS)
+                continue
+            if ISOLATION.overruns and self._needs_order():
+                await self._read_order()
+                continue
+            if self._ready:
+                message = self._ready.popleft()
+                must_confirm = self._has_seen_retry and not message._is_begun
+                if self._start(message) and (not must_confirm or await self._confirm(message)):
+                    return message
+                continue
+            reader = self._link.create_future()
+            self._readers.append(reader)
+            try:
+                if not self._is_busy:
+                    self._advance()
+                await reader
+            except BaseException:
+                self._cancel_reader(reader)
+                raise
+        raise StopAsyncIteration
+
+    def _start(self, message: ReceivedMessage) -> bool:
+        """Start a buffered message; False if it has returned to the group instead."""
+        if message._is_lost:
+            return False
+        batch = message._batch
+        moment = batch.loop.time()
+        if moment >= batch.start_by or (batch.is_alone and not ISOLATION.run_alone(message)):
+            message._abandon(None)
+            return False
+        if ISOLATION.overruns and self._would_overtake(message):
+            batch.report(back=[_passed_on(message._number)])
+            return False
+        batch.start(message, moment)
+        self._started += 1
+        return True
+
+    async def _confirm(self, message: ReceivedMessage) -> bool:
+        """Wait until the cluster has counted a start; False if the message has returned instead.
+
+        The start of a prefetched message is normally reported while it runs, so one that kills the
+        process at once goes uncounted. A consumer that has seen a retry may have replaced such a
+        process, so it waits, for as many messages as one batch can have.
+        """
+        if not self._confirmations_left:
+            return True
+        self._confirmations_left -= 1
+        try:
+            with contextlib.suppress(CoordinatorError):  # The batch notices a loss itself.
+                await asyncio.shield(message._batch.report())
+        except BaseException:
+            message._abandon(None)
+            raise
+        if self._worker.is_stopping:
+            message._abandon(None)
+        return not (message._is_lost or message._is_settled)
+
+    def _needs_order(self) -> bool:
+        """Return whether the group's ordering header matters now, and must be looked up."""
+        is_unknown = self._ordered_by is None and not self._has_asked_for_order
+        return is_unknown and any(ISOLATION.overrun_headers(self))
+
+    async def _read_order(self) -> None:
+        with contextlib.suppress(CoordinatorError):
+            group = await self._link.call(ConsumerGroupGet(self._namespace, self.group))
+            self._ordered_by = group.ordered_by
+        self._has_asked_for_order = True
+
+    def _would_overtake(self, message: ReceivedMessage) -> bool:
+        """Return whether a handler with the same ordering value still runs in this process."""
+        # If the ordering header could not be looked up, it may be any of them.
+        names = message.headers if self._ordered_by is None else [self._ordered_by]
+        return any(
+            value == headers.get(name)
+            for headers in ISOLATION.overrun_headers(self)
+            for name in names
+            if (value := message.headers.get(name))
+        )
+
+    def _return_unstarted(self, batch: ReceivedBatch | None = None) -> None:
+        """Return the buffered messages to the group, without using a try; all, or a batch's."""
+        buffered, self._ready = self._ready, deque()
+        for message in buffered:
+            if batch is None or message._batch is batch:
+                message._abandon(None)
+            else:
+                self._ready.append(message)
+
+    def _cancel_reader(self, reader: asyncio.Future[None]) -> None:
+        """Remove a reader; a message meant for it goes to the next reader, or to the group."""
+        if reader in self._readers:
+            self._readers.remove(reader)
+        elif self._readers:
+            self._wake(1)
+        elif self._ready and self._ready[0]._is_begun:
+            self._ready.popleft()._abandon(None)
+
+    async def __aenter__(self) -> Self:
+        return await self.open()
+
+    async def __aexit__(self, *exc: object) -> None:
+        await self.close(grace=grace_after(*exc))
+
+    # ------------------------------------------------------------- the session
+
+    @property
+    def _title(self) -> str:
+        return f"the messages of consumer group {self.group!r}" if self._batches else ""
+
+    def session_lost(self, reason: str) -> None:
+        """Handle the loss of the session: lose all messages, and continue with a new session."""
+        self._session = None
+        for batch in list(self._batches):
+            batch.lose(reason)
+        self._advance()
+
+    async def _join(self) -> None:
+        """Attach to a session, unless it has one or is closed meanwhile."""
+        while self._session is None and not self._worker.is_stopping:
+            session = await self._sessions._borrow(self._ttl)
+            if session.alive and not self._worker.is_stopping:
+                session.attach(self)
+                self._session = session
+
+    async def _rejoin(self) -> None:
+        """Attach to a new session, retrying however long the cluster is unreachable."""
+        attempt = 0
+        while self._session is None and not self._worker.is_stopping:
+            try:
+                await self._join()
+            except CoordinatorError as error:
+                if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
+                    self._fail_readers(error)
+                    break
+                attempt += 1
+                await asyncio.sleep(self._link.policy.pause(attempt, random.random))
+        self._is_busy = False
+        self._may_have_more = True
+        self._advance()
+
+    def _detach_session(self) -> None:
+        """Detach from the session, unless a body still holds a message under it."""
+        if self._session is not None and not self._batches:
+            self._session.detach(self)
+            self._session = None
+
+    # ------------------------------------------------------------- fetching messages
+
+    def _advance(self) -> None:
+        """Take the next step for waiting readers: get a session, fetch, or ask to be notified."""
+        if self._is_busy or self._worker.is_stopping or not self._readers or self._stream is None:
+            return
+        if self._link.closing or self._link.closed:  # closing notifies the readers
+            return
+        if self._session is None:
+            self._is_busy = True
+            self._joining = self._link.loop.create_task(self._rejoin(), name="join-consumers")
+        elif self._may_have_more:
+            self._take(self._session)
+        elif not self._stream.is_armed:
+            self._stream.is_armed = True
+            self._link.grant(self._stream, 1)
+
+    def _messages_ready(self, topics: list[str]) -> None:
+        self._topics, self._may_have_more = topics or self._topics, True
+        self._fetches_since_notice = 0
+        self._advance()
+
+    def _take(self, session: Session) -> None:
+        for unsent in list(self._unsent):  # Newer messages must not overtake returned ones.
+            unsent.flush()
+        waiting = len(self._readers)
+        moment = now()
+        per_second = self._started / max(moment - self._started_since, 0.001)
+        self._started, self._started_since = 0, moment
+        wanted = max(waiting, int(per_second * PREFETCH_SECONDS))
+        limit = min(wanted, waiting + self._options.prefetch, TAKE_MAX)
+        self._fetches_since_notice += 1
+        # Busy topics must not starve others that have got messages meanwhile.
+        topics = self._topics if self._fetches_since_notice % ANY_TOPIC_EVERY else []
+        body = MessageTake(
+            self._namespace,
+            self.group,
+            session.id,
+            limit,
+            topics,
+            begin=min(waiting, limit),
+            pattern=self._settings.pattern,
+            max_bytes=self._options.prefetch_bytes,
+        )
+        self._is_busy, self._may_have_more = True, False
+        batch = ReceivedBatch(self, session)
+        call = self._track_request(self._link.call_uncancellable(body, NO_TIMEOUT))
+        call.add_done_callback(partial(self._on_taken, batch, body.begin))
+
+    def _on_taken(
+        self, batch: ReceivedBatch, begun: int, call: asyncio.Future[MessagesTaken]
+    ) -> None:
+        self._is_busy = False
+        error = None if call.cancelled() else call.exception()
+        if call.cancelled() or error is not None:
+            self._may_have_more = True
+            if isinstance(error, SessionNotFound):
+                batch.session._end(str(error))
+                if self._session is batch.session:
+                    self._session = None
+            elif isinstance(error, Exhausted):
+                self._back_off(error)
+            elif isinstance(error, Exception) and not isinstance(error, OutcomeUnknown):
+                self._fail_readers(error)
+        else:
+            self._backoffs = 0
+            taken = call.result()
+            self._record_gaps(taken.gaps)
+            self._may_have_more = self._may_have_more or taken.has_more
+            batch.update_ack_within(taken.ack_within_ms)
+            self._receive(batch, begun, taken)
+        self._advance()
+
+    def _record_gaps(self, gaps: list[TopicGap]) -> None:
+        self.gaps.extend(gaps)
+        if gaps and now() >= self._gaps_logged_at + GAPS_LOGGED_EVERY:
+            self._gaps_logged_at = now()
+            _log.warning(
+                "consumer group %r: retention or the dead letter limit removed unhandled messages "
+                "from topic %r before sequence %d; see `Consumer.gaps`",
+                self.group,
+                gaps[0].topic,
+                gaps[0].first_sequence,
+            )
+
+    def _back_off(self, error: Exhausted) -> None:
+        """Pause before the next fetch, because the cluster is overloaded."""
+        self._backoffs += 1
+        if self._backoffs == 1:
+            _log.warning(
+                "consumer group %r: cannot fetch messages at the moment: %s", self.group, error
+            )
+        self._is_busy = True
+        pause = self._link.policy.pause(self._backoffs, random.random)
+        self._link.loop.call_later(pause, self._end_backoff)
+
+    def _end_backoff(self) -> None:
+        self._is_busy = False
+        self._advance()
+
+    def _receive(self, batch: ReceivedBatch, begun: int, taken: MessagesTaken) -> None:
+        """Buffer fetched messages; those that this consumer can't use are returned at once."""
+        batch.token, batch.is_alone = taken.token, taken.is_alone
+        moment = batch.loop.time()
+        batch.start_by = min(moment + UNSTARTED_SECONDS, batch.taken_at + batch.ack_within)
+        waiting = len([reader for reader in self._readers if not reader.done()])
+        is_held = self._session is batch.session and batch.session.alive
+        if not is_held or self._worker.is_stopping or moment >= batch.start_by:
+            waiting = 0
+        gone: list[int] = []
+        unwanted: list[GivenBack] = []
+        size = 0
+        for delivery in taken.deliveries:
+            number, topic = delivery.number, delivery.message.topic
+            size += len(delivery.message.payload)
+            # Clusters before format 6 apply neither the consumer's pattern nor its limit in bytes.
+            is_excess = number >= begun and size > self._options.prefetch_bytes
+            if not delivery.message.revision:  # Retention has just removed it.
+                gone.append(number)
+            elif topic != self._own_topic and not self._accept_topic(topic):
+                unwanted.append(_passed_on(number))
+            # The cluster counts the first `begun` as started: return those beyond the readers.
+            elif is_excess or not waiting or waiting <= number < begun:
+                unwanted.append(GivenBack(number, is_unused=True))
+            else:
+                message = ReceivedMessage(self, batch, delivery)
+                message._is_begun = number < begun
+                if delivery.tries:
+                    self._has_seen_retry = True
+                batch.messages[number] = message
+                self._ready.append(message)
+        if batch.messages:
+            self._batches[batch] = None
+            batch.check_at(batch.start_by)
+        if gone or unwanted:
+            batch.report(done=gone, back=unwanted)
+            self._may_have_more = True
+        self._wake(len(self._ready))
+
+    def _accept_topic(self, topic: str) -> bool:
+        """Return whether a topic matches this consumer's pattern."""
+        if matches(self._settings.pattern, topic):
+            self._own_topic = topic
+            return True
+        if not self._has_logged_foreign_topic:
+            self._has_logged_foreign_topic = True
+            _log.warning(
+                "consumer group %r: messages of topic %r do not match %r, and are left to other "
+                "consumers; a group with several patterns needs cluster format 6",
+                self.group,
+                topic,
+                self._settings.pattern,
+            )
+        return False
+
+    def _track_request(self, answer: asyncio.Future[Any]) -> asyncio.Future[Any]:
+        """Make `close` wait for the answer to a request."""
+        self._pending.add(answer)
+        answer.add_done_callback(self._pending.discard)
+        answer.add_done_callback(note_failure)
+        return answer
+
+    def _forget(self, batch: ReceivedBatch) -> None:
+        self._batches.pop(batch, None)
+        if self._is_closed:
+            self._detach_session()
+
+    def _fail_readers(self, error: Exception) -> None:
+        """Fail the readers that are waiting now; a later read tries again."""
+        while self._readers:
+            reader = self._readers.popleft()
+            if not reader.done():
+                reader.set_exception(error)
+                note_failure(reader)  # Its task may be cancelled before it sees the error.
+
+    def _end(self, error: Exception) -> None:
+        """Fail the waiting readers, and all later reads."""
+        self._error = error
+        if isinstance(
+            error, NotFound
+        ):  # The group was removed, and its consumers' messages with it.
+            for batch in list(self._batches):
+                batch.lose(str(error))
+        self._wake()
+
+    def _wake(self, count: int | None = None) -> None:
+        for _ in range(len(self._readers) if count is None else min(count, len(self._readers))):
+            reader = self._readers.popleft()
+            if not reader.done():
+                reader.set_result(None)
+
+    def __repr__(self) -> str:
+        return f"<Consumer {self.group!r}>"

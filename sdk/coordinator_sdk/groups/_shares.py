@@ -1,0 +1,286 @@
+"""Shares: divide numbered parts of some work among processes, and rebalance as they change."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import lru_cache
+from heapq import heappush, heapreplace
+from typing import TYPE_CHECKING, Any, Self
+
+from .._base.unused_warnings import WarnsIfUnused
+from .._connection.calls import note_failure
+from .._grants.grants import may_ask_again
+from ..errors import CoordinatorError
+from ..locks import Lock
+from ..protocol.groups import part_owner
+from ._participant import GroupMember
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from .._base.arguments import Duration
+    from .._parts.listing import Grants
+    from ..protocol.tickets import TicketState
+
+__all__ = ["OwnParts", "Share"]
+
+RETRY_SECONDS = 0.5
+"""Pause before retrying after a transient error."""
+
+
+@lru_cache(maxsize=2)
+def division(parts: int, members: int) -> tuple[frozenset[int], ...]:
+    """Divide numbered parts evenly among participants, so that a join or leave moves few of them.
+
+    Each additional participant takes its share from the participants that have the most. So a join
+    moves no part between the other participants, and a leave moves only the leaver's parts and
+    those of the last participant. Every client computes this itself, so all must get the same
+    result.
+
+    Returns:
+        The parts of each participant, by rank; participants beyond the number of parts get none.
+    """
+    shares = [list(range(parts))]
+    sizes = [(-parts, 0)]  # A heap of (-size, rank): the largest share comes first.
+    for rank in range(1, min(parts, members)):
+        taken = []
+        for _ in range(parts // (rank + 1)):
+            size, donor = sizes[0]
+            taken.append(shares[donor].pop())
+            heapreplace(sizes, (size + 1, donor))
+        shares.append(taken)
+        heappush(sizes, (-len(taken), rank))
+    return tuple(map(frozenset, shares)) + (frozenset(),) * (members - len(shares))
+
+
+class OwnParts(dict[int, Lock]):
+    """The parts that this process owns: maps each part's number to its lock.
+
+    Attributes:
+        changed: Set when this set is out of date: a part was lost, must be given up, or was added.
+    """
+
+    __module__ = "coordinator_sdk.shares"  # its public import path
+
+    def __init__(self, parts: dict[int, Any]) -> None:
+        super().__init__(parts)
+        self.changed: asyncio.Event = asyncio.Event()
+
+
+class _ShareMember(GroupMember):
+    """The group membership behind a share; calls ``on_change`` after every update."""
+
+    on_change: Callable[[], None]
+
+    def _wake(self) -> None:
+        super()._wake()
+        self.on_change()
+
+
+class _PartLock(Lock):
+    """The lock of one part; calls ``on_change`` after every update."""
+
+    on_change: Callable[[], None]
+
+    def _ticket_changed(self, ticket: TicketState) -> None:
+        super()._ticket_changed(ticket)
+        self.on_change()
+
+    def _lose(self, reason: str) -> None:
+        super()._lose(reason)
+        self.on_change()
+
+
+class _Holdings:
+    """The state of a share: the parts held, those waited for, and the set yielded last."""
+
+    def __init__(
+        self, groups: Grants[Any], name: str, parts: int, ttl: Duration, reason: str
+    ) -> None:
+        self.closed = asyncio.Event()
+        self._groups, self._name, self._count = groups, name, parts
+        self._ttl, self._reason = ttl, reason
+        self._member = _ShareMember(groups, name, None, ttl, None, None)
+        self._member._parts, self._member._reason = parts, reason
+        self._member.on_change = self._on_change
+        self._parts: dict[int, _PartLock] = {}
+        self._leaving: list[_PartLock] = []  # Dropped from the last set, but not yet released.
+        self._tasks: dict[_PartLock, asyncio.Task[None]] = {}
+        self._published: OwnParts | None = None
+        self._change = asyncio.Event()
+        self._closing = asyncio.Lock()
+        self._is_joining = False
+        self._failure: CoordinatorError | None = None
+
+    # ------------------------------------------------------------- computing the next set
+
+    async def next(self) -> OwnParts:
+        """Release the parts that the last set dropped, and wait for the next set.
+
+        Raises:
+            StopAsyncIteration: The share was closed.
+        """
+        leaving, self._leaving = self._leaving, []
+        await asyncio.shield(self._release(leaving))
+        last = self._published
+        is_due = last is None or last.changed.is_set()
+        while not self.closed.is_set():
+            self._change.clear()
+            if last is not None and not all(part.held for part in last.values()):
+                return self._publish({number: part for number, part in last.items() if part.held})
+            wanted = await self._join_and_assign()
+            if self.closed.is_set():
+                break
+            if last is not None and not wanted.issuperset(last):
+                # Others wait for these parts: have the caller stop working on them first.
+                return self._publish({number: last[number] for number in wanted & last.keys()})
+            await self._request_parts(wanted)
+            if self.closed.is_set():
+                break
+            if self._failure is not None:
+                failure, self._failure = self._failure, None
+                raise failure
+            # Yield only once every part is held or has its place in a queue.
+            if all(part.held or part.position for part in self._parts.values()):
+                held = {number: part for number, part in self._parts.items() if part.held}
+                if is_due or last is None or held.keys() != last.keys():
+                    return self._publish(held)
+            await self._change.wait()
+        await self.close()  # Release what this iteration has acquired meanwhile.
+        raise StopAsyncIteration
+
+    def _publish(self, parts: dict[int, Any]) -> OwnParts:
+        for number in (self._published or {}).keys() - parts.keys():
+            self._leaving.append(self._parts.pop(number))
+        self._published = OwnParts(dict(sorted(parts.items())))
+        self._on_change()
+        return self._published
+
+    def _on_change(self) -> None:
+        """Wake `next`, and mark the last set as changed if it is out of date."""
+        self._change.set()
+        last, member = self._published, self._member
+        if last is not None and not last.changed.is_set():
+            wanted = self._assigned_parts() if member.held else frozenset[int]()
+            held = {number for number, part in self._parts.items() if part.held}
+            if self._leaving or held != last.keys() or wanted != self._parts.keys():
+                last.changed.set()
+
+    def _assigned_parts(self) -> frozenset[int]:
+        state = self._member._group_state
+        return division(self._count, state.members)[state.rank] if state.generation else frozenset()
+
+    async def _join_and_assign(self) -> frozenset[int]:
+        """Return the parts that this process should own, joining the group first if necessary."""
+        while not self._member.held and not self.closed.is_set():
+            self._is_joining = True
+            try:
+                await self._member._acquire()
+            except CoordinatorError as error:
+                if not may_ask_again(error):
+                    raise
+                await asyncio.sleep(RETRY_SECONDS)
+            finally:
+                self._is_joining = False
+        return self._assigned_parts()
+
+    # ------------------------------------------------------------- acquiring and releasing
+
+    async def _request_parts(self, wanted: frozenset[int]) -> None:
+        """Queue for the wanted parts, and give up all others."""
+        unwanted = [self._parts.pop(number) for number in self._parts.keys() - wanted]
+        await asyncio.shield(self._release(unwanted))
+        for number in sorted(wanted - self._parts.keys()):
+            part = _PartLock(self._groups, f"{self._name}/{number}", None, self._ttl, None, None)
+            part._reason, part.on_change = self._reason, self._on_change
+            part._given_owner = part._owner = part_owner(self._member.owner, part._serial)
+            self._parts[number] = part
+            self._tasks[part] = self._groups._link.loop.create_task(
+                self._acquire_part(number, part)
+            )
+
+    async def _acquire_part(self, number: int, part: _PartLock) -> None:
+        try:
+            await part._acquire()
+        except CoordinatorError as error:
+            if may_ask_again(error):
+                await asyncio.sleep(RETRY_SECONDS)
+            else:
+                self._failure = error
+            if self._parts.get(number) is part:
+                del self._parts[number]
+        finally:
+            del self._tasks[part]
+            self._on_change()
+
+    async def _release(self, parts: list[_PartLock]) -> None:
+        """Release these parts, or stop waiting for them."""
+        tasks = [self._tasks[part] for part in parts if part in self._tasks]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        held = [part._release() for part in parts if part.held]
+        await asyncio.gather(*held, return_exceptions=True)
+
+    async def close(self) -> None:
+        """Release all parts, and leave the group."""
+        self.closed.set()
+        async with self._closing:
+            parts = [*self._leaving, *self._parts.values()]
+            self._leaving, self._parts = [], {}
+            self._on_change()
+            await self._release(parts)
+            if self._member.held and not self._is_joining:  # Otherwise `next` leaves after joining.
+                await self._member._release()
+
+
+class Share(WarnsIfUnused):
+    """Yields this process's parts after every change; created by `Groups.share`.
+
+    Use it in ``async for``. The parts are released when it is closed: at the end of ``async with``,
+    by `close`, or when the iterator is garbage collected.
+    """
+
+    __module__ = "coordinator_sdk.shares"  # its public import path
+
+    def __init__(
+        self, groups: Grants[Any], name: str, parts: int, ttl: Duration, reason: str
+    ) -> None:
+        self._link = groups._link
+        self._holdings = _Holdings(groups, name, parts, ttl, reason)
+        self._name = name
+        self._is_begun = False
+
+    def _unused_warning(self) -> str:
+        return f"share of {self._name!r} was never iterated over: use it in `async for`"
+
+    async def __anext__(self) -> OwnParts:
+        self._creation_site, self._is_begun = None, True
+        return await self._holdings.next()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def open(self) -> Self:
+        """Do nothing: the first iteration joins the group."""
+        return self
+
+    async def close(self) -> None:
+        """Release all parts, and leave the group."""
+        await self._holdings.close()
+
+    async def __aenter__(self) -> Self:
+        self._creation_site = None
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        await self.close()
+
+    def __del__(self) -> None:
+        super().__del__()
+        if self._is_begun and not self._holdings.closed.is_set() and not self._link.closed:
+            loop, holdings = self._link.own_loop, self._holdings
+            if not loop.is_closed():
+                loop.call_soon_threadsafe(
+                    lambda: loop.create_task(holdings.close()).add_done_callback(note_failure)
+                )

@@ -1,0 +1,732 @@
+"""One registered instance, from its first registration to its end."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import random
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Any, Self
+
+from msgspec.structs import replace
+
+from .._base.arguments import to_str_dict, to_str_list
+from .._base.unused_warnings import WarnsIfUnused
+from .._connection.client_stream import ClientStream
+from .._parts.release_retry import send_release
+from ..errors import (
+    ClientClosed,
+    ClusterMismatch,
+    CoordinatorError,
+    InvalidRequest,
+    NoSpace,
+    NotApplied,
+    NotFound,
+    NotHeld,
+    PermissionDenied,
+    SessionNotFound,
+    UpgradeNeeded,
+)
+from ..protocol.services import (
+    CRITICAL,
+    DRAINING,
+    MAINTENANCE,
+    ONE_INSTANCE,
+    PASSING,
+    PROBE_OPTIONS,
+    PROBING,
+    STATUSES,
+    Instance,
+    ServiceDeregister,
+    ServiceRegister,
+    ServiceRegisterResult,
+    ServiceResult,
+    ServiceSetStatus,
+    ServiceSnapshot,
+    ServiceWatch,
+    StatusReport,
+    StatusSources,
+)
+from ._incarnation import listening_sockets
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Generator, Mapping, Sequence
+
+    from msgspec import Raw
+
+    from .._base.health import HealthCheck
+    from .._connection.connection import ClusterConnection
+    from .._connection.events import EventKind
+    from ..protocol.requests import BaseRequest
+    from ..sessions import Session, Sessions
+
+NEW, REGISTERED, LOST, DEREGISTERED = "new", "registered", "lost", "deregistered"
+REPLACED, REMOVED = "replaced", "removed"
+
+WATCH_AFTER_SECONDS = 0.05
+"""How long an instance must be registered before the client watches it for removal."""
+
+WATCHED_MAX = 1000
+"""How many registrations one client watches; the others learn that they were replaced with their
+next call."""
+
+_HEALTH_CHECK = "health check"
+
+_log = logging.getLogger("coordinator_sdk")
+
+
+def warn_of_wildcard(service: str, address: str) -> None:
+    """Log a warning if an address means "every interface", which nobody can connect to."""
+    with contextlib.suppress(ValueError):
+        if ip_address(str(address).strip("[]")).is_unspecified:
+            _log.warning(
+                "service %s is registered at the wildcard address %s, which other hosts cannot "
+                "connect to; register the address at which they reach this host",
+                service,
+                address,
+            )
+
+
+def check_service(service: Any) -> None:
+    """Raise `InvalidRequest` unless ``service`` is a name."""
+    if not service or not isinstance(service, str):
+        raise InvalidRequest(f"service: expected a name, got {service!r}", field="service")
+
+
+def _combined(report: StatusReport) -> tuple[str, str]:
+    """Return the status and reason that follow from a report alone."""
+    return StatusSources(
+        report.status, report.reason, report.check, report.check_reason
+    ).effective()
+
+
+class Registration(WarnsIfUnused):
+    """One registered instance; created by `Services.register`.
+
+    It stays registered until it is deregistered: if its session is lost, it registers again as soon
+    as the cluster is reachable, even if the cluster was restored or has lost its data. It stops
+    only if another process registers the same id, or the instance is removed; see `gone`.
+
+    Attributes:
+        state: ``new``, ``registered``, ``lost`` (registering again), ``deregistered``,
+            ``replaced`` (another process has the id now) or ``removed`` (by another client).
+        gone: Set when it was replaced or removed; also logged as a warning of
+            ``coordinator_sdk``.
+        reason_gone: Why ``gone`` was set; empty until then.
+        revision: The revision of the last registration.
+        registrations: How many times it was registered.
+    """
+
+    _may_be_kept = False
+    _serves_port = False
+    """Whether other workers of the same server may register this instance too."""
+
+    def __init__(
+        self,
+        link: ClusterConnection,
+        sessions: Sessions,
+        body: ServiceRegister,
+        ttl: float,
+        check: HealthCheck | None = None,
+    ) -> None:
+        self.state: str = NEW
+        self.gone: asyncio.Event = asyncio.Event()
+        self.reason_gone: str = ""
+        self.revision: int = 0
+        self.registrations: int = 0
+        self._link = link
+        self._sessions = sessions
+        self._body = body
+        self._ttl = ttl
+        self._status_reason = ""
+        self._session: Session | None = None
+        self._sessions_tried: dict[int, None] = {}
+        self._reregister_task: asyncio.Task[None] | None = None
+        self._removal_task: asyncio.Task[None] | None = None
+        self._stream: _InstanceStream | None = None
+        self._health = check
+        self._failing_checks: dict[str, tuple[str, str]] = {}
+        """The status and reason of each check that does not pass, by its name."""
+        self._awaits_probe = body.probe is not None and body.status == CRITICAL
+        """Whether ``critical`` was given only to wait for the first probe."""
+        self._incarnation = [f"{random.getrandbits(64):016x}"]
+        self._renews = 0
+        """The session of its last registration in this cluster."""
+        self._sending = asyncio.Lock()
+        self._sent: StatusReport | None = None
+        """The report that the cluster has; None if that is unknown."""
+        self._sent_revision = 0
+        self._last_denial = ("", "")
+        self._resend_task: asyncio.Task[None] | None = None
+        self._imposed: tuple[str, str] | None = None
+        """A drain that an operator set before format 6, and its reason. The cluster stores it as
+        the process's status, even after an upgrade, so this process has to repeat it."""
+
+    @property
+    def service(self) -> str:
+        """Name of the service."""
+        return self._body.service
+
+    @property
+    def instance(self) -> str:
+        """Id of the instance; empty until it is registered, unless it was given."""
+        return self._body.instance
+
+    @property
+    def status(self) -> str:
+        """The status according to this process and its health check, regardless of operators."""
+        return CRITICAL if self._awaits_probe else _combined(self._own_report())[0]
+
+    @property
+    def session(self) -> Session | None:
+        """The session that it is attached to."""
+        return self._session and self._session._keep()
+
+    @property
+    def _title(self) -> str:
+        return f"registration {self._label}"
+
+    @property
+    def _label(self) -> str:
+        return f"{self.service}/{self.instance}"
+
+    def _report(self, kind: EventKind, message: str, **facts: str) -> None:
+        self._link.journal.report(
+            kind, message, service=self.service, instance=self.instance, **facts
+        )
+
+    # ------------------------------------------------------------- status
+
+    async def set_status(self, status: str, reason: str = "") -> ServiceResult:
+        """Set the status.
+
+        A failing health check, a drain by an operator and maintenance take precedence while they
+        last. This has no effect after another process has taken over the id. While the instance is
+        registering again, it gets the status with the new registration.
+
+        Args:
+            status: ``passing``, ``warning``, ``critical``, ``draining`` or ``maintenance``.
+            reason: A human-readable reason.
+
+        Raises:
+            InvalidRequest: There is no such status.
+            NotFound: The instance is no longer registered.
+        """
+        self._check_registered()
+        if status not in STATUSES:
+            raise InvalidRequest(
+                f"status: must be one of {', '.join(STATUSES)}, got {status!r}", field="status"
+            )
+        async with self._sending:
+            before = self._body.status, self._status_reason, self._awaits_probe
+            self._body.status, self._status_reason, self._awaits_probe = status, reason, False
+            try:
+                return await self._send_report()
+            except (NotApplied, TypeError):
+                self._body.status, self._status_reason, self._awaits_probe = before
+                raise
+
+    async def update(
+        self,
+        *,
+        tags: Sequence[str] | None = None,
+        metadata: Mapping[str, str] | None = None,
+        weight: int | None = None,
+    ) -> None:
+        """Change the instance while it runs; omitted fields are unchanged.
+
+        The changes survive a lost session. While the instance is registering again, this waits.
+        It has no effect while another process has taken over the id.
+
+        Args:
+            tags: Its new tags.
+            metadata: Its new metadata.
+            weight: Its new share of traffic.
+
+        Raises:
+            InvalidRequest: An argument is invalid.
+            NotFound: The instance is no longer registered.
+            SessionNotFound: It could not register again within the client's timeout.
+        """
+        if self.state == LOST and self._reregister_task is not None:
+            # Only the cluster can validate the changes, and invalid ones must not be kept.
+            await asyncio.wait([self._reregister_task], timeout=self._link.policy.deadline)
+        if self.state == LOST:
+            raise SessionNotFound(f"{self._label} has lost its session, and is registering again")
+        self._check_registered()
+        async with self._sending:
+            before = self._body
+            self._body = replace(
+                before,
+                tags=before.tags if tags is None else to_str_list(tags, "tags"),
+                metadata=before.metadata if metadata is None else to_str_dict(metadata, "metadata"),
+                weight=before.weight if weight is None else weight,
+            )
+            session = self._session
+            if self.state != REGISTERED or session is None:
+                return
+            try:
+                await self._send_register()
+            except SessionNotFound as error:
+                session._end(str(error))
+            except ClusterMismatch:
+                self._on_cluster_replaced()
+            except NotHeld as error:
+                if self.state == REGISTERED:
+                    self._set_gone(REPLACED, str(error))
+            except (NotApplied, TypeError):
+                self._body = replace(before, status=self._body.status)
+                raise
+        await self._send_report_if_changed()
+
+    def _check_registered(self) -> None:
+        if self.state in (NEW, DEREGISTERED, REMOVED) or self._session is None:
+            raise NotFound(
+                f"instance {self.instance!r} of service {self.service!r} is not registered",
+                service=self.service,
+                instance=self.instance,
+            )
+
+    def _own_report(self) -> StatusReport:
+        """Return what the process says, and the worst result of its checks."""
+        check = max(
+            self._failing_checks.values(),
+            key=lambda result: STATUSES.index(result[0]),
+            default=(PASSING, ""),
+        )
+        return StatusReport(self._body.status, self._status_reason, *check)
+
+    def _single_status(self, report: StatusReport) -> tuple[str, str]:
+        """Return the status and reason for a cluster before format 6, which ignores reports."""
+        return self._imposed or _combined(report)
+
+    def _with_imposed_drain(self, report: StatusReport) -> StatusReport:
+        """Return the report to send, which must not end a drain from before format 6."""
+        if self._imposed is None:
+            return report
+        return replace(report, status=self._imposed[0], reason=self._imposed[1])
+
+    async def _send_report(self) -> ServiceResult:
+        """Send the current report if the instance is registered; the caller holds `_sending`."""
+        session, report = self._session, self._own_report()
+        if self.state == REGISTERED and session is not None:
+            status, reason = self._single_status(report)
+            outgoing = self._with_imposed_drain(report)
+            self._sent = None
+            try:
+                result = await self._link.call(
+                    ServiceSetStatus(*self._instance_key, status, reason, session.id, outgoing)
+                )
+            except NotHeld as error:
+                if self.state == REGISTERED and self._session is session:
+                    self._set_gone(REPLACED, str(error))
+            except ClusterMismatch:
+                self._on_cluster_replaced()
+            except NotFound:
+                await self._check_removal(session)
+                if self.state in (REGISTERED, REMOVED):
+                    raise
+            else:
+                self._sent, self._sent_revision = report, result.revision
+                return result
+        return ServiceResult(self.revision, changed=False)
+
+    async def _send_report_if_changed(self) -> None:
+        """Bring the cluster up to date; after an error, keep trying in the background."""
+        if not await self._try_report():
+            self._resend_soon()
+
+    async def _try_report(self) -> bool:
+        if self.state != REGISTERED:  # The next registration carries the report.
+            return True
+        try:
+            async with self._sending:
+                if self._sent != self._own_report():
+                    await self._send_report()
+        except CoordinatorError as error:
+            self._warn_if_denied("cannot report its status", error)
+            return isinstance(error, ClientClosed)
+        return True
+
+    def _warn_if_denied(self, consequence: str, error: CoordinatorError) -> None:
+        """Log a missing permission or a used-up quota once, however often it is retried."""
+        is_denied = isinstance(error, PermissionDenied | NoSpace)
+        if is_denied and self._last_denial != (consequence, str(error)):
+            self._last_denial = consequence, str(error)
+            _log.warning("%s %s: %s", self._label, consequence, error)
+
+    def _resend_soon(self) -> None:
+        if self._resend_task is None or self._resend_task.done():
+            self._resend_task = asyncio.create_task(self._resend(), name="report-status")
+
+    async def _resend(self) -> None:
+        attempt = 0
+        while not await self._try_report():
+            attempt += 1
+            await asyncio.sleep(self._link.policy.pause(attempt, random.random))
+
+    @property
+    def _instance_key(self) -> tuple[str, str, str]:
+        return self._body.namespace, self._body.service, self._body.instance
+
+    async def drain(self) -> ServiceResult:
+        """Stop getting new traffic, before shutting down."""
+        return await self.set_status(DRAINING)
+
+    async def maintenance(self, reason: str) -> ServiceResult:
+        """Take the instance out of traffic, with a reason."""
+        return await self.set_status(MAINTENANCE, reason)
+
+    async def passing(self) -> ServiceResult:
+        """Mark the instance as ready for traffic."""
+        return await self.set_status(PASSING)
+
+    # ------------------------------------------------------------- health
+
+    async def _report_check(self, name: str, status: str, reason: str = "") -> None:
+        """Record the result of one of the instance's checks, in any state; the worst one counts."""
+        if status == PASSING:
+            self._failing_checks.pop(name, None)
+        else:
+            self._failing_checks[name] = status, reason
+        await self._send_report_if_changed()
+
+    async def _on_check_result(self, reason: str) -> None:
+        """Apply the result of its health check: why it failed, or an empty string if it passed."""
+        if self._link.closed:
+            self._stop_checking()
+            return
+        was_failing = _HEALTH_CHECK in self._failing_checks
+        if reason and not was_failing:  # The first reason stays, as each change is a revision.
+            self._report_failing(reason)
+            await self._report_check(_HEALTH_CHECK, CRITICAL, reason)
+        elif was_failing and not reason:
+            self._report("check_passed", f"the health check of {self._label} passes again")
+            await self._report_check(_HEALTH_CHECK, PASSING)
+
+    def _report_failing(self, reason: str) -> None:
+        text = f"the health check of {self._label} fails: {reason}"
+        self._report("check_failed", text, reason=reason)
+
+    def _stop_checking(self) -> None:
+        if self._health is not None:
+            self._health.stop()
+
+    # ------------------------------------------------------------- deregistering
+
+    async def deregister(self) -> None:
+        """Remove the instance; does nothing if it is gone or belongs to another process."""
+        if self.state in (DEREGISTERED, REPLACED, REMOVED):
+            return
+        self.state = DEREGISTERED
+        self._stop_checking()
+        self._close_watch()
+        for task in (self._reregister_task, self._resend_task):
+            if task is not None:
+                task.cancel()
+        session = self._session
+        if session is not None:
+            session.detach(self)
+        if not self._sessions_tried or self._link.closed:
+            return
+        *former, last = self._removals()
+        for body in former:  # only if it was in the middle of registering again
+            self._link.send_and_forget(body)
+        with contextlib.suppress(NotFound, NotHeld):
+            await send_release(self._link, last, lambda: not self._link.closed)
+
+    def _removals(self) -> list[ServiceDeregister]:
+        """Return a deregistration for each session that the instance may be attached to."""
+        return [ServiceDeregister(*self._instance_key, session) for session in self._sessions_tried]
+
+    def _set_gone(self, state: str, reason: str) -> None:
+        """Notify the program that somebody else has ended the registration."""
+        self.state, self.reason_gone = state, reason
+        self._stop_checking()
+        self._close_watch()
+        if self._session is not None:
+            self._session.detach(self)
+        self.gone.set()
+        text = f"{self._label} is no longer registered: {reason}"
+        self._report("registration_gone", text, reason=reason)
+
+    # ------------------------------------------------------------- registering
+
+    def session_lost(self, reason: str) -> asyncio.Future[Any] | None:
+        """Register again after the session was lost; return the task that does so."""
+        if self._link.closing or self._link.closed:
+            self._stop_checking()
+        if self.state != REGISTERED or self._link.closing:
+            return None
+        self.state = LOST
+        self._reregister_task = self._link.loop.create_task(
+            self._register_again(), name="register-again"
+        )
+        return self._reregister_task
+
+    async def _register_again(self) -> None:
+        attempt = 0
+        while self.state == LOST:
+            try:
+                await self._register()
+            except ClientClosed:
+                return
+            except NotHeld as error:
+                if self.state == LOST:
+                    self._set_gone(REPLACED, str(error))
+            except CoordinatorError as error:
+                self._warn_if_denied("cannot register again", error)
+                attempt += 1
+                await asyncio.sleep(self._link.policy.pause(attempt, random.random))
+            else:
+                if self.state == REGISTERED:
+                    self._report("registered_again", f"{self._label} is registered again")
+
+    def _on_cluster_replaced(self) -> None:
+        """Register in the new cluster at once, without waiting for the session to expire."""
+        if self.state in (NEW, LOST, DEREGISTERED, REPLACED, REMOVED):
+            return
+        if self._session is not None:
+            self._session.detach(self)
+        self.state = REGISTERED  # A worker that stands by has nobody to stand by for any more.
+        self.session_lost("the cluster was replaced")
+
+    def _move_to_next_cluster(self) -> None:
+        sessions = self._sessions._in_next_cluster()
+        self._close_watch()
+        self._sessions, self._link = sessions, sessions._link
+        # A restored cluster may list the instance under any of its earlier sessions.
+        self._renews, self._sessions_tried = 0, {}
+
+    async def _register(self) -> None:
+        if not self._body.instance:  # chosen here, so that an unanswered registration can be undone
+            self._body.instance = f"{random.getrandbits(64):016x}"
+        if self._serves_port:
+            self._incarnation = await asyncio.to_thread(listening_sockets, self._body.port)
+        while True:
+            try:
+                session = await self._sessions._borrow(self._ttl)
+                self._body.session = session.id
+                self._sessions_tried[session.id] = None
+                try:
+                    with session._in_use():
+                        result = await self._send_register()
+                    break
+                except SessionNotFound as error:
+                    session._end(str(error))
+            except ClusterMismatch:
+                self._move_to_next_cluster()
+        if self.state == DEREGISTERED:
+            return
+        self._session, self._renews = session, session.id
+        self._sessions_tried = {session.id: None}
+        self.revision = result.revision
+        self.registrations += 1
+        self.state = REGISTERED
+        if not session.alive:
+            self.session_lost(session.reason)
+            return
+        session.attach(self)
+        self._link.loop.call_later(WATCH_AFTER_SECONDS, self._watch_if_current, session)
+        await self._send_report_if_changed()
+
+    async def _send_register(self) -> ServiceRegisterResult:
+        """Register, unless another process has taken over the id meanwhile."""
+        hello = self._link.hello
+        needed = PROBE_OPTIONS if self._body.probe_options else PROBING
+        if self._body.probe and hello is not None and needed not in hello.features:
+            raise UpgradeNeeded(  # It would ignore the probe.
+                f"member {hello.member_name} must be upgraded to probe {self.service}",
+                members=[hello.member_name],
+            )
+        renews = self._renews
+        while True:
+            body, report = self._body, self._own_report()
+            status, reason = self._single_status(report)
+            request = replace(
+                body,
+                status=CRITICAL if self._awaits_probe else status,
+                renews=renews,
+                report=replace(self._with_imposed_drain(report), awaits_probe=self._awaits_probe),
+                incarnation=self._incarnation,
+            )
+            try:
+                result = await self._link.call(request)
+            except NotHeld as error:
+                holder = int(error.details.get("session", "0"), 16)
+                if holder not in self._sessions_tried or holder == renews:
+                    raise
+                renews = holder  # an earlier attempt that got no answer
+                continue
+            # Before format 6 a registration carries no reason, so the report has to follow.
+            self._sent, self._sent_revision = None if reason else report, result.revision
+            if self._body is body:  # Otherwise `update` was called meanwhile.
+                return result
+
+    async def _start(self) -> Self:
+        self._creation_site = None
+        if self.state == NEW:
+            try:
+                warn_of_wildcard(self.service, self._body.address)
+                if self._awaits_probe:
+                    self._body.status = PASSING
+                if self._health is not None and (failure := await self._health.run()):
+                    self._failing_checks[_HEALTH_CHECK] = CRITICAL, failure
+                await self._register()
+            except BaseException as error:
+                self._stop_checking()
+                if not isinstance(error, NotApplied):  # it may have been registered
+                    for body in self._removals():
+                        self._link.send_and_forget(body)
+                    self._sessions_tried.clear()
+                raise
+            if self._health is not None:
+                if _HEALTH_CHECK in self._failing_checks:
+                    self._report_failing(self._failing_checks[_HEALTH_CHECK][1])
+                self._health.start(self._on_check_result)
+        return self
+
+    # ------------------------------------------------------------- replacement and removal
+
+    def _watch_if_current(self, session: Session) -> None:
+        """Watch for somebody else ending the registration, if it is still on this session."""
+        if self.state == REGISTERED and session is self._session and not self._link.closed:
+            self._open_watch()
+
+    def _open_watch(self) -> None:
+        self._close_watch()
+        if self._sessions.followed < WATCHED_MAX:
+            self._sessions.followed += 1
+            self._stream = _InstanceStream(
+                self._link, self._instance_key, self._on_instance_change, self._on_watch_error
+            )
+            self._link.open(self._stream, float("inf"))
+
+    def _close_watch(self) -> None:
+        if self._stream is not None:
+            self._link.close_stream(self._stream)
+            self._stream = None
+            self._sessions.followed -= 1
+
+    def _on_instance_change(self, revision: int, instance: Instance | None) -> None:
+        session = self._session
+        if self.state != REGISTERED or session is None or revision < self.revision:
+            return
+        if instance is None:
+            if self._removal_task is None or self._removal_task.done():
+                self._removal_task = self._link.loop.create_task(self._check_removal(session))
+        elif instance.session not in self._sessions_tried:
+            self._set_gone(REPLACED, "another process has registered the same id")
+        elif revision >= self._sent_revision:
+            self._follow_status(instance)
+
+    def _follow_status(self, instance: Instance) -> None:
+        """Take note of what an operator has done to the status."""
+        sources, report = instance.sources, self._own_report()
+        status, reason = instance.status, instance.status_reason
+        if sources is not None:
+            status, reason = sources.process, sources.process_reason
+        if self._imposed is not None and status == DRAINING and reason in ("", self._imposed[1]):
+            return  # Before format 6, a registration erases the reason until the next report.
+        self._imposed = None
+        if self._sent != report:  # The next report replaces what is listed.
+            return
+        own_reasons = "", report.reason
+        if sources is not None and sources.check:  # An operator may have overruled the process.
+            self._body.status, self._status_reason = status, reason
+            self._sent = self._own_report()
+        elif status == DRAINING and (report.status != DRAINING or reason not in own_reasons):
+            self._imposed = status, reason
+        elif sources is not None:
+            # These sources stem from a status before format 6, which mixed process and checks.
+            if instance.status == PASSING:
+                self._body.status, self._status_reason = status, reason
+            self._sent = None
+            self._resend_soon()
+        elif status == PASSING and report.check != PASSING:
+            self._sent = None  # Before format 6, the end of maintenance erases the check's result.
+            self._resend_soon()
+
+    def _on_watch_error(self, error: BaseException) -> None:
+        if isinstance(error, ClusterMismatch):
+            self._on_cluster_replaced()
+        else:
+            _log.warning(
+                "%s will not notice if it is replaced or removed, as it lacks the permission "
+                "service:read: %s",
+                self._label,
+                error,
+            )
+
+    async def _check_removal(self, session: Session) -> None:
+        """Find out whether the instance ended with its session, or was removed."""
+        try:
+            await self._sessions.get(session.id)
+        except SessionNotFound as error:
+            session._end(str(error))
+        except CoordinatorError:
+            return
+        else:
+            if self.state == REGISTERED and session is self._session:
+                self._set_gone(REMOVED, "it was deregistered by another client")
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self._start().__await__()
+
+    async def __aenter__(self) -> Self:
+        return await self._start()
+
+    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+        try:
+            await self.deregister()
+        except CoordinatorError:
+            if error is None:
+                raise
+
+    def _unused_warning(self) -> str:
+        what = f"service {self.service!r} was never registered"
+        return f"{what}: use register() in `async with`, or await it"
+
+    def __repr__(self) -> str:
+        return f"<Registration {self.service}/{self.instance or '?'} {self.state} {self.status}>"
+
+
+class _InstanceStream(ClientStream[None]):
+    """A watch of one instance; it stays empty on a member that does not support that."""
+
+    def __init__(
+        self,
+        link: ClusterConnection,
+        instance_key: tuple[str, str, str],
+        on_change: Callable[[int, Instance | None], None],
+        on_error: Callable[[BaseException], None],
+    ) -> None:
+        super().__init__()
+        self._on_error = on_error
+        self._link = link
+        self._is_supported = False
+        self._instance_key = instance_key
+        self._on_change = on_change
+
+    def request(self) -> BaseRequest[Any]:
+        namespace, service, instance = self._instance_key
+        hello = self._link.hello
+        self._is_supported = hello is not None and ONE_INSTANCE in hello.features
+        if not self._is_supported:
+            # An older member ignores `instance`, and would send every change of the service to each
+            # of its instances. Nothing has this name, so the stream stays empty.
+            service = f"{service}/{instance}"
+        return ServiceWatch(namespace, service, instance=instance)
+
+    def set_exception(self, error: BaseException, /) -> None:
+        super().set_exception(error)
+        # Later, because the connection may be in the middle of failing all of its calls.
+        if isinstance(error, ClusterMismatch | PermissionDenied):
+            self._link.own_loop.call_soon(self._on_error, error)
+
+    def deliver(self, raw: Raw) -> None:
+        item = ServiceWatch.decode_item(raw)
+        if self._is_supported:
+            instances = item.instances if isinstance(item, ServiceSnapshot) else item.changed
+            self._on_change(item.revision, instances[0] if instances else None)

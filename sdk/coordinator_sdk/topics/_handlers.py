@@ -1,0 +1,183 @@
+"""`Topics.handler`: functions that consume messages while their client is connected."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import weakref
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
+
+from .._base.arguments import check_ttl
+from .._base.work import check_function, check_workers
+from .._connection.failures import TRANSIENT_ERRORS
+from .._parts.part import WorkerPart
+from ..consumers._consumer import Consumer
+from ..consumers._settings import (
+    DEFAULT_PREFETCH,
+    DEFAULT_PREFETCH_BYTES,
+    consumer_options,
+    group_settings,
+)
+from ..errors import CoordinatorError
+from ..sessions import DEFAULT_TTL
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from datetime import datetime, timedelta
+
+    from .._base.arguments import Duration
+    from .._connection.connection import ClusterConnection
+    from ..consumers._settings import ConsumerOptions
+    from ..protocol.consumers import ConsumerGroupSet
+    from ..sessions import Sessions
+
+FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
+_log = logging.getLogger("coordinator_sdk")
+
+
+def _log_crash(group: str, task: asyncio.Task[None]) -> None:
+    """Log the exception that has ended a handler's task; nobody awaits that task."""
+    if not task.cancelled() and (error := task.exception()) is not None:
+        _log.error("consumer group %r: its handler has stopped", group, exc_info=error)
+
+
+class HandlerCalls(WorkerPart):
+    """Provides ``handler`` for `Client.topics`, and stops its consumers with the client."""
+
+    def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
+        super().__init__(link, sessions, namespace)
+        self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
+
+    def _new_consumer(
+        self, settings: ConsumerGroupSet, ttl: float, options: ConsumerOptions
+    ) -> Consumer:
+        consumer = Consumer(self._link, self._sessions, settings, ttl, options)
+        self._consumers.add(consumer)
+        return consumer
+
+    async def _stop_workers(self, within: float) -> None:
+        """Report the last outcomes first: the end of a session uses up a try of its messages."""
+        loop = asyncio.get_running_loop()
+        leaving = [
+            consumer._leave(within)
+            for consumer in self._consumers
+            if (consumer._batches or consumer._pending) and consumer._link.own_loop is loop
+        ]
+        deadline = loop.time() + within
+        if leaving:
+            await asyncio.gather(*leaving)
+        await super()._stop_workers(max(0.0, deadline - loop.time()))
+
+    def handler(
+        self,
+        pattern: str,
+        *,
+        group: str,
+        workers: int = 1,
+        ack_within: Duration | None = None,
+        tries: int | None = None,
+        start: Literal["earliest", "latest"] = "earliest",
+        ordered_by: str | None = None,
+        ttl: Duration = DEFAULT_TTL,
+        since: datetime | timedelta | None = None,
+        headers: Mapping[str, str] | None = None,
+        hold: bool | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+        time_limit: Duration | None = None,
+        prefetch: int = DEFAULT_PREFETCH,
+        prefetch_bytes: int = DEFAULT_PREFETCH_BYTES,
+    ) -> Callable[[FunctionT], FunctionT]:
+        """Register a function to handle a consumer group's messages while the client is connected.
+
+        Example::
+
+            @client.topics.handler("orders.>", group="billing", workers=10)
+            async def bill(message):
+                message.put(f"bills/{message.sequence}", b"...")
+
+        It works like `Consumer.handle`. If the group is removed, or the cluster refuses this
+        client, the error is logged and the function is no longer called.
+
+        Args:
+            pattern: Name or pattern of the topics.
+            group: Name of the group.
+            workers: Number of messages handled concurrently.
+            ack_within: See `Topics.consume`.
+            tries: See `Topics.consume`.
+            start: See `Topics.consume`.
+            ordered_by: See `Topics.consume`.
+            ttl: See `Topics.consume`.
+            since: See `Topics.consume`.
+            headers: See `Topics.consume`.
+            hold: See `Topics.consume`.
+            backoff: See `Topics.consume`.
+            backoff_max: See `Topics.consume`.
+            time_limit: See `Topics.consume`.
+            prefetch: See `Topics.consume`.
+            prefetch_bytes: See `Topics.consume`.
+
+        Returns:
+            A decorator that returns the function unchanged. The function is asynchronous, and takes
+            a `ReceivedMessage`.
+
+        Raises:
+            InvalidRequest: An argument is invalid.
+        """
+        check_workers(workers)
+        settings = group_settings(
+            self._namespace,
+            pattern,
+            group,
+            ack_within=ack_within,
+            tries=tries,
+            start=start,
+            ordered_by=ordered_by,
+            since=since,
+            headers=headers,
+            hold=hold,
+            backoff=backoff,
+            backoff_max=backoff_max,
+        )
+        ttl = check_ttl(ttl)
+        options = consumer_options(time_limit, prefetch, prefetch_bytes)
+
+        def register(function: FunctionT) -> FunctionT:
+            def start_task() -> asyncio.Task[None]:
+                handling = self._run_handler(function, workers, settings, ttl, options)
+                task = self._link.loop.create_task(handling, name=f"handler-{group}")
+                task.add_done_callback(partial(_log_crash, group))
+                return task
+
+            check_function(function, is_async=True)
+            self._add_task(start_task)
+            return function
+
+        return register
+
+    async def _run_handler(
+        self,
+        function: Any,
+        workers: int,
+        settings: ConsumerGroupSet,
+        ttl: float,
+        options: ConsumerOptions,
+    ) -> None:
+        """Handle messages until the client stops, or the cluster refuses the consumer for good."""
+        link, attempt = self._link, 0
+        while not (link.closing or link.workers.is_stopping):
+            try:
+                async with self._new_consumer(settings, ttl, options) as consumer:
+                    attempt = 0
+                    await consumer.handle(function, workers=workers)
+            except CoordinatorError as error:
+                if link.workers.is_stopping:
+                    return
+                if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
+                    name = settings.name
+                    _log.error("consumer group %r: its handler has stopped: %s", name, error)
+                    return
+                attempt += 1
+                await asyncio.sleep(link.policy.pause(attempt, random.random))

@@ -1,0 +1,484 @@
+"""Register a web application while it runs, and drain it before shutdown.
+
+`coordinated` is a lifespan for FastAPI, Starlette, Litestar and any other framework that accepts a
+lifespan. `ServedPort` only registers a port, for servers without a lifespan.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import os
+import random
+import sys
+from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from .._base.arguments import Duration, check_ttl, to_seconds, to_str_dict, to_str_list
+from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
+from .._base.work import Work, check_function
+from ..client import Client
+from ..errors import (
+    ClientClosed,
+    ConnectFailed,
+    CoordinatorError,
+    InvalidRequest,
+    OutcomeUnknown,
+    SessionLost,
+)
+from ..services._registration import check_service
+from ..sessions import DEFAULT_TTL
+from ._declared_config import DeclaredConfig
+from ._run_channel import RunChannel
+from ._served_port import ServedPort, check_port
+from ._stop_signal import HeldSignal, noticing_stop
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from datetime import timedelta
+
+    import httpx
+
+    from .._base.health import Check
+    from ..services._registration import Registration
+
+    Function = Callable[..., Awaitable[Any]]
+    Functions = Sequence[Function] | Mapping[str, Function]
+
+__all__ = ["SERVICE_VARIABLE", "DeclaredConfig", "ServedPort", "coordinated"]
+
+SERVICE_VARIABLE = "COORD_SERVICE"
+"""Names the service that the parent process, ``coordctl run``, registers for this one."""
+DRAIN_SECONDS = 3.0
+CONNECT_SECONDS = 5.0
+"""How long startup waits for the cluster before it fails or warns."""
+RESTART_SECONDS = 1.0
+"""Pause before a failed leader task is restarted; doubled after each failure."""
+RESTART_SECONDS_MAX = 60.0
+
+_DEFAULTS = {"ttl": DEFAULT_TTL, "weight": 1}
+_DESCRIPTION = ("address", "instance", "ttl", "tags", "metadata", "zone", "version", "weight")
+"""The arguments that are reported to ``coordctl run``."""
+
+_T = TypeVar("_T")
+_FunctionT = TypeVar("_FunctionT", bound="Callable[..., Any]")
+_log = logging.getLogger("coordinator_sdk")
+
+
+class coordinated:
+    """A lifespan that makes an application an instance of a service.
+
+    Example::
+
+        orders = coordinated(service="orders", port=8001, leader_only=[send_outbox])
+        app = FastAPI(lifespan=orders)
+
+        @app.post("/orders")
+        async def place(order: Order) -> None:
+            await orders.client.topics.publish("orders.created", order.model_dump_json())
+
+    The port is registered as soon as it accepts connections, once for all workers. On SIGTERM the
+    instance is drained first, so that new requests go elsewhere, and the client's workers finish
+    their work. The server then receives the signal and closes its port. If the cluster is
+    unreachable, an application without ``once`` functions still serves, and is registered later.
+
+    `schedule`, `handler`, `config` and `transport` declare at import time what the application uses
+    while it runs. If there is a lifespan already, nest this one in it, after everything that
+    requests need::
+
+        async with database, orders(app):
+            yield
+    """
+
+    def __init__(
+        self,
+        *,
+        service: str,
+        port: int,
+        address: str = "",
+        instance: str = "",
+        ttl: Duration = DEFAULT_TTL,
+        tags: Sequence[str] = (),
+        metadata: Mapping[str, str] | None = None,
+        zone: str = "",
+        version: str = "",
+        weight: int = 1,
+        drain: Duration = DRAIN_SECONDS,
+        once: Functions = (),
+        leader_only: Functions = (),
+        required: bool = False,
+        client: Callable[[], Client] | None = None,
+        check: Check | None = None,
+        every: Duration = CHECK_EVERY,
+        failures: int = CHECK_FAILURES,
+        successes: int = CHECK_SUCCESSES,
+        grace: Duration | None = None,
+    ) -> None:
+        """Describe the instance; nothing happens until the application starts.
+
+        Args:
+            service: Name of the service.
+            port: The port to advertise.
+            address: The address to advertise. Defaults to the local address used to reach the
+                cluster.
+            instance: The instance ID. By default, it is derived from the address, port and host
+                name.
+            ttl: Seconds after which the cluster removes the instance if its processes have died.
+            tags: Labels for filtering instances.
+            metadata: Further information, as pairs of strings.
+            zone: The zone in which it runs.
+            version: The version of its software.
+            weight: Its share of traffic relative to others.
+            drain: Seconds between draining and stopping the server, for clients to notice. With 0,
+                or in a server that reloads changed code, it stops at once.
+            once: Asynchronous functions to run before the application accepts requests. They run in
+                one process per ``version``. Without a version, they run in every process, one at a
+                time. In a mapping, each key is the name of a job, which runs only once, regardless
+                of the version.
+            leader_only: Asynchronous functions that run in one process of the fleet at a time, for
+                as long as the application runs. If that process is disconnected, they are cancelled
+                and another process takes over. A function that raises is restarted. A function that
+                returns is not restarted, unless it was asked to leave, in which case the next
+                process runs it. In a mapping, each key is the name of the election.
+            required: Whether startup fails without the cluster. Otherwise an application with
+                ``once`` functions waits for the cluster, and other applications start without it.
+            client: Creates the client; by default `Client`, configured from the environment.
+            check: A health check of the application; see `Services.register`.
+            every: Seconds between checks.
+            failures: Consecutive failed checks after which the instance is ``critical``.
+            successes: Consecutive passed checks after which it receives traffic again.
+            grace: Seconds that the client's running handlers, scheduled runs and jobs get to finish
+                when the application stops; by default the client's.
+
+        A function that accepts an argument receives its grant, which it can pass as ``guard=``.
+
+        Raises:
+            InvalidRequest: An argument is invalid.
+        """
+        check_service(service)
+        if client is not None and not callable(client):
+            raise InvalidRequest(
+                "client: expected a function that creates a client, such as `lambda: "
+                "Client(namespace='shop')`: each start needs a new one",
+                field="client",
+            )
+        check_port(port)
+        ttl = check_ttl(ttl)
+        health_check(check, every, failures, successes)
+        drain = to_seconds(drain, "drain")
+        self._grace = to_seconds(grace, "grace")
+        self._service = service
+        self._options: dict[str, Any] = {
+            "port": port,
+            "address": address,
+            "instance": instance,
+            "ttl": ttl,
+            "tags": to_str_list(tags, "tags"),
+            "metadata": to_str_dict(metadata, "metadata"),
+            "zone": zone,
+            "version": version,
+            "weight": weight,
+            "check": check,
+            "every": every,
+            "failures": failures,
+            "successes": successes,
+        }
+        self._drain_seconds = 0.0 if _is_reloading() else drain
+        self._once = _by_name(once, "once", service)
+        self._is_once_named = isinstance(once, Mapping)
+        self._leader_only = _by_name(leader_only, "leader_only", service)
+        self._required = required
+        self._new_client = client or Client
+        self._client: Client | None = None
+        self._served: ServedPort | None = None
+        self._resources: list[Callable[[Client], AbstractAsyncContextManager[None]]] = []
+        self._workers: list[Callable[[Client], object]] = []
+
+    @property
+    def client(self) -> Client:
+        """The client of the running application.
+
+        Raises:
+            ClientClosed: The application is not running.
+        """
+        if self._client is None:
+            raise ClientClosed(f"the application of {self._service!r} is not running")
+        return self._client
+
+    @property
+    def registration(self) -> Registration | None:
+        """The registration, to set its status; None at first, and under ``coordctl run``."""
+        return None if self._served is None else self._served.registration
+
+    def schedule(
+        self, every: str | float | timedelta, name: str, **options: Any
+    ) -> Callable[[_FunctionT], _FunctionT]:
+        """Declare a scheduled function; a decorator with the arguments of `Schedules.every`.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from ..schedules import Schedules
+
+        self._check_declaration(Schedules.every, every, name, **options)
+        return self._declare_worker(lambda client: client.schedules.every(every, name, **options))
+
+    def handler(
+        self, pattern: str, *, group: str, **options: Any
+    ) -> Callable[[_FunctionT], _FunctionT]:
+        """Declare a handler of messages; a decorator with the arguments of `Topics.handler`.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from ..topics import Topics
+
+        options["group"] = group
+        self._check_declaration(Topics.handler, pattern, **options)
+        return self._declare_worker(lambda client: client.topics.handler(pattern, **options))
+
+    def config(self, name: str, model: type[_T], **options: Any) -> DeclaredConfig[_T]:
+        """Declare a configuration document, with the arguments of `Configuration.follow`.
+
+        It is loaded before the ``once`` functions run; if that fails, so does startup.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from ..config import Configuration
+
+        self._check_declaration(Configuration.follow, name, model, **options)
+        declared = DeclaredConfig(name, model, options)
+        self._resources.append(declared._opened)
+        return declared
+
+    def transport(self, **options: Any) -> httpx.AsyncBaseTransport:
+        """Declare a transport that calls services by name; see `Services.transport`.
+
+        It is closed with the application, not with an `httpx` client that uses it.
+
+        Raises:
+            InvalidRequest: The application is already running.
+        """
+        from ..services import Services
+        from ._declared_transport import DeclaredTransport
+
+        self._check_declaration(Services.transport, **options)
+        declared = DeclaredTransport(options)
+        self._resources.append(declared._opened)
+        return declared
+
+    def _check_declaration(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> None:
+        if self._client is not None:
+            raise InvalidRequest(
+                f"the application of {self._service!r} is already running: use its `client`"
+            )
+        inspect.signature(method).bind(None, *args, **kwargs)  # Reports a misspelt argument now.
+
+    def _declare_worker(
+        self, decorator_of: Callable[[Client], Callable[[Any], object]]
+    ) -> Callable[[_FunctionT], _FunctionT]:
+        def declare(function: _FunctionT) -> _FunctionT:
+            check_function(function, is_async=True)
+            self._workers.append(lambda client: decorator_of(client)(function))
+            return function
+
+        return declare
+
+    def __call__(self, app: object = None) -> AbstractAsyncContextManager[None]:
+        """Return the lifespan for one run of the application."""
+        return self._run()
+
+    @asynccontextmanager
+    async def _run(self) -> AsyncIterator[None]:
+        async with AsyncExitStack() as stack:
+            self._client = client = self._new_client()
+            stack.callback(self._forget)
+            client._link.waits_for_cluster = False  # `_wait_at_startup` decides whether to wait.
+            workers = client._link.workers
+            if self._grace is not None:
+                workers.grace = self._grace
+            # These close after the client, as its workers may use them until they have finished.
+            resources = await stack.enter_async_context(AsyncExitStack())
+            await stack.enter_async_context(client)
+            tasks = _Tasks()
+            stack.push_async_callback(tasks.end)
+            parent = None
+            if os.environ.get(SERVICE_VARIABLE) == self._service:
+                parent = await stack.enter_async_context(self._channel_to_parent())
+            if self._once or self._required:
+                await self._wait_at_startup(client)
+            for opened in self._resources:
+                await resources.enter_async_context(opened(client))
+            await self._run_once(client)
+            for start_worker in self._workers:
+                start_worker(client)
+            if parent is not None:
+                await parent.ready()
+            else:
+                served = ServedPort(client, self._service, **self._options)
+                self._served = await stack.enter_async_context(served)
+            for name, function in self._leader_only.items():
+                tasks.start(_lead(client, name, function))
+            if self._served is not None and self._drain_seconds:
+                stopping = _Tasks()
+                stack.push_async_callback(stopping.end)
+
+                async def stop() -> None:
+                    tasks.cancel()  # Another process may lead from now on.
+                    await asyncio.gather(served.drain(self._drain_seconds), workers.drain())
+                    signal.pass_on()
+
+                signal = stack.enter_context(HeldSignal(lambda: stopping.start(stop())))
+            yield
+
+    def _forget(self) -> None:
+        self._client = self._served = None
+
+    def _channel_to_parent(self) -> RunChannel:
+        options = self._options
+        given = {
+            name: options[name]
+            for name in _DESCRIPTION
+            if (options[name] != _DEFAULTS[name] if name in _DEFAULTS else options[name])
+        }
+        health = health_check(
+            *(options[name] for name in ("check", "every", "failures", "successes"))
+        )
+        return RunChannel(self._service, given, health)
+
+    async def _wait_at_startup(self, client: Client) -> None:
+        """Wait until the cluster answers.
+
+        Raises:
+            ConnectFailed: The cluster is required and does not answer, or the server is stopped.
+        """
+        waiting = asyncio.ensure_future(_wait_for_cluster(client, self._options["ttl"]))
+        try:
+            with noticing_stop(waiting.cancel):
+                await asyncio.wait([waiting], timeout=CONNECT_SECONDS)
+                if not waiting.done():
+                    if self._required:
+                        raise ConnectFailed(
+                            f"{self._service} cannot start without the cluster, which has not "
+                            f"responded for {CONNECT_SECONDS:g} s"
+                        )
+                    _log.warning(
+                        "%s is waiting for the cluster, and accepts no requests until it has run "
+                        "%s",
+                        self._service,
+                        ", ".join(self._once),
+                    )
+                    await asyncio.wait([waiting])
+        finally:
+            waiting.cancel()
+        if waiting.cancelled():
+            raise ConnectFailed(f"{self._service} was stopped while it waited for the cluster")
+        waiting.result()
+
+    async def _run_once(self, client: Client) -> None:
+        version = self._options["version"]
+        for name, function in self._once.items():
+            if self._is_once_named:
+                await client.jobs.once(name, function)
+            elif version:
+                await client.jobs.once(f"{name}/{version}", function)
+            else:
+                async with client.locks.lock(name) as lock:
+                    await Work(function, is_async=True).start(lock)
+
+
+class _Tasks:
+    """Background tasks that end with the application."""
+
+    def __init__(self) -> None:
+        self._running: set[asyncio.Task[None]] = set()
+
+    def start(self, work: Any) -> None:
+        task = asyncio.ensure_future(work)
+        self._running.add(task)
+        task.add_done_callback(self._on_done)
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._running.discard(task)
+        if not task.cancelled() and task.exception() is not None:
+            _log.error("an application task failed", exc_info=task.exception())
+
+    def cancel(self) -> None:
+        for task in self._running:
+            task.cancel()
+
+    async def end(self) -> None:
+        """Cancel the tasks, and wait until they have ended."""
+        self.cancel()
+        if self._running:
+            await asyncio.wait(list(self._running))
+
+
+async def _wait_for_cluster(client: Client, ttl: float) -> None:
+    """Wait until the cluster answers, even beyond the client's timeout."""
+    attempt = 0
+    while True:
+        try:
+            await client.sessions.shared(ttl)
+            return
+        except CoordinatorError as error:
+            if not (error.retryable or isinstance(error, OutcomeUnknown)):
+                raise
+        attempt += 1
+        await asyncio.sleep(client._link.policy.pause(attempt, random.random))
+
+
+async def _lead(client: Client, name: str, function: Function) -> None:
+    """Run a function whenever this process leads."""
+    work, pause = Work(function, is_async=True), RESTART_SECONDS
+    while True:
+        try:
+            await _wait_for_cluster(client, DEFAULT_TTL)
+            async with client.elections.lead(name) as term:
+                await work.start(term)
+                if not term.asked_to_leave:
+                    return
+        except SessionLost:
+            pause = RESTART_SECONDS  # Another process leads, or soon will.
+        except Exception:
+            _log.exception("%s failed, and will restart in %g s", name, pause)
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, RESTART_SECONDS_MAX)
+
+
+def _by_name(functions: Any, field: str, service: str) -> dict[str, Function]:
+    """Key functions by names that are the same in all processes.
+
+    Raises:
+        InvalidRequest: A function is not asynchronous, or has no unique name.
+    """
+    if isinstance(functions, Mapping):
+        named = dict(functions)
+    else:
+        if callable(functions) or isinstance(functions, str):
+            raise InvalidRequest(f"{field}: expected a list of functions", field=field)
+        named = {}
+        for function in functions:
+            name = getattr(function, "__name__", "<lambda>")
+            if name == "<lambda>" or f"{service}/{name}" in named:
+                raise InvalidRequest(
+                    f'{field}: {function!r} has no unique name: write {field}={{"name": function}}',
+                    field=field,
+                )
+            named[f"{service}/{name}"] = function
+    for function in named.values():
+        Work(function, is_async=True)
+    return named
+
+
+def _is_reloading() -> bool:
+    """Whether this is a development server that restarts whenever the code changes."""
+    return "--reload" in sys.argv or sys.argv[1:2] == ["dev"]
+
+
+# Names of earlier releases, which programs may still use.
+AGAIN_SECONDS = RESTART_SECONDS
+AGAIN_SECONDS_MAX = RESTART_SECONDS_MAX
