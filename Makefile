@@ -134,6 +134,7 @@ check-python: $(DEV_STAMP)
 	@$(BIN)/mypy sdk/coordinator_sdk/sync.py
 	@$(BIN)/lint-imports --no-cache
 	@$(BIN)/lint-imports --no-cache --config tools/cycles.toml
+	@$(BIN)/lint-imports --no-cache --config tools/sdk_layers.toml
 	@$(BIN)/python -m pytest -q tests/shape -m "not slow"
 
 # The SDK's types as editors see them.

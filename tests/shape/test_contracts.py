@@ -123,6 +123,21 @@ def test_a_forbidden_import_is_caught(tmp_path: Path, path: str, code: str, rule
     assert any(rule in name for name in broken), result.stdout
 
 
+@pytest.mark.parametrize(
+    ("path", "code"),
+    [
+        ("_parts/pages.py", "from .. import locks"),
+        ("locks.py", "from . import elections"),
+        ("extra.py", ""),
+    ],
+)
+def test_the_layers_of_the_sdk_are_enforced(tmp_path: Path, path: str, code: str) -> None:
+    """An import from above or from an independent feature is caught, as is an unlisted module."""
+    sdk = {str(each.relative_to(ROOT)): "" for each in ROOT.glob("sdk/coordinator_sdk/**/*.py")}
+    result = lint(tmp_path, sdk | {f"sdk/coordinator_sdk/{path}": code}, "tools/sdk_layers.toml")
+    assert "imports only from those below it BROKEN" in result.stdout, result.stdout
+
+
 def test_a_cycle_is_caught(tmp_path: Path) -> None:
     """Two modules that import each other are caught, unless they do so only for types."""
     there = {"coordinator/raft/core.py": "import coordinator.raft.log"}
