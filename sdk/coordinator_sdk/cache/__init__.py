@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
 from .._base.arguments import Duration, key_range, to_bytes, to_seconds, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.clock import now
+from .._parts.backoff import Backoff, doubling
 from ..errors import (
     ClientClosed,
     ClusterMismatch,
@@ -384,13 +385,13 @@ class Cache(WarnsIfUnused):
 
     async def _follow(self) -> None:
         """Keep the copy up to date, reloading it after every error."""
-        failures = 0
+        backoff = Backoff(self._link.policy)
         try:
             while True:
                 try:
-                    if self._is_from_disk or failures or not self._copy.revision:
+                    if self._is_from_disk or backoff.failures or not self._copy.revision:
                         await self._load()
-                    failures = 0
+                    backoff.reset()
                     await self._watch()
                 except ClientClosed:
                     return
@@ -400,8 +401,7 @@ class Cache(WarnsIfUnused):
                     if not (error.retryable or isinstance(error, Compacted)):
                         self._warn_once(error)
                 self._is_confirmed = False
-                failures += 1
-                await asyncio.sleep(self._link.policy.pause(failures, random.random))
+                await backoff.sleep()
         finally:
             self._is_confirmed = False
             for waiter in self._waiters:
@@ -462,7 +462,7 @@ class Cache(WarnsIfUnused):
             stream.wake = wakeup.set
             link.open(stream)
         due_at = _next_due() if self._is_confirmed else 0.0
-        asked_at, pause = 0.0, RETRY_SECONDS
+        asked_at, backoff = 0.0, doubling(RETRY_SECONDS, RETRY_SECONDS_MAX)
         try:
             while True:
                 wakeup.clear()
@@ -480,10 +480,9 @@ class Cache(WarnsIfUnused):
                     asked_at = now()
                     if not await self._poll_progress(is_due):
                         self._is_confirmed = False
-                        await asyncio.sleep(pause)
-                        pause = min(2 * pause, RETRY_SECONDS_MAX)
+                        await backoff.sleep()
                         continue
-                    pause = RETRY_SECONDS
+                    backoff.reset()
                     if is_due:
                         due_at = _next_due()
                 else:

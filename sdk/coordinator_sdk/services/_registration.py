@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from .._base.arguments import to_str_dict, to_str_list
 from .._base.unused_warnings import WarnsIfUnused
 from .._connection.client_stream import ClientStream
+from .._parts.backoff import Backoff
 from .._parts.release_retry import send_release
 from ..errors import (
     ClientClosed,
@@ -361,10 +362,9 @@ class Registration(WarnsIfUnused):
             self._resend_task = asyncio.create_task(self._resend(), name="report-status")
 
     async def _resend(self) -> None:
-        attempt = 0
+        backoff = Backoff(self._link.policy)
         while not await self._try_report():
-            attempt += 1
-            await asyncio.sleep(self._link.policy.pause(attempt, random.random))
+            await backoff.sleep()
 
     @property
     def _instance_key(self) -> tuple[str, str, str]:
@@ -466,7 +466,7 @@ class Registration(WarnsIfUnused):
         return self._reregister_task
 
     async def _register_again(self) -> None:
-        attempt = 0
+        backoff = Backoff(self._link.policy)
         while self.state == LOST:
             try:
                 await self._register()
@@ -477,8 +477,7 @@ class Registration(WarnsIfUnused):
                     self._set_gone(REPLACED, str(error))
             except CoordinatorError as error:
                 self._warn_if_denied("cannot register again", error)
-                attempt += 1
-                await asyncio.sleep(self._link.policy.pause(attempt, random.random))
+                await backoff.sleep()
             else:
                 if self.state == REGISTERED:
                     self._report("registered_again", f"{self._label} is registered again")

@@ -10,7 +10,6 @@ import asyncio
 import inspect
 import logging
 import os
-import random
 import sys
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
@@ -19,6 +18,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from .._base.arguments import Duration, check_ttl, to_seconds, to_str_dict, to_str_list
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from .._base.work import Work, check_function
+from .._parts.backoff import Backoff, doubling
 from ..client import Client
 from ..errors import (
     ClientClosed,
@@ -419,7 +419,7 @@ class _Tasks:
 
 async def _wait_for_cluster(client: Client, ttl: float) -> None:
     """Wait until the cluster answers, even beyond the client's timeout."""
-    attempt = 0
+    backoff = Backoff(client._link.policy)
     while True:
         try:
             await client.sessions.shared(ttl)
@@ -427,13 +427,12 @@ async def _wait_for_cluster(client: Client, ttl: float) -> None:
         except CoordinatorError as error:
             if not (error.retryable or isinstance(error, OutcomeUnknown)):
                 raise
-        attempt += 1
-        await asyncio.sleep(client._link.policy.pause(attempt, random.random))
+        await backoff.sleep()
 
 
 async def _lead(client: Client, name: str, function: Function) -> None:
     """Run a function whenever this process leads."""
-    work, pause = Work(function, is_async=True), RESTART_SECONDS
+    work, backoff = Work(function, is_async=True), doubling(RESTART_SECONDS, RESTART_SECONDS_MAX)
     while True:
         try:
             await _wait_for_cluster(client, DEFAULT_TTL)
@@ -442,11 +441,11 @@ async def _lead(client: Client, name: str, function: Function) -> None:
                 if not term.asked_to_leave:
                     return
         except SessionLost:
-            pause = RESTART_SECONDS  # Another process leads, or soon will.
+            backoff.reset()  # Another process leads, or soon will.
         except Exception:
+            pause = backoff.next_pause()
             _log.exception("%s failed, and will restart in %g s", name, pause)
             await asyncio.sleep(pause)
-            pause = min(2 * pause, RESTART_SECONDS_MAX)
 
 
 def _by_name(functions: Any, field: str, service: str) -> dict[str, Function]:

@@ -7,7 +7,6 @@ import contextlib
 import errno
 import logging
 import platform
-import random
 from datetime import timedelta
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any, Self
@@ -16,6 +15,7 @@ from msgspec.structs import replace
 
 from .._base.arguments import Duration, check_ttl, to_str_dict, to_str_list
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
+from .._parts.backoff import Backoff, doubling
 from ..errors import CoordinatorError, InvalidRequest, PermissionDenied
 from ..protocol.services import (
     CRITICAL,
@@ -301,7 +301,7 @@ class ServedPort:
 
     async def _register(self) -> None:
         """Register the port once it is open, retrying until the cluster answers."""
-        attempt = 0
+        backoff = Backoff(self._client._link.policy)
         while self.registration is None:
             try:
                 await self._find_address()
@@ -315,11 +315,10 @@ class ServedPort:
                 _log.error("%s is not registered: %s", self, error)
                 return
             except CoordinatorError as error:
-                attempt += 1
-                if attempt == 1:
+                if not backoff.failures:
                     _log.warning("%s is not registered yet: %s", self, error)
                 self._is_registering = False
-                await asyncio.sleep(self._client._link.policy.pause(attempt, random.random))
+                await backoff.sleep()
         self._watch_task = asyncio.create_task(self._watch(self.registration), name="watch-port")
         _log.info("%s is registered", self)
 
@@ -335,7 +334,7 @@ class ServedPort:
             body.instance = f"{body.address}:{body.port}@{platform.node()}"
 
     async def _wait_until_open(self) -> None:
-        loop, pause = asyncio.get_running_loop(), POLL_SECONDS
+        loop, backoff = asyncio.get_running_loop(), doubling(POLL_SECONDS, POLL_SECONDS_MAX)
         warns_at = loop.time() + CLOSED_SECONDS
         while not await is_open(self._body.address, self._body.port):
             if loop.time() > warns_at:
@@ -345,8 +344,7 @@ class ServedPort:
                     "this address, or only on 127.0.0.1?",
                     self,
                 )
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, POLL_SECONDS_MAX)
+            await backoff.sleep()
 
     async def __aenter__(self) -> Self:
         self._task = asyncio.create_task(self._register(), name="register-port")
