@@ -5,17 +5,18 @@ import { deserialize, getHeapSnapshot, serialize } from "node:v8";
 
 /** By how much a count may differ without a leak. It does not depend on the size of a batch. */
 const SLACK = 15;
-/** Compiled code changes as the program warms up, and a number only refers to its own text. */
-const SKIPPED_TYPES = ["code", "number"];
 /** About what an entry takes in the table of a map or a set. */
 const ENTRY_BYTES = 28;
 
 /** The counts by name. They are serialized, or the next census would count their names. */
 export type Census = Buffer;
 
-/** Count what is reachable: strings, objects by their class, and the entries of arrays, maps and sets. */
+/**
+ * Count what is reachable: strings, objects by their class, and the entries of arrays, maps and sets.
+ * A snapshot does not show the numbers in an array.
+ */
 export async function takeCensus(): Promise<Census> {
-  const { snapshot, nodes, edges, strings } = JSON.parse(await text(getHeapSnapshot({ exposeNumericValues: true })));
+  const { snapshot, nodes, edges, strings } = JSON.parse(await text(getHeapSnapshot()));
   const { node_fields: nodeFields, edge_fields: edgeFields, node_types: [types], edge_types: [kinds] } = snapshot.meta;
   const [typeAt, nameAt, sizeAt, edgesAt] = ["type", "name", "self_size", "edge_count"].map((field) =>
     nodeFields.indexOf(field),
@@ -33,7 +34,8 @@ export async function takeCensus(): Promise<Census> {
   const reached = new Set([0]);
   for (const node of reached) {
     const [type, name] = [types[nodes[node + typeAt]], strings[nodes[node + nameAt]]];
-    if (SKIPPED_TYPES.includes(type) || name === "(Internalized strings)") continue;
+    // Compiled code and its strings change as the program warms up.
+    if (type === "code" || name === "(Internalized strings)") continue;
     if (type === "object" || type === "closure") add(`${type} ${name}`);
     else if (type.endsWith("string")) add("string");
     for (let count = nodes[node + edgesAt], edge = firstEdges[node]!; count--; edge += edgeFields.length) {
@@ -41,7 +43,8 @@ export async function takeCensus(): Promise<Census> {
       if (kind === "weak") continue;
       reached.add(target);
       if (type !== "object") continue;
-      if (kind === "element") add("elements of arrays");
+      // Node's queues allocate thousands of empty slots at once.
+      if (kind === "element" && strings[nodes[target + nameAt]] !== "undefined") add("elements of arrays");
       else if (kind === "internal" && strings[edges[edge + labelAt]] === "table" && !name.startsWith("Weak")) {
         add("entries of maps and sets", Math.floor(nodes[target + sizeAt] / ENTRY_BYTES));
       }

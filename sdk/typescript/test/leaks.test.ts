@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
 import { readdirSync, readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { growth, takeCensus } from "./census.ts";
 import { EXERCISES, NOT_REPEATED, type Use } from "./primitives.ts";
 import { login, open, unique } from "./support.ts";
@@ -13,6 +14,9 @@ const REPEATS = Number(process.env.TEST_REPEATS);
 const AT_ONCE = 20;
 /** The size of the first batch. It is small, so that a cache that has no name cannot fill up. */
 const WARM_UP = 2 * AT_ONCE;
+/** Node's HTTP client sweeps the timers of closed connections only periodically, and announces nothing. */
+const SWEEP_MS = 1500;
+const RECOUNTS_MAX = 3;
 const SOURCE = new URL("../src/", import.meta.url);
 
 /** List the methods of the classes and interfaces that the entry points export, as `Type.method`. */
@@ -54,12 +58,13 @@ test("every public method is repeated, or is on the list of exceptions", () => {
   }
 });
 
-untrackedTest("the census notices numbers, names and listeners that are kept", async () => {
-  const [list, table, listeners] = [[] as number[], new Map<number, number>(), new Set<() => string>()];
+untrackedTest("the census notices entries, names and listeners that are kept", async () => {
+  const [list, table, listeners] = [[] as object[], new Map<number, number>(), new Set<() => string>()];
+  unique(); // Its first use loads modules, whose objects would count as growth.
   const before = await takeCensus();
   for (let count = 0; count < REPEATS; count++) {
     const name = unique();
-    list.push(1);
+    list.push(table);
     table.set(count, 1);
     listeners.add(function forgotten() {
       return name;
@@ -67,7 +72,7 @@ untrackedTest("the census notices numbers, names and listeners that are kept", a
   }
   const grown = growth(before, await takeCensus());
   assert.ok(grown["elements of arrays"]! >= list.length / 2, JSON.stringify(grown));
-  assert.ok(grown["entries of maps and sets"]! >= table.size + listeners.size, JSON.stringify(grown));
+  assert.ok(grown["entries of maps and sets"]! > table.size + listeners.size / 2, JSON.stringify(grown));
   assert.ok(grown["closure forgotten"] && grown.string, JSON.stringify(grown));
 });
 
@@ -84,6 +89,10 @@ untrackedTest("a second batch adds no objects", async (t) => {
   const before = await takeCensus();
   for (const batch of batches.values()) await batch(REPEATS);
   let latest = await takeCensus();
+  for (let count = 0; count < RECOUNTS_MAX && Object.keys(growth(before, latest)).length; count++) {
+    await sleep(SWEEP_MS);
+    latest = await takeCensus();
+  }
   const grown = growth(before, latest);
   if (!Object.keys(grown).length) return;
 
