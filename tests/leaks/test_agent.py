@@ -18,7 +18,7 @@ from coordinator.agent.http.application import Application
 from coordinator.agent.http.server import listen
 from coordinator.agent.settings import Settings
 from coordinator.agent.store import Store
-from coordinator_sdk._testing.embedded import temporary_directory
+from coordinator_sdk.testing._embedded import temporary_directory
 from tests.leaks.batches import AT_ONCE, SIZES, WARM_UP, new_name
 from tests.leaks.census import Census
 from tests.support import production

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import pytest
 
-from coordinator_sdk._testing.embedded import temporary_directory
+from coordinator_sdk.testing._embedded import temporary_directory
 from tests.leaks.batches import SIZES
 from tests.support import production
 from tests.support.nodejs import run_client_tests
