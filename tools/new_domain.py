@@ -107,6 +107,7 @@ PLACES: dict[str, tuple[tuple[str, str], ...]] = {
     ),
     "sdk/coordinator_sdk/sync.py": (
         (r"^from \. import topics .*\n", "from . import widgets as _widgets\n"),
+        (r'^    "Used",\n', '    "Widgets",\n'),
         (r"^(?=@documented_like\(_cluster\.Cluster\))", SYNC_CLASS),
         (r"^        self\.discovery = .*\n", SYNC_ATTRIBUTE),
     ),

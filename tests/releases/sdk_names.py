@@ -16,7 +16,7 @@ import pkgutil
 import re
 import sys
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from types import ModuleType
 from typing import Any, TypeVar, get_args, get_origin
 
@@ -30,9 +30,22 @@ Graph = dict[str, dict[str, list[str]]]
 
 def vanished(before: Graph, after: Graph) -> list[str]:
     """Return the shortest path to each name that a program can reach only in ``before``."""
+    return sorted({path for path, _, _ in _only_in(before, after, is_deep=False)})
+
+
+def undeclared(before: Graph, after: Graph, is_declared: Callable[[str, str], bool]) -> list[str]:
+    """Return the new names, as ``node.name``, for which ``is_declared(node, name)`` is false."""
+    new = _only_in(after, before, is_deep=True)
+    return sorted({f"{node}.{name}" for _, node, name in new if not is_declared(node, name)})
+
+
+def _only_in(before: Graph, after: Graph, *, is_deep: bool) -> Iterator[tuple[str, str, str]]:
+    """Yield the path, node and name of all that a program can reach only in ``before``.
+
+    With ``is_deep``, that includes the members of classes which only such names lead to.
+    """
     pending = deque((node, node, [node]) for node in before if ":" not in node)
     visited: set[tuple[str, ...]] = set()
-    paths = []
     while pending:
         path, old, successors = pending.popleft()
         if (old, *successors) in visited:
@@ -41,11 +54,12 @@ def vanished(before: Graph, after: Graph) -> list[str]:
         for name, targets in before[old].items():
             offers = [after[node][name] for node in successors if name in after.get(node, {})]
             if not offers:
-                paths.append(f"{path}.{name}")
+                yield f"{path}.{name}", old, name
+                if is_deep:
+                    pending.extend((f"{path}.{name}", target, [target]) for target in targets)
                 continue
             reached = sorted({node for offer in offers for node in offer})
             pending.extend((f"{path}.{name}", target, reached) for target in targets)
-    return sorted(set(paths))
 
 
 class Names:

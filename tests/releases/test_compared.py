@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import importlib
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -10,8 +12,8 @@ import pytest
 from coordinator.domains import DOMAINS
 from coordinator_sdk.protocol.requests import ChangeRequest, tagged_requests
 from tests.releases.answers import missing
-from tests.releases.released import FORMATS, Release, run, unpack
-from tests.releases.sdk_names import Graph, vanished
+from tests.releases.released import FORMATS, ROOT, Release, run, unpack
+from tests.releases.sdk_names import Graph, undeclared, vanished
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -96,6 +98,43 @@ def test_no_sdk_name_vanishes(release: Release, current_names: Graph) -> None:
     released = json.loads(done.stdout)
     assert "revoke" in released["coordinator_sdk.leases:Lease"]
     assert vanished(released, current_names) == []
+
+
+def test_new_sdk_names_are_declared(tmp_path: Path) -> None:
+    """A released name stays for good, so none is added by accident. A module's new name is in its
+    ``__all__``, and a class's is in the manual; plumbing starts with an underscore. The protocol's
+    structs are exempt, because they mirror the server's operations."""
+    pages = [*ROOT.glob("docs/**/*.md"), ROOT / "README.md", ROOT / "sdk/README.md"]
+    code = re.findall(r"`+[^`]+`+", "\n".join(page.read_text(encoding="utf-8") for page in pages))
+    documented = set(re.findall(r"\w+", " ".join(code)))
+
+    def is_declared(node: str, name: str) -> bool:
+        if node.startswith("coordinator_sdk.protocol"):
+            return True
+        if ":" in node:
+            return name in documented
+        return name in getattr(importlib.import_module(node), "__all__", ())
+
+    released, current = unpack(max(FORMATS), tmp_path / "released").run(SDK_NAMES), run(SDK_NAMES)
+    assert (released.stderr, current.stderr) == ("", "")
+    assert undeclared(json.loads(released.stdout), json.loads(current.stdout), is_declared) == []
+
+
+def test_an_undeclared_name_is_found_wherever_it_is_added() -> None:
+    """It may be in a module, in a new module, in a class that was moved, or in a new class."""
+    before: Graph = {"sdk": {"open": ["sdk._a:Old"]}, "sdk._a:Old": {"read": []}}
+    after: Graph = {
+        "sdk": {"open": ["sdk._b:Old"], "LIMIT": [], "declared": ["sdk._b:New"]},
+        "sdk.more": {"helper": []},
+        "sdk._b:Old": {"read": [], "attach": []},
+        "sdk._b:New": {"state": []},
+    }
+    assert undeclared(before, after, lambda _, name: name == "declared") == [
+        "sdk.LIMIT",
+        "sdk._b:New.state",
+        "sdk._b:Old.attach",
+        "sdk.more.helper",
+    ]
 
 
 def test_pickles_of_the_last_release_load(tmp_path: Path) -> None:

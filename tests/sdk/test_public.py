@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import ast
 import importlib
 import inspect
 import pkgutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -34,6 +36,13 @@ def test_all_is_sorted_and_complete() -> None:
         and getattr(member, "__module__", "").startswith("coordinator_sdk")
     }
     assert public <= set(names)
+
+
+def test_the_synchronous_client_exports_all_its_classes() -> None:
+    """`sync.__all__` has every public class that `sync.pyi` declares, except a base class."""
+    stub = ast.parse(Path(sync.__file__).with_suffix(".pyi").read_text(encoding="utf-8"))
+    classes = {node.name for node in stub.body if isinstance(node, ast.ClassDef)}
+    assert set(sync.__all__) == {name for name in classes if name[0] != "_"} - {"Signal"}
 
 
 def test_every_error_is_exported() -> None:
