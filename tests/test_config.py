@@ -247,13 +247,13 @@ def test_insecure_settings_warn_at_every_start() -> None:
     """Open or unencrypted addresses cause a warning; safe ones do not."""
     far = {"listen-client-urls": "http://10.0.0.1:1"}
     assert auth_rules.warnings(resolve({}, {})) == []
-    (said,) = auth_rules.warnings(resolve({**far, "insecure-open": "true"}, {}))
-    assert "can read and change everything" in said
-    (said,) = auth_rules.warnings(resolve({**far, "require-auth": "true"}, {}))
-    assert "sent unencrypted" in said
+    (warning,) = auth_rules.warnings(resolve({**far, "insecure-open": "true"}, {}))
+    assert "can read and change everything" in warning
+    (warning,) = auth_rules.warnings(resolve({**far, "require-auth": "true"}, {}))
+    assert "sent unencrypted" in warning
     peers = {"listen-peer-urls": "http://10.0.0.1:1", "insecure-open": "true"}
-    (said,) = auth_rules.warnings(resolve(peers, {}))
-    assert "impersonate a member" in said
+    (warning,) = auth_rules.warnings(resolve(peers, {}))
+    assert "impersonate a member" in warning
 
 
 def test_a_wildcard_listener_warns_without_an_advertised_url() -> None:

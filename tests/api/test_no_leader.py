@@ -83,7 +83,7 @@ async def test_a_leaderless_member_serves_only_serializable_reads(tmp_path: Path
         assert (answer.status, answer.error["code"]) == (503, NoLeader.code)
         answer = await member.ask("GET", "/v1/kv/a?serializable=true&raw=true")
         assert (answer.status, answer.body) == (200, b"1")
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
         await until(lambda: member.node.replica.standing.lead != 0)
         assert (await member.ask("PUT", "/v1/kv/a", b"3")).status == 200
         async with member.web_socket():
@@ -127,7 +127,7 @@ async def test_an_http_stream_pauses_without_a_leader(tmp_path: Path):
             )
             await reader.readuntil(b"\r\n\r\n")
 
-            async def until_told(*wanted: str) -> dict[str, Any]:
+            async def until_received(*wanted: str) -> dict[str, Any]:
                 while True:
                     line = await reader.readline()
                     if line.startswith(b"{"):
@@ -136,7 +136,7 @@ async def test_an_http_stream_pauses_without_a_leader(tmp_path: Path):
                             return item
 
             cluster.cut_off(name)
-            assert (await until_told("standstill"))["leaderless_ms"] > 0
+            assert (await until_received("standstill"))["leaderless_ms"] > 0
             answer = await member.ask("GET", "/v1/kv/a?serializable=true")
             assert int(answer.headers["coordinator-leaderless-ms"]) > 0
             # It may have heard of the other follower a little later than of the leader.
@@ -146,8 +146,8 @@ async def test_an_http_stream_pauses_without_a_leader(tmp_path: Path):
             assert "this member hears from 1 of 3 voters" in refused.error["message"]
             other = next(one for one in NAMES if one != name)
             assert (await cluster.members[other].ask("PUT", "/v1/kv/a", b"1")).status == 200
-            cluster.switchboard.mend_all()
-            found = [await until_told("standstill", "events") for _ in range(2)]
+            cluster.switchboard.heal_all()
+            found = [await until_received("standstill", "events") for _ in range(2)]
             assert {"type": "standstill", "leaderless_ms": 0} in found
             assert any(one["type"] == "events" for one in found)
             answer = await member.ask("GET", "/v1/kv/a")

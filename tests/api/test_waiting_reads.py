@@ -144,10 +144,10 @@ async def test_changes_during_a_long_initial_state_are_delivered(
         await asyncio.sleep(0)
     assert id not in connection.failures
     state, *changes = connection.items(id, ServiceSnapshot | ServiceChange)
-    told = [instance.instance for instance in state.instances]
-    assert told == names[: len(told)]
-    told += [instance.instance for change in changes for instance in change.changed]
-    assert told == names
+    received = [instance.instance for instance in state.instances]
+    assert received == names[: len(received)]
+    received += [instance.instance for change in changes for instance in change.changed]
+    assert received == names
 
 
 async def test_a_watch_names_the_revision_after_which_it_starts() -> None:

@@ -90,8 +90,8 @@ def of_checkout(folder: Path, best: Figures) -> None:
     """Measure the modules in a folder; the least of each figure counts."""
     paths = {"PYTHONPATH": os.pathsep.join((str(folder), str(folder / "sdk")))}
     command = [sys.executable, "-m", "tests.bench.compiled", "--own"]
-    said = subprocess.check_output(command, cwd=folder, text=True, env=os.environ | paths)
-    for row, cost in json.loads(said.splitlines()[-1]).items():
+    output = subprocess.check_output(command, cwd=folder, text=True, env=os.environ | paths)
+    for row, cost in json.loads(output.splitlines()[-1]).items():
         best[row] = min(cost, best.get(row, cost))
 
 

@@ -54,7 +54,7 @@ def counted(printed: str) -> str:
     return f"{number(float(rate[1]))} /s, {int(succeeded[1]):,} of {PUTS:,} applied"
 
 
-def said_by(*command: str) -> str:
+def output_of(*command: str) -> str:
     """Run a program, which may well say that it failed."""
     ran = subprocess.run(
         command, capture_output=True, text=True, timeout=RUN_SECONDS_MAX, check=False
@@ -69,7 +69,7 @@ def put_many(url: str, scratch: Path) -> str:
     body.write_bytes(b"\0" + len(data).to_bytes(4, "big") + data)
     head = ("-H", "content-type: application/grpc", "-H", "te: trailers")
     load = ("-t1", "-c10", "-m10", f"-n{PUTS}")
-    return counted(said_by("h2load", *load, "-d", str(body), *head, f"{url}{PUT}"))
+    return counted(output_of("h2load", *load, "-d", str(body), *head, f"{url}{PUT}"))
 
 
 def measure(load: str, size: int, scratch: Path) -> tuple[str, float]:
@@ -82,8 +82,10 @@ def measure(load: str, size: int, scratch: Path) -> tuple[str, float]:
         idleness, used = Idleness(), servers.cpu_seconds() + children_seconds()
         if load in CLIENTS:
             endpoints = ",".join(member.url for member in servers.members)
-            said = said_by("etcdctl", f"--endpoints={endpoints}", "check", "perf", f"--load={load}")
-            outcome = judged(said)
+            output = output_of(
+                "etcdctl", f"--endpoints={endpoints}", "check", "perf", f"--load={load}"
+            )
+            outcome = judged(output)
         else:
             outcome = put_many(servers.url, scratch)
         used = servers.cpu_seconds() + children_seconds() - used

@@ -81,8 +81,8 @@ def of_python(python: Path) -> Figures:
         own = pythons.environment(python, Path(folder, "venv"))
         command = [str(own), "-m", "tests.bench.pythons", "--own"]
         for _ in range(ROUNDS):
-            said = subprocess.check_output(command, cwd=ROOT, text=True, env=os.environ | paths)
-            for row, cost in json.loads(said.splitlines()[-1]).items():
+            output = subprocess.check_output(command, cwd=ROOT, text=True, env=os.environ | paths)
+            for row, cost in json.loads(output.splitlines()[-1]).items():
                 best[row] = min(cost, best.get(row, cost))
     return best
 

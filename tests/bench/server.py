@@ -94,9 +94,9 @@ class Server:
         deadline = time.monotonic() + START_SECONDS
         while not self.is_ready():
             if self._process.poll() is not None:
-                raise ServerBroken(f"exit status {self._process.returncode}\n{self.said()}")
+                raise ServerBroken(f"exit status {self._process.returncode}\n{self.log_tail()}")
             if time.monotonic() > deadline:
-                raise ServerBroken(f"not ready after {START_SECONDS} s\n{self.said()}")
+                raise ServerBroken(f"not ready after {START_SECONDS} s\n{self.log_tail()}")
             time.sleep(POLL_SECONDS)
 
     def is_ready(self) -> bool:
@@ -110,7 +110,7 @@ class Server:
         except OSError:
             return False
 
-    def said(self) -> str:
+    def log_tail(self) -> str:
         """Give the end of what it logged."""
         with contextlib.suppress(FileNotFoundError):
             return self._log.read_text(errors="replace")[-4000:]
@@ -138,7 +138,7 @@ class Server:
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
-            raise ServerBroken(f"did not stop within {STOP_SECONDS} s\n{self.said()}") from None
+            raise ServerBroken(f"did not stop within {STOP_SECONDS} s\n{self.log_tail()}") from None
 
     def memory_mb(self) -> float:
         """Give the resident memory in MB."""

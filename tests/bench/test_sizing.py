@@ -26,7 +26,7 @@ COSTS = Costs(
     confirm=Write(5, 50),
     follow=Write(15, 150),
     change_us=250,
-    told_us=20,
+    notify_us=20,
     client_us=10,
     renew_us=2,
 )

@@ -118,8 +118,8 @@ class Load:
         for client in watching:
             watch = client.kv.watch(prefix=PREFIX, start_revision=self.first_revision)
             self.notes.watches.append([])
-            told = self._watch(watch, self.notes.watches[-1])
-            self._listening.append(asyncio.ensure_future(told))
+            follower = self._watch(watch, self.notes.watches[-1])
+            self._listening.append(asyncio.ensure_future(follower))
         writing = [await enter(self.client(number)) for number in range(len(self.urls))]
         for number in range(self._writers):
             client = writing[number % len(writing)]
@@ -184,7 +184,7 @@ class Load:
         expected = sum(map(len, self.notes.published.values()))
         async with asyncio.timeout(CATCH_UP_SECONDS):
             while (
-                any(not told or told[-1][0] < last for told in self.notes.watches)
+                any(not received or received[-1][0] < last for received in self.notes.watches)
                 or len(self.notes.received) < expected
             ):
                 for task in self._listening:
@@ -248,10 +248,10 @@ class Load:
         if self._pace:
             await asyncio.sleep(self._pace)
 
-    async def _watch(self, watch: Any, told: list[Change]) -> None:
+    async def _watch(self, watch: Any, received: list[Change]) -> None:
         async with watch:
             async for event in watch:
-                told.append(change_of(event))
+                received.append(change_of(event))
 
     async def _subscribe(self, messages: Any) -> None:
         async with messages:
@@ -263,8 +263,8 @@ class Load:
     async def _verdict(self, client: Client, last: int) -> list[str]:
         history = await read_history(client, self.first_revision, last)
         found = []
-        for url, told in zip(self.urls, self.notes.watches, strict=True):
-            found += compare(told, history, f"the watch that began at {url}")
+        for url, received in zip(self.urls, self.notes.watches, strict=True):
+            found += compare(received, history, f"the watch that began at {url}")
         found += check_writes(self.notes, history)
         found += check_tokens(self.notes, history)
         found += check_messages(self.notes)
@@ -305,15 +305,15 @@ async def read_history(
     raise AssertionError("the watch ended")
 
 
-def compare(told: list[Change], history: list[Change], who: str) -> list[str]:
+def compare(received: list[Change], history: list[Change], who: str) -> list[str]:
     """Compare what a watch told with the history, event by event."""
     found = []
-    for number, (one, other) in enumerate(zip(told, history, strict=False)):
+    for number, (one, other) in enumerate(zip(received, history, strict=False)):
         if one != other:
             found.append(f"{who}: event {number} is {one}, in the history {other}")
             break
-    if len(told) != len(history):
-        found.append(f"{who} told {len(told)} events, the history has {len(history)}")
+    if len(received) != len(history):
+        found.append(f"{who} told {len(received)} events, the history has {len(history)}")
     return found
 
 
@@ -323,9 +323,9 @@ def check_writes(notes: Notes, history: list[Change]) -> list[str]:
     for number, acknowledged in notes.writes.items():
         key = PREFIX + b"writer/%d" % number
         written = [(revision, value) for revision, at, value in history if at == key]
-        known, told = set(written), set(acknowledged)
+        known, confirmed = set(written), set(acknowledged)
         lost = [one for one in acknowledged if one not in known]
-        extra = [one for one in written if one not in told]
+        extra = [one for one in written if one not in confirmed]
         if lost:
             found.append(f"writer {number}: {len(lost)} acknowledged writes are lost: {lost[:3]}")
         if extra:

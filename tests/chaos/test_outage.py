@@ -40,8 +40,8 @@ class Neighbour:
         """Wait until the other service answers this one."""
         while True:
             try:
-                status, said = self.ask()
-                if status == 200 and said.startswith(text):
+                status, body = self.ask()
+                if status == 200 and body.startswith(text):
                     return
             except httpx.ConnectError:
                 assert self._process.poll() is None, "it has ended"

@@ -26,7 +26,7 @@ class Holders:
 
     def __init__(self, process: Process) -> None:
         self.process = process
-        self.said: list[list] = []
+        self.reports: list[list] = []
         self._news = asyncio.Condition()
         self._reading = asyncio.create_task(self._read())
 
@@ -46,12 +46,12 @@ class Holders:
         assert self.process.stdout is not None
         async for line in self.process.stdout:
             async with self._news:
-                self.said.append(json.loads(line))
+                self.reports.append(json.loads(line))
                 self._news.notify_all()
 
     def names(self, what: str) -> set[str]:
         """Give the locks to which something happened."""
-        return {line[1] for line in self.said if line[0] == what}
+        return {line[1] for line in self.reports if line[0] == what}
 
     async def until(self, what: str) -> None:
         """Wait until it has happened to every lock of the process."""
@@ -94,7 +94,7 @@ async def test_paused_holders_are_refused_and_cancelled(tmp_path: Path):
                     assert record is not None
                     assert record.mod_revision == revision, f"{name}: a stale holder wrote"
             for each in holders:
-                for what, name, *rest in each.said:
+                for what, name, *rest in each.reports:
                     if what == "written":
                         assert rest[0] < taken[name][0], "a stale token was accepted"
                     if what == "held":

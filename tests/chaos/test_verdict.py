@@ -23,7 +23,7 @@ HISTORY: list[Change] = [
 ]
 
 
-def told() -> Notes:
+def correct_notes() -> Notes:
     """Give what clients were told if all went well."""
     notes = Notes()
     notes.writes[0] = [(2, b"1"), (4, b"2"), (6, b"3")]
@@ -35,7 +35,7 @@ def told() -> Notes:
 
 def test_kept_promises_pass():
     """A load that kept every promise causes no complaint."""
-    notes = told()
+    notes = correct_notes()
     assert check_writes(notes, HISTORY) == []
     assert check_tokens(notes, HISTORY) == []
     assert check_messages(notes) == []
@@ -54,19 +54,19 @@ def test_kept_promises_pass():
 )
 def test_wrong_writes_are_found(history: list[Change]):
     """A write that is lost, doubled, invented or altered is found."""
-    assert check_writes(told(), history)
+    assert check_writes(correct_notes(), history)
 
 
 def test_wrong_tokens_are_found():
     """Overlapping holders, tokens granted twice and writes with stale tokens are found."""
-    notes = told()
+    notes = correct_notes()
     notes.entered = 1
     assert check_tokens(notes, HISTORY)
-    notes = told()
+    notes = correct_notes()
     notes.grants.append(("chaos-0", 4))
     assert check_tokens(notes, HISTORY)
-    assert check_tokens(told(), [*HISTORY, (7, GUARDED, b"2")])
-    assert check_tokens(told(), [*HISTORY, (7, GUARDED, b"6")])
+    assert check_tokens(correct_notes(), [*HISTORY, (7, GUARDED, b"2")])
+    assert check_tokens(correct_notes(), [*HISTORY, (7, GUARDED, b"6")])
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ def test_wrong_tokens_are_found():
 )
 def test_wrong_messages_are_found(received: list[tuple[int, bytes]]):
     """A message that is lost, altered, out of order or doubled is found."""
-    notes = told()
+    notes = correct_notes()
     notes.received = received
     assert check_messages(notes)
 

@@ -32,9 +32,9 @@ def test_config_commands(server: CoordinatorProcess, tmp_path: Path) -> None:
     ctl.ok("config", "promote", "checkout", "--reason", "it sells")
     newest, *_, first = json.loads(ctl.ok("config", "history", "checkout", "-w", "json"))
     assert (newest["reason"], newest["value"]) == ("it sells", {"max_items": 80})
-    told = ctl.ok("config", "history", "checkout").splitlines()
-    assert "127.0.0.1" in told[1]
-    assert told[3].endswith("begin")
+    history = ctl.ok("config", "history", "checkout").splitlines()
+    assert "127.0.0.1" in history[1]
+    assert history[3].endswith("begin")
     changed = json.loads(ctl.ok("config", "diff", "checkout", str(first["revision"]), "-w", "json"))
     assert changed["fields"] == {"max_items": {"from": 50, "to": 80}}
     assert '+  "max_items": 50' in ctl.ok("config", "diff", "checkout", str(file))

@@ -25,12 +25,12 @@ def test_publish_supports_ids_delays_and_batches(server: CoordinatorProcess) -> 
     assert ctl.ok(*publish, "later", "--id", "l", "--delay", "1h").startswith(
         "l will be published at 20"
     )
-    told = json.loads(ctl.ok(*publish, "far", "--at", "2999-12-31T12:00Z", "-w", "json"))
+    published = json.loads(ctl.ok(*publish, "far", "--at", "2999-12-31T12:00Z", "-w", "json"))
     titles, first, second = ctl.ok("topic", "planned", "paid.>").splitlines()
     assert titles.split()[:3] == ["TOPIC", "ID", "PUBLISH"]
     assert second.split() == ["paid.books", "l", second.split()[2], "5", "later"]
-    assert first.split()[:3] == ["paid.books", told["id"], "2999-12-31T12:00:00Z"]
-    for id in ("l", told["id"]):
+    assert first.split()[:3] == ["paid.books", published["id"], "2999-12-31T12:00:00Z"]
+    for id in ("l", published["id"]):
         cancelled = ctl.ok("topic", "cancel", "paid.books", id)
         assert cancelled == f"message {id} in topic paid.books canceled\n"
     assert ctl.run("topic", "cancel", "paid.books", "l").returncode == 1

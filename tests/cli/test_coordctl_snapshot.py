@@ -51,12 +51,12 @@ def backup(ctl: Ctl, tmp_path: Path) -> Path:
 def test_a_backup_is_saved_and_shown(ctl: Ctl, server: CoordinatorProcess, tmp_path: Path) -> None:
     """`snapshot save` writes one private file; `snapshot status` says what it holds, offline."""
     path = tmp_path / "backup.db"
-    said = ctl.ok("snapshot", "save", str(path)).splitlines()
+    output = ctl.ok("snapshot", "save", str(path)).splitlines()
     content = path.read_bytes()
     digest = hashlib.sha256(content[:-32]).hexdigest()
     assert content[-32:].hex() == digest
-    assert said[0] == f"Snapshot saved at {path}"
-    assert said[2] == f"sha256 {digest}, verified"
+    assert output[0] == f"Snapshot saved at {path}"
+    assert output[2] == f"sha256 {digest}, verified"
     assert path.stat().st_mode & 0o777 == 0o600
     elsewhere = Ctl("127.0.0.1:1")
     shown = json.loads(elsewhere.ok("snapshot", "status", str(path), "-w", "json"))
@@ -127,11 +127,11 @@ def test_a_backup_under_load_restores(tmp_path: Path) -> None:
             for thread in threads:
                 thread.join()
             # The same endpoint, the same client, which still believes that it holds the lock.
-            said = ctl.ok(
+            output = ctl.ok(
                 "snapshot", "restore", str(tmp_path / "backup.db"), "--data-dir",
                 str(tmp_path / "new"),
             )  # fmt: skip
-            assert "sessions have ended" in said
+            assert "sessions have ended" in output
             old.kill()
             with running(tmp_path / "new", port=old.port) as new, Client(new.url) as later:
                 for name, number in before.items():
@@ -155,10 +155,10 @@ def test_a_backup_under_load_restores(tmp_path: Path) -> None:
 def refusal(capsys: pytest.CaptureFixture[str], *args: str) -> tuple[int, str]:
     """Run coordctl in this process; gives its exit code and the one line that it says."""
     status = coordctl.main(args)
-    said = capsys.readouterr()
-    assert said.out == ""
-    assert said.err.count("\n") == 1, said.err
-    return status, said.err
+    output = capsys.readouterr()
+    assert output.out == ""
+    assert output.err.count("\n") == 1, output.err
+    return status, output.err
 
 
 def test_a_damaged_backup_is_rejected(
@@ -173,9 +173,9 @@ def test_a_damaged_backup_is_rejected(
         altered[rng.randrange(len(altered))] ^= 1 << rng.randrange(8)
         backup.write_bytes(altered)
         for args in (("status",), ("restore", "--data-dir", target)):
-            status, said = refusal(capsys, "snapshot", args[0], str(backup), *args[1:])
+            status, output = refusal(capsys, "snapshot", args[0], str(backup), *args[1:])
             assert status == 1
-            assert said.startswith("Error: ")
+            assert output.startswith("Error: ")
     assert not (tmp_path / "new").exists()
 
 
@@ -207,9 +207,9 @@ def test_restore_to_a_revision_matches_its_dry_run(
     assert b"undo/deleted" in keys
     assert b"undo/later" not in keys
     for wrong in ("999999999", "1000h", "soon"):
-        status, said = refusal(capsys, "snapshot", "restore", str(folder), "--to", wrong)
+        status, output = refusal(capsys, "snapshot", "restore", str(folder), "--to", wrong)
         assert status in (1, 128)
-        assert "--to: " in said
+        assert "--to: " in output
 
 
 def test_a_folder_is_restored_from_after_earlier_restores(
@@ -249,15 +249,15 @@ def test_a_folder_is_restored_from_after_earlier_restores(
         assert chosen("--to", saved.isoformat())[0] == file
 
     beside, _ = save(server.url, "beside.db")
-    status, said = refusal(capsys, "snapshot", "restore", str(folder), "--dry-run")
+    status, output = refusal(capsys, "snapshot", "restore", str(folder), "--dry-run")
     assert status == 1
-    assert all(text in said for text in ("at the same time", beside, points[-1][0]))
+    assert all(text in output for text in ("at the same time", beside, points[-1][0]))
     with running() as other:
         unrelated, _ = save(other.url, "unrelated.db")
     for options in ((), ("--to", str(points[-1][1]))):
-        status, said = refusal(capsys, "snapshot", "restore", str(folder), "--dry-run", *options)
+        status, output = refusal(capsys, "snapshot", "restore", str(folder), "--dry-run", *options)
         assert status == 1
-        assert all(file in said for file in (unrelated, beside, points[-1][0]))
+        assert all(file in output for file in (unrelated, beside, points[-1][0]))
 
 
 def test_members_are_restored_from_one_file(ctl: Ctl, backup: Path, tmp_path: Path) -> None:
@@ -265,12 +265,12 @@ def test_members_are_restored_from_one_file(ctl: Ctl, backup: Path, tmp_path: Pa
     cluster = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380"
     created = []
     for number, name in enumerate("ab", 1):
-        said = ctl.ok(
+        output = ctl.ok(
             "snapshot", "restore", str(backup), "--data-dir", str(tmp_path / name), "--name", name,
             "--initial-cluster", cluster, "--initial-cluster-token", "again",
             "--initial-advertise-peer-urls", f"http://10.0.0.{number}:2380", "-w", "json",
         )  # fmt: skip
-        created.append(json.loads(said))
+        created.append(json.loads(output))
     assert created[0]["cluster"] == created[1]["cluster"]
     assert created[0]["member"] != created[1]["member"]
     assert created[0]["revision"] == created[1]["revision"] > 1 << 40
@@ -360,7 +360,7 @@ def test_snapshot_errors_are_one_line(
         ),
         (("restore", path, "--data-dir", str(tmp_path / "no" / "way")), "does not exist"),
     ):
-        status, said = refusal(capsys, "snapshot", *args)
+        status, output = refusal(capsys, "snapshot", *args)
         assert status != 0, args
-        assert text in said, (args, said)
+        assert text in output, (args, output)
     assert not (tmp_path / "new").exists()

@@ -65,12 +65,12 @@ async def replayed(
     Returns:
         For each compared line its id, whether it agreed, and what came if it did not.
     """
-    told = folder / f"{corpus.stem}.{port}.results"
+    results_file = folder / f"{corpus.stem}.{port}.results"
     arguments = [word for name in chosen for word in ("--scenario", name)]
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-B", str(corpus.parent / "run_golden.py"), *arguments, *options),
         *("--corpus", str(corpus), "--endpoint", f"127.0.0.1:{port}"),
-        *("--etcdctl", str(program), "--json", str(told)),
+        *("--etcdctl", str(program), "--json", str(results_file)),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
         cwd=folder,
@@ -82,8 +82,8 @@ async def replayed(
         if process.returncode is None:
             process.kill()
             await process.wait()
-    assert told.is_file(), printed.decode()
-    found: list[dict[str, Any]] = json.loads(told.read_text())["results"]
+    assert results_file.is_file(), printed.decode()
+    found: list[dict[str, Any]] = json.loads(results_file.read_text())["results"]
     return found
 
 

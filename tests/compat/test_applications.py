@@ -13,7 +13,7 @@ import pytest
 
 from tests.compat.applications import isolated
 from tests.compat.applications.all import APPLICATIONS
-from tests.compat.applications.application import NotInstalled, command, told_release
+from tests.compat.applications.application import NotInstalled, command, printed_version
 from tests.compat.applications.checks import Checks
 from tests.compat.applications.page import Row
 from tests.compat.etcd import etcd_program
@@ -70,7 +70,7 @@ async def test_an_application_behaves_as_on_etcd(
         ours = both.create_task(outcome(name, tmp_path / "here", installed, HERE))
         theirs = both.create_task(outcome(name, tmp_path / "etcd", installed, (etcd,)))
     here, on_etcd = ours.result(), theirs.result()
-    etcd_release = await told_release(etcd, "--version")
+    etcd_release = await printed_version(etcd, "--version")
     row = Row(application.title, release, application.about, etcd_release, on_etcd, here)
     record_property("application", msgspec.json.encode(row).decode())
     assert on_etcd.passed

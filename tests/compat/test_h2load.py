@@ -40,6 +40,6 @@ async def test_no_h2load_call_fails(tmp_path: Path) -> None:
             if process.returncode is None:
                 process.kill()
                 await process.wait()
-        told = printed.decode()
-        assert re.search(rf"{CALLS} succeeded, 0 failed, 0 errored, 0 timeout", told), told
+        output = printed.decode()
+        assert re.search(rf"{CALLS} succeeded, 0 failed, 0 errored, 0 timeout", output), output
         assert member.node.revision - before == CALLS

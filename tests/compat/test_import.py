@@ -69,7 +69,7 @@ async def everything(grpc: Grpc, lease: int) -> dict[str, Any]:
     found = await grpc.call(
         f"{API}KV/Range", key=b"\0", range_end=b"\0", sort_order=1, sort_target=2
     )
-    told = await grpc.call(f"{API}Lease/LeaseTimeToLive", ID=lease, keys=True)
+    lease_info = await grpc.call(f"{API}Lease/LeaseTimeToLive", ID=lease, keys=True)
     roles = {}
     for role in (await grpc.call(f"{API}Auth/RoleList")).roles:
         rights = (await grpc.call(f"{API}Auth/RoleGet", role=role)).perm
@@ -81,7 +81,7 @@ async def everything(grpc: Grpc, lease: int) -> dict[str, Any]:
         # In the order of their creation, which the recipes of locks go by.
         "keys": [(one.key, one.value, one.lease) for one in found.kvs],
         "leases": [one.ID for one in (await grpc.call(f"{API}Lease/LeaseLeases")).leases],
-        "lease": (told.grantedTTL, list(told.keys)),
+        "lease": (lease_info.grantedTTL, list(lease_info.keys)),
         "roles": roles,
         "users": users,
     }
@@ -162,14 +162,14 @@ def test_leases_get_their_full_or_remaining_ttl(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, flags: tuple[str, ...], ttls: list[int]
 ) -> None:
     """Imported leases get their full TTL, or on request only the remaining time."""
-    told = {7: {"TTL": "20", "grantedTTL": "500"}, 8: {"grantedTTL": "60"}}
+    lease_answers = {7: {"TTL": "20", "grantedTTL": "500"}, 8: {"grantedTTL": "60"}}
     answers: dict[str, Any] = {
         "kv/range": {"header": {"revision": "1"}},
         "lease/leases": {"leases": [{"ID": "7"}, {"ID": "8"}]},
     }
 
     def ask(source: Source, route: str, **body: Any) -> Any:
-        return told[int(body["ID"])] if "ID" in body else answers.get(route, {})
+        return lease_answers[int(body["ID"])] if "ID" in body else answers.get(route, {})
 
     granted: list[int] = []
 

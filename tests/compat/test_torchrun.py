@@ -52,7 +52,7 @@ def test_agents_rendezvous_again_after_a_failure_or_a_join(
     ]
     logs = [tmp_path / f"agent-{number}" for number in range(3)]
 
-    def said(what: str) -> int:
+    def times_logged(what: str) -> int:
         return sum(log.read_text().count(what) for log in logs if log.exists())
 
     with ExitStack() as stack:
@@ -65,11 +65,11 @@ def test_agents_rendezvous_again_after_a_failure_or_a_join(
             return agent
 
         agents = [start(log) for log in logs[:2]]
-        while said("of 2 counts 2") < 4:
+        while times_logged("of 2 counts 2") < 4:
             assert [agent.poll() for agent in agents] == [None, None], logs[0].read_text()
             time.sleep(0.1)
         agents.append(start(logs[2]))
         printed = [agent.wait(300) for agent in agents]
         assert printed == [0, 0, 0], "\n".join(log.read_text() for log in logs)
     assert (tmp_path / "died").exists()
-    assert said("of 3 counts 3") == 3
+    assert times_logged("of 3 counts 3") == 3

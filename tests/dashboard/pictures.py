@@ -139,7 +139,7 @@ def _orders(urls: list[str]) -> Iterator[None]:
     """Publish orders until the end of the block."""
     is_over = Event()
 
-    def come() -> None:
+    def participate() -> None:
         with Client(*urls) as client:
             number = 0
             while not is_over.wait(ORDERS_EVERY_SECONDS):
@@ -148,7 +148,7 @@ def _orders(urls: list[str]) -> Iterator[None]:
                 client.topics.publish("shop.orders", order.encode())
                 client.kv.get("config/billing/limits")
 
-    thread = Thread(target=come)
+    thread = Thread(target=participate)
     thread.start()
     try:
         yield

@@ -20,8 +20,8 @@ def test_the_newest_backup_is_shown(browser: Browser, tmp_path: Path) -> None:
     with CoordinatorProcess(tmp_path / "data", options=options) as member:
         with tab_of(browser, member.url) as tab:
             tab.open("cluster")
-            told = tab.fact("scheduled-backup")
-            expect(told).to_contain_text("Latest scheduled backup", timeout=30_000)
+            summary = tab.fact("scheduled-backup")
+            expect(summary).to_contain_text("Latest scheduled backup", timeout=30_000)
             folder.rename(tmp_path / "elsewhere")
             folder.touch()
-            expect(told).to_contain_text(f"The last attempt failed: {folder}", timeout=30_000)
+            expect(summary).to_contain_text(f"The last attempt failed: {folder}", timeout=30_000)

@@ -35,10 +35,10 @@ PANELS = sorted(folder.name for folder in (WEB / "src" / "panels").iterdir())
 
 def first_screen(tab: Tab, kind: str, *words: str) -> None:
     """Wait until what is wrong, and what to do about it, is seen without scrolling or a click."""
-    told = tab.page.locator(f"[data-finding='{kind}'], [data-outage='{kind}']").first
+    notice = tab.page.locator(f"[data-finding='{kind}'], [data-outage='{kind}']").first
     for text in words:
-        expect(told).to_contain_text(text, timeout=60_000)
-    expect(told).to_be_in_viewport(ratio=1)
+        expect(notice).to_contain_text(text, timeout=60_000)
+    expect(notice).to_be_in_viewport(ratio=1)
 
 
 def test_a_lost_quorum_is_explained(browser: Browser) -> None:

@@ -35,10 +35,12 @@ def _is(python: Path, version: str) -> bool:
     """Tell whether a program is a whole Python of a version."""
     asks = "import sqlite3, ssl, sys; print('%d.%d' % sys.version_info[:2])"
     try:
-        said = subprocess.run([python, "-c", asks], capture_output=True, text=True, check=False)
+        completed = subprocess.run(
+            [python, "-c", asks], capture_output=True, text=True, check=False
+        )
     except OSError:
         return False
-    return said.stdout.strip() == version
+    return completed.stdout.strip() == version
 
 
 def environment(python: Path, folder: Path, *more: str | Path) -> Path:

@@ -105,7 +105,7 @@ def test_a_rejected_host_name_is_reported_with_its_flag(server: CoordinatorProce
             client.kv.get("a")
         return str(failed.value) if "answered" in str(failed.value) else ""
 
-    told = block_until("an answer to the client", refusal)
-    assert "refused this client" in told
-    assert "--allowed-hosts" in told
-    assert "start one" not in told
+    message = block_until("an answer to the client", refusal)
+    assert "refused this client" in message
+    assert "--allowed-hosts" in message
+    assert "start one" not in message

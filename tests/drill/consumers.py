@@ -200,11 +200,11 @@ def check_order(
     for customer, number in written:
         numbers.setdefault(customer, []).append(number)
     found = []
-    for customer, told in numbers.items():
+    for customer, handled in numbers.items():
         expected = list(range(1, published.get(customer, 0) + 1))
-        if told == expected:
+        if handled == expected:
             continue
-        places = zip([*told, None], [*expected, None], strict=False)
+        places = zip([*handled, None], [*expected, None], strict=False)
         differing = next((pair for pair in places if pair[0] != pair[1]), (None, None))
         found.append(f"{what} of {customer}: {differing[0]} where {differing[1]} belongs")
     return found

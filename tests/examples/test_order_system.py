@@ -158,9 +158,9 @@ async def test_every_order_is_settled_exactly_once(whole_demo: Demo, client: Cli
     assert {*names, "test-last"} <= found.keys()
     assert [name for name, kv in found.items() if kv.version != 1] == []
     settled = await client.topics.read(common.SETTLED, limit=1000)
-    told = [json.loads(message.payload)["id"] for message in settled.messages]
-    assert len(told) == len(set(told))
-    assert {*names, "test-last"} <= set(told)
+    settled_ids = [json.loads(message.payload)["id"] for message in settled.messages]
+    assert len(settled_ids) == len(set(settled_ids))
+    assert {*names, "test-last"} <= set(settled_ids)
 
 
 def is_alive(pid: int) -> bool:

@@ -21,7 +21,7 @@ from coordinator_sdk.protocol.publishing import MessageDraft
 from coordinator_sdk.protocol.requests import PassingRequest, StreamRequest
 from coordinator_sdk.protocol.signals import TopicServe
 from coordinator_sdk.protocol.topics import Retention, TopicPublish
-from tests.leaks.line import Line, connected
+from tests.leaks.connection import RawConnection, connected
 from tests.support.namespaces import HOUR_MS, filling
 
 NAMESPACE: Final = "default"
@@ -51,7 +51,7 @@ class Round:
 
     Attributes:
         url: The member's URL.
-        line: The connection that all rounds share.
+        connection: The connection that all rounds share.
         kinds: The operation table: the request types by tag.
         alone: A lock that all rounds share.
         name: A name that has never been used.
@@ -59,7 +59,7 @@ class Round:
     """
 
     url: str
-    line: Line
+    connection: RawConnection
     kinds: Mapping[str, Any]
     alone: asyncio.Lock
     name: str
@@ -78,12 +78,12 @@ class Round:
 
     async def do(self, tag: str, **fields: Any) -> Any:
         """Perform an operation, and return its result."""
-        return await self.line.call(self.request(tag, **fields))
+        return await self.connection.call(self.request(tag, **fields))
 
     async def follow(self, tag: str, **fields: Any) -> int:
         """Open a stream and give it credit; it is cancelled at the end of the round."""
-        stream = await self.line.open(self.request(tag, **fields))
-        self.line.credit(stream)
+        stream = await self.connection.open(self.request(tag, **fields))
+        self.connection.credit(stream)
         self._streams.append(stream)
         return stream
 
@@ -107,7 +107,7 @@ class Round:
 
     async def end(self) -> None:
         """Cancel the streams of the round."""
-        await asyncio.gather(*(self.line.call(Cancel(stream)) for stream in self._streams))
+        await asyncio.gather(*(self.connection.call(Cancel(stream)) for stream in self._streams))
 
 
 async def services(round: Round) -> None:
@@ -150,7 +150,7 @@ async def topics(round: Round) -> None:
     await round.do("topics.cancel", id="later")
     await round.do("topics.signal")
     server = await round.follow("topics.serve", credit=1)
-    item = round.line.next_item(server)
+    item = round.connection.next_item(server)
     asking = asyncio.ensure_future(round.do("topics.request", timeout_ms=HOUR_MS))
     await round.do("topics.reply", question=TopicServe.decode_item((await item).item).question)
     await asking
@@ -282,7 +282,7 @@ async def namespaces(round: Round) -> None:
         # A namespace that had messages leaves its highest sequence number behind, for good.
         # Waiters are left out to save time.
         if not isinstance(request, TopicPublish) and getattr(request, "owner", "") != "second":
-            await round.line.call(request)
+            await round.connection.call(request)
     await round.read("namespaces")
     await round.read("quotas")
     await round.do("quotas.remove", namespace=round.name)
@@ -318,12 +318,12 @@ async def users(round: Round) -> None:
 
 
 async def logins(round: Round) -> None:
-    round.facts["token"] = (await round.line.log_in()).token
+    round.facts["token"] = (await round.connection.log_in()).token
     await round.read("auth", but=("auth.login",))
     await round.read("ping")
     async with connected(round.url) as other:  # Only a new connection can greet.
         await other.open(round.request("topics.subscribe"))
-        round.line.succeeded["hello"] += other.succeeded["hello"]
+        round.connection.succeeded["hello"] += other.succeeded["hello"]
 
 
 async def cluster(round: Round) -> None:

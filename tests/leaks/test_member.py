@@ -18,8 +18,8 @@ from coordinator_sdk.protocol.signals import TopicListen
 from coordinator_sdk.protocol.topics import TopicSubscribe
 from tests.leaks.batches import SIZES, assert_stops_growing, repeat
 from tests.leaks.census import Census
+from tests.leaks.connection import connected
 from tests.leaks.cycles import CYCLES, LASTING, NAMESPACE, NOT_REPEATED, Cycle, Round
-from tests.leaks.line import connected
 from tests.leaks.member import DAY_MS, ProductionMember, production_member
 
 OBSERVERS = (
@@ -64,13 +64,13 @@ async def test_a_second_batch_adds_nothing(
     member: ProductionMember, cycle: Cycle, size: int
 ) -> None:
     kinds, alone = table_of(member), asyncio.Lock()
-    async with connected(member.url) as line:
-        session = (await line.call(SessionOpen(DAY_MS, application="leaks"))).session
+    async with connected(member.url) as connection:
+        session = (await connection.call(SessionOpen(DAY_MS, application="leaks"))).session
         for request in OBSERVERS:
-            await line.open(request)
+            await connection.open(request)
 
         async def run_round(name: str) -> None:
-            round = Round(member.url, line, kinds, alone, name, {"session": session})
+            round = Round(member.url, connection, kinds, alone, name, {"session": session})
             await cycle(round)
             await round.end()
 
@@ -79,13 +79,15 @@ async def test_a_second_batch_adds_nothing(
                 await repeat(run_round, min(RETAINED_MAX, count - done))
                 await member.scrape()
                 await member.pass_retention([session])
-                await line.log_in()
-            revision = (await line.call(Put(b"last", b""))).revision
-            await line.call(Compact(revision, physical=True))
+                await connection.log_in()
+            revision = (await connection.call(Put(b"last", b""))).revision
+            await connection.call(Compact(revision, physical=True))
             await member.finish_due_work([session])
 
         await assert_stops_growing(
             run_batch, partial(Census, member.app, caches=member.caches), size
         )
     wanted = {tag for tag in kinds.keys() - NOT_REPEATED.keys() if family_of(tag) in CYCLES[cycle]}
-    assert {tag for tag in wanted if line.succeeded[tag] < size} == set(), "add these to the cycle"
+    assert {tag for tag in wanted if connection.succeeded[tag] < size} == set(), (
+        "add these to the cycle"
+    )

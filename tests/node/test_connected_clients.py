@@ -16,20 +16,20 @@ class Door:
 
     def __init__(self, format: int = FORMAT) -> None:
         self.member = SteppedMember(format=format)
-        self.told: list[ClientsSeen] = []
+        self.reports: list[ClientsSeen] = []
         self.presence = ConnectedClients(lambda: self.member.machine, self._propose)
         self.now_ms = 1_000_000
         self.fails = False
 
     def _propose(self, body: Any, /, *, done: Any) -> None:
-        self.told.append(body)
+        self.reports.append(body)
         if self.fails:
             done(self.member.machine.refusal(NoLeader("there is none")))
         else:
             self.member.execute(body)
             done(requests.Outcome(1))
 
-    def come(self, client: int) -> str:
+    def connect(self, client: int) -> str:
         """Let a client come; gives its connection."""
         self.member.register(client)
         self.presence.connected(f"to {client}", client)
@@ -50,19 +50,19 @@ def door(monkeypatch: pytest.MonkeyPatch) -> Door:
 def test_a_connected_client_is_never_forgotten(door: Door) -> None:
     """A client that only keeps its connection open stays known, however many others connect and
     drop."""
-    door.come(5)
+    door.connect(5)
     for client in range(100, 300):
-        door.presence.disconnected(door.come(client), is_goodbye=False)
+        door.presence.disconnected(door.connect(client), is_goodbye=False)
         door.tick()
     assert door.member.machine.requests.knows(5)
     assert not door.member.machine.requests.knows(100)
-    assert len(door.told) <= 21
+    assert len(door.reports) <= 21
 
 
 def test_clients_that_say_goodbye_are_removed(door: Door) -> None:
     """Clients that say goodbye are removed from the table soon after."""
     for client in range(100, 130):
-        door.presence.disconnected(door.come(client), is_goodbye=True)
+        door.presence.disconnected(door.connect(client), is_goodbye=True)
     door.tick()
     assert len(door.member.machine.requests) == 30
     door.tick(GOODBYE_MS)
@@ -71,7 +71,7 @@ def test_clients_that_say_goodbye_are_removed(door: Door) -> None:
 
 def test_an_idle_member_reports_nothing(door: Door) -> None:
     """Nothing is written while no client connects or disconnects, however long that lasts."""
-    door.come(5)
+    door.connect(5)
     door.tick()
     before = door.member.machine.index
     for _ in range(50):
@@ -82,7 +82,7 @@ def test_an_idle_member_reports_nothing(door: Door) -> None:
 def test_a_failed_report_is_retried(door: Door) -> None:
     """Without a leader, goodbyes wait; a client that reconnects meanwhile is not reported as
     gone."""
-    connections = [door.come(client) for client in (5, 6)]
+    connections = [door.connect(client) for client in (5, 6)]
     for connection in connections:
         door.presence.disconnected(connection, is_goodbye=True)
     door.fails = True
@@ -92,15 +92,15 @@ def test_a_failed_report_is_retried(door: Door) -> None:
     door.presence.connected("again", 6)
     door.tick()
     door.tick(GOODBYE_MS)
-    assert [[client for client, _ in told.gone] for told in door.told] == [[5, 6], [5]]
+    assert [[client for client, _ in report.gone] for report in door.reports] == [[5, 6], [5]]
 
 
 def test_nothing_is_reported_until_all_members_are_upgraded() -> None:
     """Nothing is reported until all members understand the report."""
     door = Door(format=1)
-    door.presence.disconnected(door.come(5), is_goodbye=True)
+    door.presence.disconnected(door.connect(5), is_goodbye=True)
     door.tick()
     door.member.upgrade()
     door.tick()
     door.tick(GOODBYE_MS)
-    assert door.told == []
+    assert door.reports == []

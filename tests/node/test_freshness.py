@@ -19,13 +19,13 @@ class Reader:
     def __init__(self) -> None:
         self.waiting: list[Any] = []
         self.now_ms = 5000
-        self.told: list[CoordinatorError | None] = []
+        self.outcomes: list[CoordinatorError | None] = []
         environment: Any = SimpleNamespace(boottime_ns=lambda: self.now_ms * 1_000_000)
         replica: Any = SimpleNamespace(read=self.waiting.append)
         self.freshness = Freshness(replica, environment)
 
     def read(self) -> None:
-        self.freshness.read(self.told.append)
+        self.freshness.read(self.outcomes.append)
 
     def answer(self, error: CoordinatorError | None = None) -> None:
         self.waiting.pop(0)(error)
@@ -44,7 +44,7 @@ def test_one_linearizable_read_serves_all_reads_within_the_bound():
     reader.now_ms += 300
     assert not reader.freshness.is_within(10_000), "it has not been answered"
     reader.answer()
-    assert reader.told == [None]
+    assert reader.outcomes == [None]
     assert reader.freshness.is_within(300)
     assert not reader.freshness.is_within(299)
     reader.now_ms += 200
@@ -57,7 +57,7 @@ def test_a_failed_read_does_not_refresh_the_state():
     reader = Reader()
     reader.read()
     reader.answer(NoLeader("no leader"))
-    assert isinstance(reader.told[0], NoLeader)
+    assert isinstance(reader.outcomes[0], NoLeader)
     assert not reader.freshness.is_within(10_000)
 
 

@@ -78,10 +78,10 @@ async def test_a_full_disk_and_its_recovery_are_logged_once(
     for has_space in (False, False, True, True):
         target.persistence.note_space(has_space)
         target.persistence.tick()
-    said = [record.message for record in caplog.records if "disk" in record.message]
-    assert len(said) == 2
-    assert said[0].startswith("the disk is full")
-    assert said[1] == "the disk has space again"
+    logged = [record.message for record in caplog.records if "disk" in record.message]
+    assert len(logged) == 2
+    assert logged[0].startswith("the disk is full")
+    assert logged[1] == "the disk has space again"
     await target.stop()
 
 

@@ -30,7 +30,7 @@ def metrics_of(member: CoordinatorProcess) -> dict[str, float]:
     }
 
 
-def telling_alone(cluster: ClusterProcess) -> CoordinatorProcess | None:
+def sole_reporter(cluster: ClusterProcess) -> CoordinatorProcess | None:
     """The leader, if it alone tells of backups."""
     leader = cluster.leader()
     return leader if [one for one in cluster.members if metrics_of(one)] == [leader] else None
@@ -57,9 +57,9 @@ def test_scheduled_backups_are_written_and_pruned(tmp_path: Path) -> None:
         folder.rename(tmp_path / "elsewhere")
         folder.touch()
         block_until("the failure", lambda: metrics_of(member)["coordinator_backup_failed"])
-        told = ctl.run("snapshot", "last")
-        assert told.returncode == 1
-        assert str(folder) in told.stdout
+        completed = ctl.run("snapshot", "last")
+        assert completed.returncode == 1
+        assert str(folder) in completed.stdout
         findings = json.loads(ctl.run("doctor", "-w", "json").stdout)
         assert [one["level"] for one in findings if one["check"] == "backups"] == ["fail"]
         folder.unlink()
@@ -75,7 +75,7 @@ def test_the_next_leader_continues_scheduled_backups(tmp_path: Path) -> None:
     try:
         cluster.start(60)
         block_until("a backup", lambda: names(folder))
-        leader = block_until("the leader alone to tell", lambda: telling_alone(cluster))
+        leader = block_until("the leader alone to tell", lambda: sole_reporter(cluster))
         leader.kill()
         before = names(folder)
         block_until("one by another member", lambda: len(names(folder)) > len(before) + 1)

@@ -41,9 +41,9 @@ async def test_a_local_copy_shows_one_revision(
                 for number in map(str, range(1, 30)):
                     await writer.kv.put("a/n", number)
                     await writer.kv.put("b/n", number)
-                    told = await writer.services.set_status("web", "one", "warning", number)
+                    updated = await writer.services.set_status("web", "one", "warning", number)
                     if chance.random() < 0.2:
-                        await near.reached(told.revision)
+                        await near.reached(updated.revision)
                     if chance.random() < 0.1 and client._link._socket is not None:
                         client._link._socket.abort(ConnectionError("cut"))
 

@@ -32,8 +32,8 @@ def test_a_latch_opens_when_all_have_arrived(member: AnyMembers, seed: int):
             party = rng.choice("abcde")
             arrived.add(party)
             openings += len(arrived) == COUNT
-            told = member.execute(LatchArrive(*NAME, party, COUNT))
-            assert told.arrived == len(arrived)
+            result = member.execute(LatchArrive(*NAME, party, COUNT))
+            assert result.arrived == len(arrived)
         if number % 50 == 49:
             member.restart(saves=number % 100 == 99)
         state = model.state(NowView(member.machine.keyspace), *NAME, COUNT, [])

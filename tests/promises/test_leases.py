@@ -62,7 +62,7 @@ def test_nothing_expires_early(seed: int):
             if loop.now > harm_at and leading is not None and loop.now < end:
                 harm_at = loop.now + rng.uniform(2, 6)
                 harm = rng.choice(("pause", "cut", "crash"))
-                members.cluster.switchboard.mend_all()
+                members.cluster.switchboard.heal_all()
                 if harm == "pause":
                     leading.pause(rng.uniform(0.3, 5))
                 elif harm == "cut":

@@ -47,7 +47,7 @@ def test_a_minority_may_fail(size: int):
             outcomes: list[Outcome] = []
             left.propose(Put(b"k", b"lost"), done=outcomes.append)
             await asyncio.sleep(5)
-            assert all(told.error is not None for told in outcomes)
+            assert all(outcome.error is not None for outcome in outcomes)
             for host in (*lost, one_more):
                 host.boot()
             await members.until(lambda: all(host.is_serving for host in members.hosts))

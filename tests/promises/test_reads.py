@@ -52,7 +52,7 @@ def test_reads_see_every_acknowledged_write():
                         cut.cut(host.name, old.name)
                 await members.until(partial(is_new, members, old))
             if number % 20 == 0:
-                cut.mend_all()
+                cut.heal_all()
         assert late == []
         assert answers.count(None) > 100
 
@@ -67,19 +67,19 @@ def test_any_member_answers_without_a_leader():
     async def scene(members: VirtualCluster) -> None:
         await members.leader().execute(Put(b"k", b"v"))
         node, others = members.node(0), members.hosts[1:]
-        told: list[CoordinatorError | None] = []
-        node.read(told.append, serializable=True, max_staleness_ms=1)
-        await members.until(lambda: told)
+        outcomes: list[CoordinatorError | None] = []
+        node.read(outcomes.append, serializable=True, max_staleness_ms=1)
+        await members.until(lambda: outcomes)
         for host in others:
             host.crash()
         crashed = members.cluster.loop.now
         refused: list[CoordinatorError | None] = []
         for _ in range(20):
-            told.clear()
+            outcomes.clear()
             await asyncio.sleep(1)
-            node.read(told.append, serializable=True)
-            node.read(told.append, serializable=True, max_staleness_ms=3_600_000)
-            assert told == [None, None]
+            node.read(outcomes.append, serializable=True)
+            node.read(outcomes.append, serializable=True, max_staleness_ms=3_600_000)
+            assert outcomes == [None, None]
             assert value(node, b"k") == b"v"
             node.read(refused.append, serializable=True, max_staleness_ms=500)
         away_ms = (members.cluster.loop.now - crashed) * 1000
@@ -88,9 +88,9 @@ def test_any_member_answers_without_a_leader():
         members.hosts[0].crash()
         members.hosts[0].boot()
         await members.until(lambda: members.hosts[0].node is not None)
-        told.clear()
-        members.node(0).read(told.append, serializable=True)
-        assert told == [None]
+        outcomes.clear()
+        members.node(0).read(outcomes.append, serializable=True)
+        assert outcomes == [None]
         assert value(members.node(0), b"k") == b"v"
 
     play(scene)
@@ -130,7 +130,7 @@ def test_a_lagging_member_returns_no_stale_state():
         for _ in range(20):
             behind.read(answered, min_revision=revision, serializable=True)
             await asyncio.sleep(0.2)
-        members.cluster.switchboard.mend_all()
+        members.cluster.switchboard.heal_all()
         await members.until(lambda: behind.revision >= revision)
         behind.read(answered, min_revision=revision, serializable=True)
         assert set(seen) == {b"new"}

@@ -47,8 +47,8 @@ class Links:
         life = self.lives[source, target]
         self.lives[source, target] = -life if life > 0 else 1 - life
         relay = self.relays[source]
-        tell = relay.lost if life > 0 else relay.linked
-        asyncio.get_running_loop().call_soon(tell, target)
+        notify = relay.lost if life > 0 else relay.linked
+        asyncio.get_running_loop().call_soon(notify, target)
 
     def arrive(self, source: int, target: int, life: int, frame: bytes) -> None:
         if self.lives[source, target] == life:
@@ -212,12 +212,14 @@ async def test_signals_arrive_in_order_and_never_twice(seed: int):
             numbers = [int(each.payload) for each in heard if each.topic == f"from.{sender}"]
             assert numbers == sorted(set(numbers))
     exchanges = cluster.exchanges
-    told = sum(
+    reported_lost = sum(
         getattr(item, "count", 0)
         for listener, id in listeners
         for item in listener.items(id, SignalItem)
     )
-    assert told == sum(each.lost for one in exchanges for each in one._listeners.values()) > 0
+    assert (
+        reported_lost == sum(each.lost for one in exchanges for each in one._listeners.values()) > 0
+    )
 
 
 @pytest.mark.guarantee("at-most-once-requests")

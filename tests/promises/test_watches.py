@@ -153,7 +153,7 @@ async def test_streams_outlive_the_loss_of_the_leader(tmp_path: Path):
                     await until(lambda: watch.stands_still and messages.stands_still)
                     async with client.kv.watch("new") as new:
                         assert new.stands_still
-                    cluster.switchboard.mend_all()
+                    cluster.switchboard.heal_all()
                     assert (await anext(watch)).value == number
                     assert (await anext(messages)).payload == number
                     await until(lambda: not watch.stands_still and not messages.stands_still)

@@ -47,11 +47,11 @@ def test_an_acknowledged_write_survives():
     acknowledgement, and the loss of one disk as well."""
 
     async def scene(members: VirtualCluster) -> None:
-        told = {}
+        acknowledged = {}
         for number in range(12):
             key = b"%d" % number
             await members.leader().execute(Put(key, b"kept"))
-            told[key] = b"kept"
+            acknowledged[key] = b"kept"
             if number % 3 != 2:
                 continue
             lost = members.cluster.leader
@@ -62,7 +62,7 @@ def test_an_acknowledged_write_survives():
                 host.boot()
             await members.until(partial(are_serving, staying))
             await members.leader().execute(Put(b"new", b"goes on"))
-            assert {key: value(members.leader(), key) for key in told} == told
+            assert {key: value(members.leader(), key) for key in acknowledged} == acknowledged
 
     play(scene)
 
@@ -75,20 +75,20 @@ def test_a_retry_is_applied_once():
     async def scene(members: VirtualCluster) -> None:
         await members.leader().execute(ClientRegister(CLIENT))
         changes = [Put(b"k", b"2", prev_kv=True), TopicPublish("default", "t", b"x"), Delete(b"k")]
-        told: list[list[Any]] = [[] for _ in changes]
+        reported: list[list[Any]] = [[] for _ in changes]
         for tries in range(4):
             for sequence, body in enumerate(changes, 1):
                 for host in members.hosts:
                     assert host.node is not None
                     who = {"client": CLIENT, "sequence": sequence, "floor": 1}
-                    told[sequence - 1].append(await host.node.execute(body, **who))
+                    reported[sequence - 1].append(await host.node.execute(body, **who))
             await asyncio.sleep(tries % 2)  # Its log alone knows of them, or its database as well.
             leading = members.cluster.leader
             assert leading is not None
             leading.crash()
             leading.boot()
             await members.until(partial(are_serving, members.hosts))
-        for outcomes in told:
+        for outcomes in reported:
             assert len({(one.revision, repr(one.result)) for one in outcomes}) == 1
 
     play(scene)
@@ -166,7 +166,7 @@ def test_a_write_reported_as_not_applied_never_appears():
                         cut.cut(lost.name, other)
                         cut.cut(other, lost.name)
             if number % 20 == 19:
-                cut.mend_all()
+                cut.heal_all()
                 await asyncio.sleep(3)
                 await members.until(lambda: members.cluster.leader is not None)
             for host in members.hosts:
@@ -178,7 +178,7 @@ def test_a_write_reported_as_not_applied_never_appears():
                 if number % 3 == 0:  # Whatever is on its way is lost.
                     cut.break_link(source, target)
             await asyncio.sleep(0.2)
-        cut.mend_all()
+        cut.heal_all()
         await members.until(lambda: all(asked.values()))
         await members.leader().execute(Put(b"end", b""))
         await asyncio.sleep(LATE_SECONDS)

@@ -279,7 +279,7 @@ class HubWalk:
         self.hub.begin_turn()
 
     @step(1)
-    def tell_progress(self) -> None:
+    def report_progress(self) -> None:
         drain(self.hub.progress_steps())
 
     # -- what must hold --------------------------------------------------------------------

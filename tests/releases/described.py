@@ -15,8 +15,8 @@ LABEL = re.compile(r'(\w+)="')
 
 def routes(url: str) -> dict[str, Any]:
     """Give each route with the types of what it takes and answers."""
-    told = _described(url)
-    schemas = told["components"]["schemas"]
+    description = _described(url)
+    schemas = description["components"]["schemas"]
 
     def plain(part: Any, within: tuple[str, ...] = ()) -> Any:
         if isinstance(part, list):  # by name: parameters may come in another order
@@ -28,7 +28,7 @@ def routes(url: str) -> dict[str, Any]:
             return schema if schema in within else plain(schemas[schema], (*within, schema))
         return {key: plain(value, within) for key, value in part.items() if key not in WORDS}
 
-    paths = {path: plain(route) for path, route in told["paths"].items()}
+    paths = {path: plain(route) for path, route in description["paths"].items()}
     for route in paths.values():
         for operation in route.values():
             _flatten_nullable(operation.get("requestBody"))
@@ -47,24 +47,24 @@ def _flatten_nullable(part: Any) -> None:
 
 def demands(url: str) -> dict[str, set[str]]:
     """Give what a request has to bring for each route."""
-    told = _described(url)
+    description = _described(url)
     found = {}
-    for path, route in told["paths"].items():
+    for path, route in description["paths"].items():
         for method, operation in route.items():
             names = {one["name"] for one in operation.get("parameters", ()) if one.get("required")}
             content = operation.get("requestBody", {}).get("content", {})
             schema = content.get("application/json", {}).get("schema", {}).get("$ref", "")
             if schema:
-                body = told["components"]["schemas"][schema.rpartition("/")[2]]
+                body = description["components"]["schemas"][schema.rpartition("/")[2]]
                 names |= set(body.get("required", ()))
             found[f"{method} {path}"] = names
     return found
 
 
 def _described(url: str) -> Any:
-    status, told = ask(url, "GET", "/openapi.json")
+    status, description = ask(url, "GET", "/openapi.json")
     assert status == 200
-    return told
+    return description
 
 
 def _name(part: Any) -> str:

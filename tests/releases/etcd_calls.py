@@ -62,7 +62,7 @@ def register(url: str) -> None:
 async def call_all(port: int, format: int) -> list[Any]:
     """Make one call after the other; gives the messages that came for each, or its refusal."""
     later = [call for since, added in SINCE.items() if since <= format for call in added]
-    told: list[Any] = []
+    transcript: list[Any] = []
     async with connected(port) as grpc:
         for name, fields in (*CALLS, *later):
             talk = grpc.talk(f"/etcdserverpb.{name}")
@@ -73,7 +73,7 @@ async def call_all(port: int, format: int) -> list[Any]:
                     answer = MessageToDict(await talk.hear(), preserving_proto_field_name=True)
                     answers.append(answer)
             except StopAsyncIteration:
-                told.append(answers)
+                transcript.append(answers)
             except Refused as refused:
-                told.append([*answers, refused.code, refused.message])
-    return told
+                transcript.append([*answers, refused.code, refused.message])
+    return transcript

@@ -66,7 +66,7 @@ def converse(url: str, format: int) -> list[list[Any]]:
     # Who had the lock hears of the end on the stream of its request; format 2 brought that.
     end = (2 if format >= 2 else 1, ["sessions.close", SESSION])
     address = f"ws{url.removeprefix('http')}/v1/ws"
-    told: list[list[Any]] = []
+    transcript: list[list[Any]] = []
     session = ""
     with connect(address, subprotocols=["coordinator.v1.json"], proxy=None) as socket:  # type: ignore[list-item]
         for id, (count, words) in enumerate((*CONVERSATION, *later, end), 1):
@@ -79,5 +79,5 @@ def converse(url: str, format: int) -> list[list[Any]]:
                 items[0][3][7] = dict.fromkeys(items[0][3][7], True)
             if words[0] == "sessions.open":
                 session = items[0][3][0]
-            told.append([words[0], *sorted(items, key=lambda item: int(item[0]))])
-    return told
+            transcript.append([words[0], *sorted(items, key=lambda item: int(item[0]))])
+    return transcript

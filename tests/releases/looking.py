@@ -6,7 +6,7 @@ import asyncio
 
 from coordinator_sdk import Client, ops
 from coordinator_sdk.protocol.monitoring import BAD, ClusterEvent
-from tests.releases.told import refusal, tell
+from tests.releases.reporting import emit, refusal
 
 
 async def use_history(client: Client) -> None:
@@ -16,30 +16,30 @@ async def use_history(client: Client) -> None:
         done = await stock.txn(
             [ops.version("stock/7") == 0], [ops.put("stock/7", "4")], [ops.get("stock/7")]
         )
-        tell("with a lock", done.succeeded, [type(one).__name__ for one in done.responses])
+        emit("with a lock", done.succeeded, [type(one).__name__ for one in done.responses])
     session = await client.sessions.open(30)
     held = await client.locks.lock("stuck", session=session, owner="sleeper").acquire()
-    tell("ended", (await client.sessions.end(session.id)).revision > 0)
+    emit("ended", (await client.sessions.end(session.id)).revision > 0)
     await held.lost.wait()
-    tell("lost", held.held, (await client.locks.get("stuck")).holder)
+    emit("lost", held.held, (await client.locks.get("stuck")).holder)
     held = await client.locks.lock("stuck", owner="next").acquire()
     past = (await client.cluster.grants("locks", "stuck")).grants
-    tell("grants", [(one.owner, one.ending, one.until_ms > 0) for one in past])
+    emit("grants", [(one.owner, one.ending, one.until_ms > 0) for one in past])
     await client.locks.force_release("stuck", "it hangs")
     await held.lost.wait()
     (forced,) = (await client.cluster.grants("locks", "stuck", limit=1)).grants
-    tell("forced", forced.owner, forced.ending, forced.reason)
-    tell("no grants", *await refusal(client.cluster.grants("topics", "stuck")))
+    emit("forced", forced.owner, forced.ending, forced.reason)
+    emit("no grants", *await refusal(client.cluster.grants("topics", "stuck")))
     lines = (await client.cluster.blame(domain="locks", name="stuck")).lines
-    tell("blame", [(one.kind, one.what.partition("/")[0], one.operation) for one in lines])
+    emit("blame", [(one.kind, one.what.partition("/")[0], one.operation) for one in lines])
     found = await client.cluster.search("STUCK")
-    tell("search", [(one.kind, one.name, one.about) for one in found.names], found.is_whole)
-    tell("waits", (await client.cluster.waits()).awaited)
-    tell("findings", [one.kind for one in await client.cluster.findings() if one.level == BAD])
+    emit("search", [(one.kind, one.name, one.about) for one in found.names], found.is_whole)
+    emit("waits", (await client.cluster.waits()).awaited)
+    emit("findings", [one.kind for one in await client.cluster.findings() if one.level == BAD])
     events: list[ClusterEvent] = []
     while not events:
         await asyncio.sleep(0.01)
         events = [one for one in (await client.cluster.events()).events if one.name == "stuck"]
-    tell("event", events[0].kind, events[0].level, events[0].domain, events[0].count)
-    tell("metrics", [*(await client.cluster.metrics(["coordinator_connections"])).metrics])
-    tell("no metric", (await refusal(client.cluster.metrics(["nonsense"])))[0])
+    emit("event", events[0].kind, events[0].level, events[0].domain, events[0].count)
+    emit("metrics", [*(await client.cluster.metrics(["coordinator_connections"])).metrics])
+    emit("no metric", (await refusal(client.cluster.metrics(["nonsense"])))[0])

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from coordinator_sdk import Client, NewMessage
-from tests.releases.told import failure, refusal, tell, there
+from tests.releases.reporting import emit, failure, refusal, required
 
 HOUR = timedelta(hours=1)
 
@@ -23,28 +23,28 @@ async def publishing(client: Client) -> None:
     topics = client.topics
     for _ in range(2):
         paid = await topics.publish("orders", "42 is paid", id="order-42")
-        tell("once", paid.sequence, paid.id, paid.at_ms, paid.changed)
-    tell("other payload", *await refusal(topics.publish("orders", "43", id="order-42")))
-    tell("next", (await topics.publish("orders", "43", expected_sequence=1)).sequence)
-    tell("not next", *await refusal(topics.publish("orders", "44", expected_sequence=1)))
+        emit("once", paid.sequence, paid.id, paid.at_ms, paid.changed)
+    emit("other payload", *await refusal(topics.publish("orders", "43", id="order-42")))
+    emit("next", (await topics.publish("orders", "43", expected_sequence=1)).sequence)
+    emit("not next", *await refusal(topics.publish("orders", "44", expected_sequence=1)))
     draft = NewMessage("bills", "43", headers={"a": "b"}, id="bill-43")
     together = await topics.publish_many([("orders", "44"), draft, ("bills", "44")])
-    tell("together", [(one.sequence, one.id, one.changed) for one in together.messages])
+    emit("together", [(one.sequence, one.id, one.changed) for one in together.messages])
     wrong = NewMessage("orders", "45", expected_sequence=1)
-    tell("none", *await refusal(topics.publish_many([("bills", "45"), wrong])))
-    tell("left out", [(one.topic, one.last_sequence) for one in await topics.list("*")])
+    emit("none", *await refusal(topics.publish_many([("bills", "45"), wrong])))
+    emit("left out", [(one.topic, one.last_sequence) for one in await topics.list("*")])
     planned = await topics.publish("reminders", "pay", id="r", delay=3600)
-    tell("planned", planned.sequence, planned.id, planned.at_ms > 0)
+    emit("planned", planned.sequence, planned.id, planned.at_ms > 0)
     unnamed = await topics.publish("reminders", "again", at=datetime.now(UTC) + HOUR)
-    tell(
+    emit(
         "to come", [(one.topic, one.size, one.payload) for one in await topics.planned("reminders")]
     )
     for id in ("r", unnamed.id):
-        tell("cancelled", (await topics.cancel("reminders", id)).changed)
-    tell("cancelled before", (await refusal(topics.cancel("reminders", "r")))[0])
+        emit("cancelled", (await topics.cancel("reminders", id)).changed)
+    emit("cancelled before", (await refusal(topics.cancel("reminders", "r")))[0])
     await topics.publish("soon", "1", delay=0.05)
     (came,) = await first(topics.subscribe("soon", start="earliest"), 1)
-    tell("came", came.sequence, came.payload)
+    emit("came", came.sequence, came.payload)
 
 
 async def reading(client: Client) -> None:
@@ -54,11 +54,11 @@ async def reading(client: Client) -> None:
         headers = {"region": "eu" if number < 4 else "us"}
         await topics.publish(f"read.{number % 2}", str(number), headers=headers)
     read = await topics.read("read.0", since=HOUR, headers={"region": "eu"})
-    tell("selected", [one.payload for one in read.messages], read.last_sequence)
+    emit("selected", [one.payload for one in read.messages], read.last_sequence)
     later = topics.read("read.0", since=datetime.now(UTC) + HOUR)
-    tell("later", (await refusal(later))[0])
-    tell("last", [(one.topic, one.payload) for one in await topics.last("read.*")])
-    tell("last in eu", await topics.last("read.*", headers={"region": "eu"}))
+    emit("later", (await refusal(later))[0])
+    emit("last", [(one.topic, one.payload) for one in await topics.last("read.*")])
+    emit("last in eu", await topics.last("read.*", headers={"region": "eu"}))
     for what, found in (
         ("from last", await first(topics.subscribe("read.*", start="last"), 2)),
         ("from then", await first(topics.subscribe("read.*", since=HOUR), 6)),
@@ -67,7 +67,7 @@ async def reading(client: Client) -> None:
             await first(topics.subscribe("read.*", start="earliest", headers={"region": "us"}), 2),
         ),
     ):
-        tell(what, [(one.topic, one.sequence, one.payload) for one in found])
+        emit(what, [(one.topic, one.sequence, one.payload) for one in found])
 
 
 async def sharing(client: Client) -> None:
@@ -76,13 +76,13 @@ async def sharing(client: Client) -> None:
     for number in range(4):
         await topics.publish("work.a", str(number), headers={"customer": str(number % 2)})
     made = await consumers.set("bills", "work.>", tries=3)
-    tell("made", made.changed, made.differences, made.tries, made.ack_within_ms)
+    emit("made", made.changed, made.differences, made.tries, made.ack_within_ms)
     changed = await consumers.set("bills", tries=1, ack_within=60, ordered_by="customer", hold=True)
-    tell("changed", changed.changed, changed.differences)
+    emit("changed", changed.changed, changed.differences)
     async with topics.consume("work.>", group="bills") as consumer:
         for number in range(4):
             async with await anext(consumer) as message:
-                tell("taken", message.sequence, message.payload, message.headers, message.tries)
+                emit("taken", message.sequence, message.payload, message.headers, message.tries)
                 if number == 0:
                     message.put("bills/0", "written")
                     message.publish("billed", "0", id="0")
@@ -91,25 +91,25 @@ async def sharing(client: Client) -> None:
                 elif number == 2:
                     await message.extend()
                     await message.retry(reason="no stock")
-    tell("written", there(await client.kv.get("bills/0")).value)
-    tell("published", [one.payload for one in (await topics.read("billed")).messages])
+    emit("written", required(await client.kv.get("bills/0")).value)
+    emit("published", [one.payload for one in (await topics.read("billed")).messages])
     letters = await consumers.dead_letters("bills")
-    tell("dead", [(one.topic, one.sequence, one.tries, one.reason) for one in letters])
-    tell("begun anew too early", *await refusal(consumers.rewind("bills")))
-    tell("replayed", await consumers.replay("bills", [letters[0].id]))
+    emit("dead", [(one.topic, one.sequence, one.tries, one.reason) for one in letters])
+    emit("begun anew too early", *await refusal(consumers.rewind("bills")))
+    emit("replayed", await consumers.replay("bills", [letters[0].id]))
     async with topics.consume("work.>", group="bills") as consumer, await anext(consumer) as again:
-        tell("comes again", again.sequence, again.tries)
-    tell("dropped", await consumers.drop("bills"))
+        emit("comes again", again.sequence, again.tries)
+    emit("dropped", await consumers.drop("bills"))
     for _ in range(2):
         group = await consumers.get("bills")
-        tell("group", group.pattern, group.tries, group.ordered_by, group.hold, group.ack_within_ms)
-        tell("has", group.under_way, group.members, group.waiting, group.dead)
+        emit("group", group.pattern, group.tries, group.ordered_by, group.hold, group.ack_within_ms)
+        emit("has", group.under_way, group.members, group.waiting, group.dead)
         positions = await consumers.positions("bills")
-        tell("position", [(one.topic, one.next_sequence, one.behind) for one in positions])
+        emit("position", [(one.topic, one.next_sequence, one.behind) for one in positions])
         await consumers.rewind("bills", since=HOUR)
-    tell("groups", [one.name for one in await consumers.list()])
-    tell("removed", (await consumers.remove("bills")).changed)
-    tell("gone", *await refusal(consumers.get("bills")))
+    emit("groups", [one.name for one in await consumers.list()])
+    emit("removed", (await consumers.remove("bills")).changed)
+    emit("gone", *await refusal(consumers.get("bills")))
     handled = asyncio.Event()
 
     @topics.handler("work.a", group="handler", headers={"customer": "1"}, workers=2)
@@ -126,19 +126,19 @@ async def passing(client: Client) -> None:
     async with topics.listen("cursor.*") as listener:
         await topics.signal("cursor.42", "here", headers={"a": "b"})
         signal = await anext(listener)
-        tell("signal", signal.topic, signal.payload, signal.headers, listener.lost)
-    tell("not served", *await refusal(topics.request("price", "EUR/USD")))
+        emit("signal", signal.topic, signal.payload, signal.headers, listener.lost)
+    emit("not served", *await refusal(topics.request("price", "EUR/USD")))
     async with topics.serve("price") as questions:
         asked = asyncio.create_task(topics.request("price", "EUR/USD", timeout=30))
         async with await anext(questions) as question:
-            tell("question", question.topic, question.payload, question.headers)
+            emit("question", question.topic, question.payload, question.headers)
             await question.reply("1.1", headers={"unit": "USD"})
-        tell("answer", (await asked).payload, (await asked).headers)
+        emit("answer", (await asked).payload, (await asked).headers)
         asked = asyncio.create_task(topics.request("price", timeout=30))
         await (await anext(questions)).fail("closed on Sundays")
-        tell("failed", *await refusal(asked))
+        emit("failed", *await refusal(asked))
         asked = asyncio.create_task(topics.request("price", timeout=0.05))
-        tell("late", type(await failure(asked)).__name__)
+        emit("late", type(await failure(asked)).__name__)
 
 
 async def use_messages(client: Client) -> None:

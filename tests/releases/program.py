@@ -15,47 +15,47 @@ from typing import Any
 
 from coordinator_sdk import Client, errors, ops
 from coordinator_sdk.sync import Client as SyncClient
-from tests.releases.told import failure, tell, there
+from tests.releases.reporting import emit, failure, required
 
 
 async def keys(client: Client) -> None:
     """Keys, their past, transactions, watches and leases."""
     first = await client.kv.put("k/a", b"1")
     await client.kv.put("k/b", b"2")
-    tell("put", there((await client.kv.put("k/a", b"3", prev_kv=True)).prev_kv).value)
-    found = there(await client.kv.get("k/a"))
-    tell("get", found.value, found.version)
-    past = there(await client.kv.get("k/a", revision=first.revision))
-    tell("past", past.value)
+    emit("put", required((await client.kv.put("k/a", b"3", prev_kv=True)).prev_kv).value)
+    found = required(await client.kv.get("k/a"))
+    emit("get", found.value, found.version)
+    past = required(await client.kv.get("k/a", revision=first.revision))
+    emit("past", past.value)
     listed = await client.kv.range(prefix="k/")
-    tell("range", [(one.key, one.value) for one in listed.kvs], listed.count)
+    emit("range", [(one.key, one.value) for one in listed.kvs], listed.count)
     async with client.kv.watch(prefix="k/", start_revision=first.revision) as watch:
         seen = []
         async for event in watch:
             seen.append((event.kv.key, event.kv.value))
             if len(seen) == 3:
                 break
-        tell("watch", seen)
-    tell("delete", (await client.kv.delete(prefix="k/")).deleted)
-    tell("missing", await client.kv.get("k/a"))
+        emit("watch", seen)
+    emit("delete", (await client.kv.delete(prefix="k/")).deleted)
+    emit("missing", await client.kv.get("k/a"))
 
 
 async def held(client: Client) -> None:
     """Locks, elections and their fencing tokens."""
     async with client.locks.lock("job", timeout=5, ttl=30) as lock:
         await client.kv.put("guarded", b"1", guard=lock)
-        tell("held", lock.held, lock.token > 0)
+        emit("held", lock.held, lock.token > 0)
         async with client.locks.lock("other", timeout=5) as other:
-            tell("tokens rise", other.token > lock.token)
+            emit("tokens rise", other.token > lock.token)
         guard = lock
     try:
         await client.kv.put("guarded", b"2", guard=guard)
     except errors.CoordinatorError as error:
-        tell("guard", type(error).__name__)
+        emit("guard", type(error).__name__)
     async with client.elections.lead("boss", value=b"me") as term:
         leader = await client.elections.get("boss")
         assert leader.leader is not None
-        tell("leader", leader.leader.value, leader.leader.token == term.token)
+        emit("leader", leader.leader.value, leader.leader.token == term.token)
 
 
 async def services(client: Client) -> None:
@@ -64,9 +64,9 @@ async def services(client: Client) -> None:
         "web", address="10.0.0.5", port=80, tags=["blue"], metadata={"v": "1"}, ttl=10
     ):
         found = await client.services.discover("web")
-        tell("discover", [(one.address, one.port, one.tags, one.status) for one in found])
-        tell("metadata", found[0].metadata)
-    tell("gone", await client.services.discover("web"))
+        emit("discover", [(one.address, one.port, one.tags, one.status) for one in found])
+        emit("metadata", found[0].metadata)
+    emit("gone", await client.services.discover("web"))
 
 
 async def topics(client: Client) -> None:
@@ -78,7 +78,7 @@ async def topics(client: Client) -> None:
         seen.append((message.topic, message.sequence, message.payload, message.headers))
         if len(seen) == 3:
             break
-    tell("messages", seen)
+    emit("messages", seen)
 
 
 async def options(client: Client) -> None:
@@ -88,27 +88,27 @@ async def options(client: Client) -> None:
     found = await client.kv.range(
         prefix="o/", sort_by="value", descending=True, limit=2, keys_only=True
     )
-    tell("sorted", [(one.key, one.value) for one in found.kvs], found.more, found.count)
+    emit("sorted", [(one.key, one.value) for one in found.kvs], found.more, found.count)
     counted = await client.kv.range("o/a", range_end="o/c", count_only=True, serializable=True)
-    tell("counted", counted.count, counted.kvs)
+    emit("counted", counted.count, counted.kvs)
     done = await client.kv.txn(
         [ops.value("o/a") == "2", ops.version("o/none") == 0],
         [ops.put("o/a", "3", prev_kv=True), ops.get("o/a"), ops.delete(prefix="o/b")],
         [ops.get("o/b")],
     )
-    tell("txn", done.succeeded, [type(one).__name__ for one in done.responses])
+    emit("txn", done.succeeded, [type(one).__name__ for one in done.responses])
     lease = await client.leases.grant(60, keepalive=False)
     await client.kv.put("o/leased", "1", lease=lease)
     await client.kv.put("o/leased", ignore_value=True, ignore_lease=True)
-    tell("leased", (await lease.info(keys=True)).keys, await lease.keepalive())
+    emit("leased", (await lease.info(keys=True)).keys, await lease.keepalive())
     async with client.kv.watch(prefix="o/", prev_kv=True, puts=False) as watch:
         await lease.revoke()
         event = await anext(watch)
-        tell("expired", event.kv.key, event.prev_kv is not None and event.prev_kv.value)
+        emit("expired", event.kv.key, event.prev_kv is not None and event.prev_kv.value)
     last = await client.kv.put("o/last", "1")
     moment = await client.cluster.revision_at(time.time())
-    tell("past", 0 < moment.revision <= last.revision)
-    tell("compacted", (await client.kv.compact(last.revision)).revision == last.revision)
+    emit("past", 0 < moment.revision <= last.revision)
+    emit("compacted", (await client.kv.compact(last.revision)).revision == last.revision)
 
 
 async def queues(client: Client) -> None:
@@ -117,25 +117,25 @@ async def queues(client: Client) -> None:
     held = client.locks.lock("q", session=session, owner="me", reason="why not")
     await held.acquire(timeout=5)
     other = client.locks.lock("q", owner="another")
-    tell("tried", await other.try_acquire(), other.held)
+    emit("tried", await other.try_acquire(), other.held)
     seen = await client.locks.get("q")
     assert seen.holder is not None
-    tell("holder", seen.holder.owner, seen.holder.reason, len(seen.queue))
-    tell("session", (await client.sessions.get(session.id)).metadata, session.alive)
+    emit("holder", seen.holder.owner, seen.holder.reason, len(seen.queue))
+    emit("session", (await client.sessions.get(session.id)).metadata, session.alive)
     waiting = asyncio.ensure_future(other.acquire())
     while not (await client.locks.get("q")).queue:  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(0.01)
     await client.locks.force_release("q", "it hangs")
-    tell("next", (await waiting).held, (await client.locks.get("q")).queue)
+    emit("next", (await waiting).held, (await client.locks.get("q")).queue)
     await held.lost.wait()
-    tell("taken away", held.held, type(await failure(held.release())).__name__)
+    emit("taken away", held.held, type(await failure(held.release())).__name__)
     await other.release()
     await session.close()
-    tell("ended", session.state, [one.name for one in await client.locks.list()])
+    emit("ended", session.state, [one.name for one in await client.locks.list()])
     async with client.elections.lead("q", value="1", ttl=20) as term:
         await term.proclaim(b"2")
         info = await client.elections.get("q")
-        tell("proclaimed", info.leader is not None and info.leader.value)
+        emit("proclaimed", info.leader is not None and info.leader.value)
 
 
 async def instances(client: Client) -> None:
@@ -147,20 +147,20 @@ async def instances(client: Client) -> None:
     two = await client.services.register(
         "api", instance="i2", address="http://10.0.0.2:80/v2", metadata=pairs
     )
-    tell("zone", [each.instance for each in await client.services.discover("api", zone="a")])
+    emit("zone", [each.instance for each in await client.services.discover("api", zone="a")])
     async with client.services.watch("api") as watch:
-        tell("seen", sorted(each.instance for each in await anext(watch)))
+        emit("seen", sorted(each.instance for each in await anext(watch)))
         await one.drain()
-        tell("drained", [each.instance for each in await anext(watch)])
+        emit("drained", [each.instance for each in await anext(watch)])
     await two.maintenance("disk")
     everybody = await client.services.discover("api", statuses=["*"])
-    tell("all", sorted((one.address, one.status, one.status_reason) for one in everybody))
+    emit("all", sorted((one.address, one.status, one.status_reason) for one in everybody))
     await two.passing()
     await client.services.set_status("api", "i1", "warning", "slow")
-    tell("list", [(each.service, each.instances) for each in await client.services.list("a")])
+    emit("list", [(each.service, each.instances) for each in await client.services.list("a")])
     await one.deregister()
     await two.deregister()
-    tell("left", await client.services.discover("api", statuses=["*"]), one.state)
+    emit("left", await client.services.discover("api", statuses=["*"]), one.state)
 
 
 async def mistakes(client: Client) -> None:
@@ -188,7 +188,7 @@ async def mistakes(client: Client) -> None:
     ):
         error = await failure(work)
         applied = not isinstance(error, errors.NotApplied)
-        tell(what, type(error).__name__, applied, getattr(error, "code", ""))
+        emit(what, type(error).__name__, applied, getattr(error, "code", ""))
 
 
 async def shared_work(client: Client) -> None:
@@ -197,16 +197,16 @@ async def shared_work(client: Client) -> None:
     async with gpu as permit:
         await client.kv.put("guarded", b"1", guard=permit)
         info = await client.semaphores.get("gpu")
-        tell("permits", info.limit, info.taken, [one.permits for one in info.holders])
-    tell("resized", (await client.semaphores.resize("gpu", 2)).revision > 0)
-    tell("too many", type(await failure(client.locks.semaphore("gpu", limit=4).acquire())).__name__)
+        emit("permits", info.limit, info.taken, [one.permits for one in info.holders])
+    emit("resized", (await client.semaphores.resize("gpu", 2)).revision > 0)
+    emit("too many", type(await failure(client.locks.semaphore("gpu", limit=4).acquire())).__name__)
     worked = []
 
     async def work() -> dict[str, int]:
         worked.append(1)
         return {"rows": 7}
 
-    tell("once", [await client.jobs.once("schema", work) for _ in range(2)], len(worked))
+    emit("once", [await client.jobs.once("schema", work) for _ in range(2)], len(worked))
 
     async def fail() -> None:
         raise ValueError("no such table")
@@ -214,7 +214,7 @@ async def shared_work(client: Client) -> None:
     try:
         await client.jobs.once("broken", fail)
     except ValueError as error:
-        tell("failed", str(error), (await client.jobs.get("broken")).state)
+        emit("failed", str(error), (await client.jobs.get("broken")).state)
     ran = asyncio.Event()
 
     @client.schedules.every("7d", "weekly", late=60)
@@ -225,10 +225,10 @@ async def shared_work(client: Client) -> None:
     await client.schedules.ready()
     planned = await client.schedules.run("weekly")
     await ran.wait()
-    tell("ran", planned.tzinfo is not None, there(await client.kv.get("weekly")).value)
+    emit("ran", planned.tzinfo is not None, required(await client.kv.get("weekly")).value)
     await client.schedules.pause("weekly")
     schedule = await client.schedules.get("weekly")
-    tell("schedule", schedule.name, schedule.every, schedule.zone, schedule.paused)
+    emit("schedule", schedule.name, schedule.every, schedule.zone, schedule.paused)
     await client.schedules.remove("weekly")
 
 
@@ -236,26 +236,26 @@ async def turns(client: Client) -> None:
     """Shared locks, several at once, again, in a circle, and handed over; format 3 brought them."""
     locks = client.locks
     readers = [await locks.lock("read", shared=True).acquire(timeout=5) for _ in range(2)]
-    tell("shared", [reader.held for reader in readers], len(await locks.list("read")))
+    emit("shared", [reader.held for reader in readers], len(await locks.list("read")))
     for reader in readers:
         await reader.release()
     async with locks.lock("read") as lock:
         await lock.share()
         async with asyncio.timeout(30):
             shared = await asyncio.create_task(locks.lock("read", shared=True).acquire())
-        tell("went over", lock.held, shared.held)
+        emit("went over", lock.held, shared.held)
         await shared.release()
     async with locks.all("anna", "ben", timeout=5) as both:
         await client.kv.put("guarded", b"1", guard=both)
         await client.kv.put("guarded", b"2", guard=both["ben"])
-        tell("both", both.held, [one.name for one in await locks.list()])
+        emit("both", both.held, [one.name for one in await locks.list()])
     async with locks.lock("tree", reentrant=True) as outer:
         async with locks.lock("tree", reentrant=True) as inner:
-            tell("again", inner.held)
-        tell("still", outer.held)
+            emit("again", inner.held)
+        emit("still", outer.held)
     async with locks.lock("circle"):
         error = await failure(locks.lock("circle").acquire())
-        tell("circle", type(error).__name__)
+        emit("circle", type(error).__name__)
 
     async def work(owner: str) -> str:
         async with client.elections.lead("planned", owner=owner) as term:
@@ -267,12 +267,12 @@ async def turns(client: Client) -> None:
     first = asyncio.create_task(work("first"))
     while not (await client.elections.get("planned")).leader:  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(0.01)
-    tell("nobody waits", type(await failure(client.elections.hand_over("planned"))).__name__)
+    emit("nobody waits", type(await failure(client.elections.hand_over("planned"))).__name__)
     second = asyncio.create_task(work("second"))
     while not (await client.elections.get("planned")).waiting:  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(0.01)
     await client.elections.hand_over("planned", within=30, reason="deploy")
-    tell("handed over", await first, await second)
+    emit("handed over", await first, await second)
 
 
 async def meeting(client: Client) -> None:
@@ -285,26 +285,26 @@ async def meeting(client: Client) -> None:
             await member.barrier("done")
             return member.rank, member.size
 
-    tell("ranks", sorted(await asyncio.gather(member(), member())))
+    emit("ranks", sorted(await asyncio.gather(member(), member())))
     async with client.groups.share("shards", 3) as share:
         async for parts in share:
-            tell("shares", sorted(parts))
+            emit("shares", sorted(parts))
             await client.kv.put("shard", b"1", guard=parts[0])
             break
     latch = client.groups.latch("warm", ["cache", "db"])
     await latch.arrive("cache")
-    tell("missing", (await client.latches.get("warm")).missing)
+    emit("missing", (await client.latches.get("warm")).missing)
     await latch.arrive("db")
     await latch.wait(timeout=30)
     await client.latches.reset("warm")
-    tell("closed", await client.latches.list())
+    emit("closed", await client.latches.list())
     budget = client.limits.rate("tokens", 90_000, per=60)
     async with budget.take(1_200) as used:
         used.actual(900)
-    tell("used", used.units, (await client.limits.get("tokens")).rate)
+    emit("used", used.units, (await client.limits.get("tokens")).rate)
     await client.limits.resize("tokens", 120_000, per=60)
-    tell("resized", [limit.rate for limit in await client.limits.list()])
-    tell("more than all", type(await failure(try_take(budget))).__name__)
+    emit("resized", [limit.rate for limit in await client.limits.list()])
+    emit("more than all", type(await failure(try_take(budget))).__name__)
 
 
 @dataclass
@@ -318,23 +318,23 @@ async def configuration(client: Client) -> None:
     """Documents that are followed, tried out, and taken back; format 4 brought what follows."""
     config = client.config
     async with config.follow("checkout", Checkout, instance="web-1") as live:
-        tell("defaults", live.value.max_items, live.source, live.on_trial)
+        emit("defaults", live.value.max_items, live.source, live.on_trial)
         written = await config.put("checkout", Checkout(max_items=30), reason="more")
         await live.reached(written.revision, timeout=30)
-        tell("document", live.value)
+        emit("document", live.value)
         tried = await config.put("checkout", {"max_items": 40}, instances=["web-1"])
         await live.reached(tried.revision, timeout=30)
-        tell("trial", live.value, live.on_trial, (await config.get("checkout")).value)
+        emit("trial", live.value, live.on_trial, (await config.get("checkout")).value)
         await config.promote("checkout")
         taken_back = await config.rollback("checkout", reason="too many")
         await live.reached(taken_back.revision, timeout=30)
-        tell("rolled back", live.value, live.on_trial)
+        emit("rolled back", live.value, live.on_trial)
     history = await config.history("checkout")
-    tell("history", [(one.value, one.trial, one.reason) for one in history])
+    emit("history", [(one.value, one.trial, one.reason) for one in history])
     error = await failure(config.put("checkout", {}, if_revision=written.revision))
-    tell("conflict", type(error).__name__)
+    emit("conflict", type(error).__name__)
     await config.delete("checkout")
-    tell("documents", await config.list())
+    emit("documents", await config.list())
 
 
 async def checks(client: Client) -> None:
@@ -346,13 +346,13 @@ async def checks(client: Client) -> None:
         "checked", address="10.0.0.7", port=80, check=lambda: is_well, every=0.1, failures=1
     )
     async with checked, client.services.watch("checked") as watch:
-        tell("well", len(await anext(watch)))
+        emit("well", len(await anext(watch)))
         is_well = False
-        tell("not well", len(await anext(watch)))
+        emit("not well", len(await anext(watch)))
         all = await client.services.discover("checked", statuses=["*"])
-        tell("why", [(one.status, one.status_reason) for one in all])
+        emit("why", [(one.status, one.status_reason) for one in all])
         is_well = True
-        tell("well again", len(await anext(watch)))
+        emit("well again", len(await anext(watch)))
     own = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
     port = own.sockets[0].getsockname()[1]
     probe = Tcp(every=1, failures=1)
@@ -365,7 +365,7 @@ async def checks(client: Client) -> None:
     ):
         while not (found := await anext(watch)):
             pass
-        tell("answers", [(one.status, one.probe) for one in found])
+        emit("answers", [(one.status, one.probe) for one in found])
 
 
 async def shortcuts(client: Client) -> None:
@@ -376,12 +376,12 @@ async def shortcuts(client: Client) -> None:
         holder = (await client.locks.get("report")).holder
         return holder is not None
 
-    tell("held for the call", await report(), await report())
+    emit("held for the call", await report(), await report())
     lock = await client.locks.lock("quick").acquire(timeout=5)
     await lock.release(wait=False)
     last = await client.kv.put("quick", "1")
-    tell("given back", lock.held, (await client.locks.get("quick")).holder)
-    tell("freed", (await client.kv.compact(last.revision, physical=True)).revision > 0)
+    emit("given back", lock.held, (await client.locks.get("quick")).holder)
+    emit("freed", (await client.kv.compact(last.revision, physical=True)).revision > 0)
 
 
 async def try_take(budget: Any) -> None:
@@ -394,7 +394,7 @@ def without_connecting(url: str) -> None:
     """A client for threads that is used as it was made; format 4 brought that."""
     client = SyncClient(url)
     client.kv.put("lazy", b"1")
-    tell("lazy", there(client.kv.get("lazy")).value)
+    emit("lazy", required(client.kv.get("lazy")).value)
     client.close()
 
 
@@ -404,14 +404,14 @@ def synchronous(url: str) -> None:
         with client.locks.lock("sync", timeout=5) as lock:
             lock.check()
             client.kv.put("sync", b"1", guard=lock)
-        tell("sync", there(client.kv.get("sync")).value)
+        emit("sync", required(client.kv.get("sync")).value)
         with client.services.register("s", address="10.0.0.6", port=81):
-            tell("sync discover", [one.port for one in client.services.discover("s")])
+            emit("sync discover", [one.port for one in client.services.discover("s")])
         by_hand = client.sessions.open(20).__enter__()
         by_hand.__exit__()
-        tell("by hand", by_hand.state)
+        emit("by hand", by_hand.state)
         lock = client.locks.lock("tried")
-        tell("try", lock.try_acquire())
+        emit("try", lock.try_acquire())
         lock.release()
 
 
@@ -437,7 +437,7 @@ async def main(url: str, format: int) -> None:
             await use_history(client)
         members = await client.cluster.members()
         status = await client.cluster.status()
-        tell("cluster", len(members), status.role, status.alarms)
+        emit("cluster", len(members), status.role, status.alarms)
 
 
 if __name__ == "__main__":

@@ -80,11 +80,11 @@ def contents(url: str, release: Release) -> dict[str, Any]:
 def check(release: Release, before: dict[str, Any], after: dict[str, Any]) -> None:
     """Compare what two servers show; of one format, they show the same numbers."""
     for path in SAME:
-        status, told = after[path]
-        assert (status, {name: told.get(name) for name in before[path][1]}) == before[path]
+        status, answer = after[path]
+        assert (status, {name: answer.get(name) for name in before[path][1]}) == before[path]
     for path in before.keys() - set(SAME):
-        told, told_now = (list(answers[path]) for answers in (before, after))
-        assert missing(told, told_now, path, exact=release.can_return) == []
+        answer, later = (list(answers[path]) for answers in (before, after))
+        assert missing(answer, later, path, exact=release.can_return) == []
 
 
 def fill(release: Release, server: CoordinatorProcess, first: int, end: int) -> None:

@@ -108,7 +108,7 @@ def etcd_flags() -> Surface:
 
 
 if __name__ == "__main__":
-    told = sdk() | settings() | etcd_flags()
-    told |= flags("coordctl", coordctl.build_parser())
-    told |= flags("coordinator", serve.build_parser())
-    json.dump(told, sys.stdout, default=repr)
+    names = sdk() | settings() | etcd_flags()
+    names |= flags("coordctl", coordctl.build_parser())
+    names |= flags("coordinator", serve.build_parser())
+    json.dump(names, sys.stdout, default=repr)

@@ -71,11 +71,11 @@ def test_the_released_coordctl_behaves_as_before(
     assert [one.stderr for one in reports if one.returncode] == []
     before, after = (json.loads(one.stdout) for one in reports)
     complaints = []
-    for words, (status, told), (status_now, told_now) in zip(asked, before, after, strict=True):
+    for words, (status, output), (status_now, output_now) in zip(asked, before, after, strict=True):
         place = " ".join(words)
         if status_now != status:
             complaints.append(f"{place}: ended with {status} before, {status_now} now")
-        complaints += missing(parsed(told), parsed(told_now), place, exact=release.can_return)
+        complaints += missing(parsed(output), parsed(output_now), place, exact=release.can_return)
     assert complaints == []
 
 

@@ -121,8 +121,8 @@ def test_the_clock_stays_ahead_with_older_members():
 def test_the_clock_never_returns_to_a_time_of_normal_work(behind_ms: int):
     """A leader whose clock is behind does not bring back what has expired."""
     leap, clock_ms = ClockJump(), 0
-    for told_ms in range(2_000_000_000_000 - 40 * DAY_MS, 2_000_000_000_000, 9000):
-        clock_ms = leap.follow(clock_ms, told_ms)
+    for reported_ms in range(2_000_000_000_000 - 40 * DAY_MS, 2_000_000_000_000, 9000):
+        clock_ms = leap.follow(clock_ms, reported_ms)
     assert leap.follow(clock_ms, clock_ms - behind_ms) == clock_ms
     assert leap.follow(clock_ms, clock_ms + 1) == clock_ms + 1
 

@@ -461,7 +461,7 @@ class Open:
         self.body = body
         self.position = position
         self.credit = credit or 1 << 40
-        self.told: tuple[str, int] | None = None
+        self.last_sent: tuple[str, int] | None = None
 
 
 class ModelConnection:
@@ -531,7 +531,7 @@ class ModelConnection:
             revision, result = state.change(self.client, id, floor, body)
             if getattr(body, "follow", False) and self._goes_on(result, is_acquire=True):
                 self.streams[id] = Open(body, 0, 0)
-                self.streams[id].told = (result.state, result.token)
+                self.streams[id].last_sent = (result.state, result.token)
             return revision, result
         return self._open(id, body) or self._read(id, body)
 
@@ -542,13 +542,13 @@ class ModelConnection:
         result = read(body)
         if getattr(body, "follow", False) and self._goes_on(result, is_acquire=False):
             self.streams[id] = Open(body, 0, 0)
-            self.streams[id].told = (result.state, result.token)
+            self.streams[id].last_sent = (result.state, result.token)
         return self.cluster.revision, result
 
     def _goes_on(self, ticket: tickets.TicketState, *, is_acquire: bool) -> bool:
         """Whether a stream continues after this state of its ticket."""
-        tells_ends = not is_acquire or cluster.GRANTS in self.cluster.features
-        return ticket.state == tickets.QUEUED or (tells_ends and ticket.state == tickets.GRANTED)
+        reports_ends = not is_acquire or cluster.GRANTS in self.cluster.features
+        return ticket.state == tickets.QUEUED or (reports_ends and ticket.state == tickets.GRANTED)
 
     def _open(self, id: int, body: Any) -> tuple[int, Any] | None:
         state = self.cluster
@@ -623,8 +623,8 @@ class ModelConnection:
     def _messages(self, stream: Open) -> list[Struct]:
         body = stream.body
         news: list[Struct] = []
-        if stream.told is None:
-            stream.told = ("ready", 0)
+        if stream.last_sent is None:
+            stream.last_sent = ("ready", 0)
             news.append(topics.TopicReady(stream.position))
         for message in self.cluster.messages:
             after = body.after.get(message.topic)
@@ -639,9 +639,9 @@ class ModelConnection:
 
     def _ticket(self, id: int, stream: Open) -> list[Struct]:
         state = self.cluster.place_state(stream.body)
-        if (state.state, state.token) in (stream.told, (tickets.QUEUED, 0)):
+        if (state.state, state.token) in (stream.last_sent, (tickets.QUEUED, 0)):
             return []
-        stream.told = (state.state, state.token)
+        stream.last_sent = (state.state, state.token)
         is_acquire = isinstance(stream.body, locks.LockAcquire | elections.ElectionCampaign)
         if not self._goes_on(state, is_acquire=is_acquire):
             del self.streams[id]

@@ -19,10 +19,10 @@ async def refusal(text: str, url: str, **options: Any) -> str:
         url: Where it is to connect.
         options: Those of the client.
     """
-    said = ""
+    message = ""
     for patience in (0.3, 3, 30):
         with pytest.raises(ConnectFailed) as caught:
             await Client(url, retry=FAST, connect_timeout=patience, **options).connect()
-        if text in (said := str(caught.value)):
-            return said
-    pytest.fail(f"no {text!r} in {said!r}")
+        if text in (message := str(caught.value)):
+            return message
+    pytest.fail(f"no {text!r} in {message!r}")

@@ -61,14 +61,14 @@ class FakeServer:
                     continue
                 if items:
                     await socket.send(member.frame(items))
-                await self.tell()
+                await self.send_pending()
         except ConnectionClosed:
             pass
         finally:
             del self.connections[socket]
             self.changed.set()
 
-    async def tell(self) -> None:
+    async def send_pending(self) -> None:
         """Send every connection the pending items of its streams."""
         for socket, member in list(self.connections.items()):
             items = member.pump()

@@ -82,14 +82,14 @@ async def test_a_program_follows_a_document(
     """The value has the program's type: first its defaults, then each written document, which is
     delivered to the iterator and to the callback."""
     caplog.set_level(logging.INFO)
-    told: list[Checkout] = []
-    told_twice: list[Checkout] = []
+    received: list[Checkout] = []
+    received_twice: list[Checkout] = []
 
     async def note(value: Checkout) -> None:
-        told.append(value)
+        received.append(value)
 
     async def note_too(value: Checkout) -> None:
-        told_twice.append(value)
+        received_twice.append(value)
 
     async with Client(url(member)) as other, Client(url(member)) as client:
         await client.config.follow("first", Checkout, on_change=lambda value: note_too(value))
@@ -109,7 +109,7 @@ async def test_a_program_follows_a_document(
             assert config.age < 60
             assert f"revision {written.revision}: max_items changed" in caplog.text
             assert await anext(changes) == config.value
-            await until(lambda: told == told_twice == [Checkout(max_items=80)])
+            await until(lambda: received == received_twice == [Checkout(max_items=80)])
         with pytest.raises(StopAsyncIteration):
             await anext(changes)
         assert config.value.max_items == 80
@@ -271,8 +271,8 @@ async def test_the_last_valid_value_is_kept(
             async with client.config.follow("good", Checkout) as later:
                 assert (later.value, later.revision) == (config.value, good.revision)
                 assert isinstance(later.error, UnreadableConfig)
-            mended = await client.config.rollback("good")
-            await config.reached(mended.revision)
+            restored = await client.config.rollback("good")
+            await config.reached(restored.revision)
             assert "the latest version is valid again" in caplog.text
             better = await client.config.put("good", Checkout(max_items=6))
             await config.reached(better.revision)
@@ -521,8 +521,8 @@ async def test_threads_follow_documents(member: Running) -> None:
 
     def follow() -> None:
         with sync.Client(url(member)) as client:
-            told: list[Checkout] = []
-            with client.config.follow("threads", Checkout, on_change=told.append) as config:
+            received: list[Checkout] = []
+            with client.config.follow("threads", Checkout, on_change=received.append) as config:
                 assert_type(config.value, Checkout)
                 changes = config.changes()
                 assert next(changes) == config.value == Checkout()
@@ -544,13 +544,13 @@ async def test_threads_follow_until_the_client_is_closed(member: Running) -> Non
     iterators end, values stay, and closing a follower is harmless."""
 
     def follow() -> None:
-        told = SimpleQueue[Checkout]()
+        received = SimpleQueue[Checkout]()
         client = sync.Client(url(member))
-        client.config.follow("kept", Checkout, on_change=told.put)
+        client.config.follow("kept", Checkout, on_change=received.put)
         gc.collect()
         config = client.config.follow("kept", Checkout)
         client.config.put("kept", Checkout(max_items=4))
-        assert told.get().max_items == 4
+        assert received.get().max_items == 4
         changes = config.changes()
         last = next(changes)
         client.close()

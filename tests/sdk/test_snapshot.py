@@ -45,15 +45,15 @@ async def test_snapshot_holds_every_change_before_it(client: Client, tmp_path: P
     """A backup holds all that was acknowledged, and its digest is returned."""
     for number in range(200):
         await client.kv.put(f"key/{number}", "x" * 1000)
-    told: list[tuple[int, int]] = []
+    progress: list[tuple[int, int]] = []
     info = await client.cluster.snapshot(
-        tmp_path / "b.db", on_progress=lambda come, size: told.append((come, size))
+        tmp_path / "b.db", on_progress=lambda received, size: progress.append((received, size))
     )
     status = await asyncio.to_thread(verify_backup, tmp_path / "b.db")
     assert (info.revision, info.size_bytes) == (status.revision, status.size_bytes)
     assert (info.revision, info.sha256) == (client.revision, status.sha256)
     assert status.keys == 200
-    assert told[-1] == (info.size_bytes, info.size_bytes)
+    assert progress[-1] == (info.size_bytes, info.size_bytes)
     assert names(tmp_path) == ["b.db", "member"]
 
 

@@ -20,7 +20,7 @@ esac
 """
 
 
-def install(folder: Path, said: str) -> subprocess.Popen[str]:
+def install(folder: Path, output: str) -> subprocess.Popen[str]:
     """Begin to install into a folder, where pip fails with these words."""
     python = folder / ".venv" / "bin" / "python"
     python.parent.mkdir(parents=True)
@@ -30,27 +30,27 @@ def install(folder: Path, said: str) -> subprocess.Popen[str]:
     return subprocess.Popen(
         ["/bin/sh", str(ROOT / "tools" / "venv.sh"), "run"],
         cwd=folder,
-        env={"PATH": "/usr/bin:/bin", "SAID": said, "REAL_PYTHON": sys.executable},
+        env={"PATH": "/usr/bin:/bin", "SAID": output, "REAL_PYTHON": sys.executable},
         stderr=subprocess.PIPE,
         text=True,
     )
 
 
 @pytest.mark.parametrize(
-    ("said", "mends"),
+    ("output", "remedy"),
     [
         ("Failed building wheel for uvloop", "Install what builds it, then run make again: "),
         ("subprocess-exited-with-error", "has no wheel for this machine and Python"),
         ("No matching distribution found", "is the package index reachable"),
     ],
 )
-def test_a_failed_install_names_its_cause(tmp_path: Path, said: str, mends: str) -> None:
+def test_a_failed_install_names_its_cause(tmp_path: Path, output: str, remedy: str) -> None:
     """A package without a wheel points to a compiler, an unreachable index to the network."""
-    with install(tmp_path, said) as installing:
+    with install(tmp_path, output) as installing:
         _, lines = installing.communicate()
     assert installing.returncode == 1
-    assert said in lines
-    assert mends in lines.splitlines()[-1]
+    assert output in lines
+    assert remedy in lines.splitlines()[-1]
 
 
 def test_concurrent_installs_are_serialized(tmp_path: Path) -> None:

@@ -5,7 +5,7 @@
     --jobs N             in that many processes
     --resume FILE        note every seed there, and pass over those that it has of the same sources
     --shared-log         let another system keep the log of the members
-    --mutants [NAME]     hunt planted mistakes, each in up to N seeds, and print rows for the page
+    --mutants [NAME]     hunt mutations, each in up to N seeds, and print rows for the page
 
 The exit status is 1 if a promise was broken, if too little happened, or if one of the seeds that
 are played again, with other hash seeds, did not give the same run.

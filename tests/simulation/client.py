@@ -21,7 +21,7 @@ from coordinator_sdk.protocol.sessions import SessionOpen
 from tests.simulation.clock import VirtualLoop
 from tests.simulation.cluster import Host
 from tests.simulation.network import Broken, Link
-from tests.simulation.record import Record, Told
+from tests.simulation.record import Acknowledgment, Record
 
 PAUSE_SECONDS = 0.05
 MOVE_SHARE = 0.4
@@ -86,10 +86,10 @@ class Client:
                 raise Refused(error, outcome.revision)
         finally:
             del self._in_flight[sequence]
-        told = Told(
+        ack = Acknowledgment(
             self._id, sequence, body, outcome.revision, outcome.result, sent_at, self.loop.now
         )
-        self.record.told.append(told)
+        self.record.answered.append(ack)
         return outcome.result
 
     async def next_request(self) -> tuple[int, int]:
@@ -111,8 +111,8 @@ class Client:
             return False
         if outcome.error is None:
             now = self.loop.now
-            told = Told(0, 0, body, outcome.revision, outcome.result, sent_at, now)
-            self.record.told.append(told)
+            ack = Acknowledgment(0, 0, body, outcome.revision, outcome.result, sent_at, now)
+            self.record.answered.append(ack)
             return True
         if isinstance(error_from_wire(*outcome.error), NotApplied):
             self.record.denied.append(body)

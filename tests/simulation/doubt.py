@@ -50,9 +50,9 @@ class GivenUp:
         """Look at what is put into a log."""
         now = self._record.now()
         for proposal in proposals:
-            told_at = self._moments.get((proposal.client, proposal.sequence))
-            if told_at is not None and now > told_at + LATE_SECONDS:
-                late = now - told_at
+            acknowledged_at = self._moments.get((proposal.client, proposal.sequence))
+            if acknowledged_at is not None and now > acknowledged_at + LATE_SECONDS:
+                late = now - acknowledged_at
                 self._record.violate(f"a change was proposed {late:.1f} s after it was given up")
 
     @contextlib.contextmanager

@@ -58,7 +58,7 @@ class Profile:
     Attributes:
         weights: The only faults that happen, and how often compared with one another.
         pace_seconds: Pause between two faults, at most.
-        mend_seconds: How long a cut lasts, at most.
+        heal_seconds: How long a cut lasts, at most.
         snapshot_count: Entries that a log keeps.
         more: Names of the jobs of further clients (see `Workload`), and of domains to be used.
         is_mixed: Whether there are members of two releases in every run.
@@ -69,7 +69,7 @@ class Profile:
 
     weights: dict[str, float] | None = None
     pace_seconds: float | None = None
-    mend_seconds: float | None = None
+    heal_seconds: float | None = None
     snapshot_count: int | None = None
     more: tuple[str, ...] = ()
     is_mixed: bool = False
@@ -93,7 +93,7 @@ class Plan:
         loss: Share of the frames between members that are lost without their link breaking.
         repetition: Share that arrive more than once.
         overtaking: Share that are overtaken by later ones.
-        mend_seconds: How long a cut lasts, at most.
+        heal_seconds: How long a cut lasts, at most.
         is_stormy: One fault follows the other, and clients are few.
     """
 
@@ -102,7 +102,7 @@ class Plan:
     loss: float = 0.0
     repetition: float = 0.0
     overtaking: float = 0.0
-    mend_seconds: float = 2.0
+    heal_seconds: float = 2.0
     is_stormy: bool = False
 
     @classmethod
@@ -120,7 +120,7 @@ class Plan:
             plan.loss = rng.choice((0.0, 0.002, 0.03))
             plan.repetition = rng.choice((0.0, 0.01, 0.1))
             plan.overtaking = rng.choice((0.0, 0.01, 0.1))
-        plan.mend_seconds = rng.choice((0.5, 2.0, 4.0))
+        plan.heal_seconds = rng.choice((0.5, 2.0, 4.0))
         if size > 1 and rng.random() < 0.35:
             plan.is_stormy = True
             plan.pace_seconds = rng.choice((0.2, 0.5))
@@ -134,8 +134,8 @@ class Plan:
             self.weights = dict(profile.weights)
         if profile.pace_seconds is not None:
             self.pace_seconds = profile.pace_seconds
-        if profile.mend_seconds is not None:
-            self.mend_seconds = profile.mend_seconds
+        if profile.heal_seconds is not None:
+            self.heal_seconds = profile.heal_seconds
         return self
 
 
@@ -201,7 +201,7 @@ class Faults:
         cluster = self.cluster
         cluster.note("everything is healed")
         cluster.switchboard.fate = None
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
         cluster.latency_seconds = 0.002
         for host in cluster.hosts:
             host.disk.heal()
@@ -352,12 +352,12 @@ class Faults:
         board = self.cluster.switchboard
         for one, other in pairs:
             board.cut(one, other)
-        self._later(self.plan.mend_seconds, lambda: self._mend(pairs))
+        self._later(self.plan.heal_seconds, lambda: self._heal(pairs))
 
-    def _mend(self, pairs: list[tuple[str, str]]) -> None:
+    def _heal(self, pairs: list[tuple[str, str]]) -> None:
         self.cluster.note("mended")
         for one, other in pairs:
-            self.cluster.switchboard.mend(one, other)
+            self.cluster.switchboard.heal(one, other)
 
     def _between(self, some: list[Host], others: list[Host]) -> list[tuple[str, str]]:
         pairs = [(one.name, other.name) for one in some for other in others]

@@ -1,4 +1,4 @@
-"""Hunts after planted mistakes: which seeds show them."""
+"""Searches for the seeds that expose each mutation."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.simulation.mutants import MUTANTS, planted
+from tests.simulation.mutants import MUTANTS, mutated
 from tests.simulation.run import simulate, size_of
 
 PAGE = Path(__file__).resolve().parent / "README.md"
@@ -59,7 +59,7 @@ def hunt(name: str, seeds: Iterable[int], cpu_seconds_max: float = float("inf"))
     """
     began = time.process_time()
     for played, seed in enumerate(seeds, 1):
-        with planted(name):
+        with mutated(name):
             violations = simulate(seed, MUTANTS[name].profile).violations
         assert not any(misfit in text for text in violations for misfit in MISFITS), violations
         spent = time.process_time() - began

@@ -112,13 +112,13 @@ def restores(seed: int) -> list[str]:
         for _ in range(COMMANDS):
             clock_ms += rng.choice((1, 20, 3000))
             life = rng.choice(lives)
-            for kind, told in life.live(rng, clock_ms):
+            for kind, issued in life.live(rng, clock_ms):
                 known = given.setdefault(kind, {})
-                if told in known:
-                    broken.append(f"{kind} {told} of life {known[told]} again in {life.number}")
-                if told <= life.highest.get(kind, 0):
-                    broken.append(f"{kind} {told} of life {life.number} is below what was before")
-                known[told] = life.number
+                if issued in known:
+                    broken.append(f"{kind} {issued} of life {known[issued]} again in {life.number}")
+                if issued <= life.highest.get(kind, 0):
+                    broken.append(f"{kind} {issued} of life {life.number} is below what was before")
+                known[issued] = life.number
             if len({machine.chain for machine in life.machines}) > 1:
                 broken.append(f"the members of life {life.number} differ")
             if rng.random() < 0.1:

@@ -1,4 +1,4 @@
-"""Classic mistakes, planted from outside: the simulation has to find each of them.
+"""Classic mistakes, applied from outside as mutations: the simulation has to find each of them.
 
 A mutant replaces functions of the product for as long as a run lasts. No switch for it stands
 in the product.
@@ -57,7 +57,7 @@ from coordinator.storage.write_behind import WriteBehind
 from tests.simulation.disk import DelayedLog
 from tests.simulation.domains import publishing, simulated_domains
 from tests.simulation.faults import AS_DRAWN, SHARED_LOG, Profile
-from tests.simulation.planted import (
+from tests.simulation.mutations import (
     circles,
     comparison,
     consensus,
@@ -121,27 +121,27 @@ STORM = Profile(
 BROKEN_LINKS = Profile(
     {"broken link": 40, "isolation of the leader": 20, "one-way cut": 20, "slow network": 10},
     pace_seconds=0.3,
-    mend_seconds=0.5,
+    heal_seconds=0.5,
     more=("write_plainly",) * 6,
 )
 """Commands get lost on their way to a leader that stays."""
 OLD_LEADERS = Profile(
     {"isolation of the leader": 40, "pause of the leader": 40},
     pace_seconds=0.5,
-    mend_seconds=2.0,
+    heal_seconds=2.0,
     more=("lock",) * 6 + ("read",) * 3,
 )
 """Somebody takes itself for the leader, and is not."""
 LATE_RENEWALS = Profile(
     {"isolation of the leader": 30, "pause of the leader": 30},
     pace_seconds=1.0,
-    mend_seconds=4.0,
+    heal_seconds=4.0,
     more=("lock",) * 8,
 )
 """Somebody takes itself for the leader, and stays away until leases have ended."""
 SLOW_NETWORKS = Profile({"slow network": 50}, pace_seconds=1.0, more=("read",) * 6 + ("write",) * 4)
 """Much happens while an answer is under way."""
-LAGGARDS = Profile({"isolation": 40}, pace_seconds=1.0, mend_seconds=4.0, snapshot_count=100)
+LAGGARDS = Profile({"isolation": 40}, pace_seconds=1.0, heal_seconds=4.0, snapshot_count=100)
 """Members fall behind until they need a snapshot."""
 RESTARTS = Profile({"slow disk": 60, "crash": 40, "kill": 20}, pace_seconds=0.3, more=("read",) * 4)
 """A member starts again, and its disk takes its time."""
@@ -152,7 +152,7 @@ FAILED_SYNCS = Profile({"failed sync": 40, "crash": 40}, pace_seconds=0.5)
 LONG_CUTS = Profile(
     {"isolation": 30, "broken link": 20},
     pace_seconds=0.5,
-    mend_seconds=60.0,
+    heal_seconds=60.0,
     more=("give_up",) * 6,
 )
 """Members are away for longer than anybody waits for an answer."""
@@ -179,7 +179,7 @@ TWO_RELEASES = Profile(is_mixed=True)
 SLICES = Profile(
     {"broken link": 40, "isolation": 10, "crash": 10},
     pace_seconds=0.2,
-    mend_seconds=1.0,
+    heal_seconds=1.0,
     more=("lock",) * 6,
     is_sliced=True,
 )
@@ -213,7 +213,7 @@ DELAYED = Profile(
 )
 """Leaders with other clocks publish what is due."""
 DEAF_LOG = Profile(
-    {"cut": 40}, pace_seconds=0.5, mend_seconds=60.0, more=("give_up",) * 6, shares_log=True
+    {"cut": 40}, pace_seconds=0.5, heal_seconds=60.0, more=("give_up",) * 6, shares_log=True
 )
 """Replicas can't reach the log for longer than anybody waits for an answer."""
 PROBED = Profile({"isolation of the leader": 20, "slow network": 20}, more=("be_probed",) * 4)
@@ -297,7 +297,7 @@ MUTANTS: dict[str, Mutant] = {
         WatchHub, "publish_batch", reads.skip_events_of_a_run, profile=MANY_WRITES
     ),
     "join between slices": Mutant(
-        WatchHub, "_settle", reads.join_while_one_is_told_of, profile=SLICES
+        WatchHub, "_settle", reads.join_during_notification, profile=SLICES
     ),
     "drop questions": Mutant(WatchCatchup, "catch_up", reads.drop_questions),
     # State.
@@ -478,7 +478,7 @@ for _name, _domain in simulated_domains().items():
 
 
 @contextmanager
-def planted(name: str) -> Iterator[None]:
+def mutated(name: str) -> Iterator[None]:
     """Plant one mistake."""
     mutant = MUTANTS[name]
     original = getattr(mutant.owner, mutant.name)

@@ -53,7 +53,7 @@ class Revision:
 
 
 @dataclass
-class Told:
+class Acknowledgment:
     """One acknowledged change: what a client asked for and was told."""
 
     client: int
@@ -62,7 +62,7 @@ class Told:
     revision: int
     result: Any
     sent_at: float
-    told_at: float
+    acknowledged_at: float
 
 
 @dataclass
@@ -72,7 +72,7 @@ class Record:
     Attributes:
         chains: By index, the hash chain after the entry; equal whoever applies it, and when.
         revisions: Every revision, in order.
-        told: Every acknowledged change, in the order of the answers.
+        answered: Every acknowledged change, in the order of the answers.
         denied: Every change of which a client was told that it is not applied.
         nested: What was asked by whoever takes one lock inside the other, by ticket.
         circles: What of that was refused because of a circle, and the revision of then.
@@ -90,7 +90,7 @@ class Record:
 
     chains: dict[int, bytes] = field(default_factory=dict)
     revisions: list[Revision] = field(default_factory=list)
-    told: list[Told] = field(default_factory=list)
+    answered: list[Acknowledgment] = field(default_factory=list)
     denied: list[Any] = field(default_factory=list)
     nested: dict[str, LockAcquire] = field(default_factory=dict)
     circles: list[tuple[int, LockAcquire]] = field(default_factory=list)
@@ -172,8 +172,8 @@ class Record:
         state = blake2b(digest_size=16)
         for index in sorted(self.chains):
             state.update(self.chains[index])
-        for told in self.told:
-            state.update(_encode([told.client, told.sequence, told.revision, told.told_at]))
+        for ack in self.answered:
+            state.update(_encode([ack.client, ack.sequence, ack.revision, ack.acknowledged_at]))
         state.update(_encode(sorted(self.consensus.leaders.items())))
         for text in self.violations:
             state.update(text.encode())

@@ -49,16 +49,16 @@ def two_releases() -> Iterator[None]:
     decode, tick, take = CommandCodec.decode, Comparison.tick, Comparison.take
 
     def published(config: Any, identity: Any, machine: Machine) -> MemberPublish | None:
-        told = publication(config, identity, machine)
-        if told is None or not is_older():
-            return told
+        message = publication(config, identity, machine)
+        if message is None or not is_older():
+            return message
         known = machine.members.get(identity.member_id)
-        told = msgspec.structs.replace(told, format=OLDEST)
-        facts = (told.name, told.client_urls, told.data_directory, told.format)
+        message = msgspec.structs.replace(message, format=OLDEST)
+        facts = (message.name, message.client_urls, message.data_directory, message.format)
         if known is not None and known.peer_urls:
             if facts == (known.name, known.client_urls, known.data_directory, known.format):
                 return None
-        return told
+        return message
 
     def decoded(codec: CommandCodec, data: bytes) -> Any:
         envelope = decode(codec, data)
@@ -67,8 +67,8 @@ def two_releases() -> Iterator[None]:
         return envelope
 
     def greeting(peers: Peers) -> Any:
-        told = hello(peers)
-        return msgspec.structs.replace(told, reads_format=1) if is_older() else told
+        message = hello(peers)
+        return msgspec.structs.replace(message, reads_format=1) if is_older() else message
 
     def least(machine: Machine) -> int:
         return OLDEST if is_older() else raised(machine)
@@ -79,7 +79,7 @@ def two_releases() -> Iterator[None]:
     CommandCodec.decode = decoded  # type: ignore[method-assign, assignment]
     Comparison.tick = lambda self: None if is_older() else tick(self)  # type: ignore[method-assign]
     Comparison.take = (  # type: ignore[method-assign]
-        lambda self, *told: None if is_older() else take(self, *told)
+        lambda self, *message: None if is_older() else take(self, *message)
     )
     formats.CORE[NEW] = FORMAT
     try:

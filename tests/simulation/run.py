@@ -190,7 +190,7 @@ class Run:
         self.counts["torn logs"] = sum(host.disk.torn for host in self.cluster.hosts)
         self.counts["entries"] = len(self.record.chains)
         self.counts["revisions"] = len(self.record.revisions)
-        self.counts["acknowledged"] = len(self.record.told)
+        self.counts["acknowledged"] = len(self.record.answered)
         return Result(self.seed, found, digest, self.counts, trace)
 
     @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""Restored clusters, paused members and leaders that remove themselves; and the planted mistakes
+"""Restored clusters, paused members and leaders that remove themselves; and the mutations
 that each scenario must find."""
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ def test_restored_clusters_never_reissue_a_number(seed: int):
     assert restores(seed) == []
 
 
-def forget_the_clock(machine: Machine, told_ms: int, entry: bytes) -> None:
+def forget_the_clock(machine: Machine, reported_ms: int, entry: bytes) -> None:
     """A life begins 2^40 above its backup, whatever other lives there were."""
     machine.keyspace.skip_revisions(restore.REVISIONS_SKIPPED)
     machine.life = machine.keyspace.revision
     machine.is_just_restored = False
 
 
-def look_at_this_machine(machine: Machine, told_ms: int, entry: bytes) -> None:
+def look_at_this_machine(machine: Machine, reported_ms: int, entry: bytes) -> None:
     """Every member begins where its own clock stands."""
-    _BEGIN_LIFE(machine, told_ms + next(_SKEW) % 2, entry)
+    _BEGIN_LIFE(machine, reported_ms + next(_SKEW) % 2, entry)
 
 
 _BEGIN_LIFE = restore.begin_life
@@ -57,7 +57,7 @@ _SKEW = itertools.count()
 def test_a_restore_that_reissues_numbers_is_found(
     owner: Any, name: str, mistake: Any, monkeypatch: pytest.MonkeyPatch
 ):
-    """A planted restore that issues a number twice is found."""
+    """A mutated restore that issues a number twice is found."""
     monkeypatch.setattr(owner, name, mistake)
     assert any(restores(seed) for seed in range(SEEDS))
 
@@ -97,7 +97,7 @@ def let_nothing_end(self: LeaderClock, now_ms: int) -> None:
 def test_a_clock_that_counts_wrongly_is_found(
     mistake: Callable[..., None], monkeypatch: pytest.MonkeyPatch
 ):
-    """A planted leader that charges a pause to leases, or credits them too much, is found."""
+    """A mutated leader that charges a pause to leases, or credits them too much, is found."""
     monkeypatch.setattr(LeaderClock, "set_time", mistake)
     assert any(Standstills(seed).play().violations for seed in first_seeds(1, 6))
 
@@ -111,7 +111,7 @@ def test_a_leader_that_removed_itself_serves_no_stale_read():
 
 
 def test_a_removed_leader_that_trusts_itself_is_found(monkeypatch: pytest.MonkeyPatch):
-    """A planted leader that mistakes the only remaining voter for itself is found."""
+    """A mutated leader that mistakes the only remaining voter for itself is found."""
     monkeypatch.setattr(
         ProgressTracker, "decides_alone", lambda self, member: len(self.config.voters) == 1
     )

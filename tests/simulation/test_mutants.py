@@ -1,4 +1,4 @@
-"""Classic mistakes, planted from outside, are found: that is what the simulation is for."""
+"""The simulation detects classic mistakes that are applied from outside as mutations."""
 
 import inspect
 import itertools
@@ -6,7 +6,7 @@ import itertools
 import pytest
 
 from tests.simulation.hunting import Found, hunt, last_seeds, seeds_for
-from tests.simulation.mutants import MUTANTS, planted
+from tests.simulation.mutants import MUTANTS, mutated
 from tests.simulation.record import Record, recording
 from tests.simulation.run import small_scale
 
@@ -22,13 +22,13 @@ def found_by(name: str) -> Found | None:
 
 @pytest.mark.slow
 def test_lost_acknowledgement_is_found():
-    """Acknowledging before the sync, planted, is found."""
+    """Acknowledging before the sync is found."""
     assert found_by("acknowledge before sync")
 
 
 @pytest.mark.slow
 def test_lost_vote_is_found():
-    """A vote that is not made durable, planted, is found."""
+    """A vote that is not made durable is found."""
     assert found_by("vote not persisted")
 
 
@@ -36,24 +36,24 @@ def test_lost_vote_is_found():
 @pytest.mark.timeout(300)
 @pytest.mark.nightly
 @pytest.mark.parametrize("name", MUTANTS)
-def test_planted_mistake_is_found(name: str):
-    """Each classic mistake, planted, is found within a few dozen seeds."""
+def test_mutation_is_found(name: str):
+    """Each classic mistake is found within a few dozen seeds."""
     assert found_by(name)
 
 
 def test_every_mistake_is_on_the_page():
-    """The page on testing lists, for every planted mistake, the seed that shows it."""
+    """The page on testing lists, for every mutation, the seed that shows it."""
     assert list(last_seeds()) == list(MUTANTS)
 
 
 @pytest.mark.parametrize("name", MUTANTS)
-def test_planted_mistake_matches_the_signature_and_is_undone(name: str):
-    """A mutant accepts the original's arguments and is removed afterwards. It is never planted on a
+def test_mutation_matches_the_signature_and_is_undone(name: str):
+    """A mutant accepts the original's arguments and is removed afterwards. It is never applied to a
     protocol, whose methods are not called."""
     mutant = MUTANTS[name]
     assert not getattr(mutant.owner, "_is_protocol", False)
     right = getattr(mutant.owner, mutant.name)
-    with planted(name):
+    with mutated(name):
         wrong = getattr(mutant.owner, mutant.name)
         assert wrong is not right
         parameters = inspect.signature(right).parameters.values()

@@ -76,7 +76,7 @@ class Read:
     mod_revision: int
     revision: int
     asked_at: float
-    told_at: float
+    acknowledged_at: float
 
 
 @dataclass

@@ -333,13 +333,13 @@ class MemoryLog:
         if not self._is_closed:
             self._is_closed = True
             self._turns()
-            self._tell(self._syncs.close())
+            self._report(self._syncs.close())
             self._syncs.log.close()
 
     def _turns(self) -> None:
         syncs = self._syncs
         while True:
-            self._tell(syncs.turn())
+            self._report(syncs.turn())
             if syncs.state is not self._reported_state:
                 self._reported_state = syncs.state
                 if self._on_state is not None:
@@ -347,7 +347,7 @@ class MemoryLog:
             if not syncs.has_more:
                 break
 
-    def _tell(self, outcome: BatchOutcome | None) -> None:
+    def _report(self, outcome: BatchOutcome | None) -> None:
         if outcome is not None:
             for callback in outcome.callbacks:
                 callback(outcome.error)

@@ -40,17 +40,19 @@ def last_segment(files: MemoryFiles) -> str:
     return "log/" + [name for name in files.names("log") if name.endswith(segment.SUFFIX)][-1]
 
 
-def assert_told(files: MemoryFiles, path: str, offset: int, mask: int, count: int) -> None:
+def assert_damage_reported(
+    files: MemoryFiles, path: str, offset: int, mask: int, count: int
+) -> None:
     """Alter bits of one byte: the log is refused, or nothing is missing and the place is named."""
     files.flip(path, offset, mask)
     try:
         contents = read(files)
     except LogDamaged as error:
-        told = error.path
+        reported_path = error.path
     else:
         assert contents.last_index == count
-        told = contents.strays[0].removesuffix(f" at offset {offset}")
-    assert told == path
+        reported_path = contents.strays[0].removesuffix(f" at offset {offset}")
+    assert reported_path == path
     files.flip(path, offset, mask)
 
 
@@ -74,7 +76,7 @@ def test_every_altered_byte_of_the_log_is_detected(last: bytes):
         used = len(files.content(f"log/{name}").rstrip(b"\0"))
         for offset in [*range(used + 40), *range(used + 40, SEGMENT_BYTES, 61)]:
             mask = 0xFF if offset % 5 == 0 else 1 << offset % 8
-            assert_told(files, f"log/{name}", offset, mask, 4)
+            assert_damage_reported(files, f"log/{name}", offset, mask, 4)
     assert read(files).strays == []
 
 

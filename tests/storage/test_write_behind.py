@@ -29,7 +29,7 @@ class GatedStore(MemoryStateStore):
         self.apply(batch)
 
 
-class Told:
+class Reports:
     """What the queue reported."""
 
     def __init__(self) -> None:
@@ -37,19 +37,21 @@ class Told:
         self.space: list[bool] = []
 
 
-def queue_of(store: Any, **options: Any) -> tuple[WriteBehind, Told]:
-    told = Told()
+def queue_of(store: Any, **options: Any) -> tuple[WriteBehind, Reports]:
+    reports = Reports()
     options = {"flush_interval_seconds": 0.0, "space_retry_seconds": 3600.0} | options
-    queue = WriteBehind(store, on_error=told.errors.append, on_space=told.space.append, **options)
+    queue = WriteBehind(
+        store, on_error=reports.errors.append, on_space=reports.space.append, **options
+    )
     queue.start()
-    return queue, told
+    return queue, reports
 
 
 @pytest.fixture
 async def gated():
     store = GatedStore()
-    queue, told = queue_of(store)
-    yield store, queue, told
+    queue, reports = queue_of(store)
+    yield store, queue, reports
     for _ in range(10):
         store.gate.put_nowait(None)
     await queue.close()
@@ -58,7 +60,7 @@ async def gated():
 async def test_flush_makes_everything_durable(tmp_path: Path):
     """After a flush, everything added before it is in the database."""
     store = await StateStore.open(tmp_path / "state.db")
-    queue, told = queue_of(store, flush_interval_seconds=3600.0)
+    queue, reports = queue_of(store, flush_interval_seconds=3600.0)
     for index in range(1, 51):
         queue.add(batch(index, row(index + 1), revision=index + 1))
     assert store.durable_index == queue.durable_index == 0
@@ -69,7 +71,7 @@ async def test_flush_makes_everything_durable(tmp_path: Path):
     await queue.flush()
     await queue.close()
     await queue.close()
-    assert told.errors == []
+    assert reports.errors == []
     assert queue.error is not None
     await store.close()
 
@@ -169,7 +171,7 @@ async def test_queue_above_its_threshold_is_written_at_once():
 async def test_full_disk_is_waited_for(gated):
     """A full disk loses nothing: the same batch is retried, and both the full disk and the recovery
     are reported."""
-    store, queue, told = gated
+    store, queue, reports = gated
     queue.add(batch(1, row(2)))
     first = await store.started.get()
     store.gate.put_nowait(DiskFull("full"))
@@ -180,12 +182,12 @@ async def test_full_disk_is_waited_for(gated):
     assert await store.started.get() is first
     queue.retry_space()
     assert await store.started.get() is first
-    assert told.space == [False]
+    assert reports.space == [False]
     store.gate.put_nowait(None)
     store.gate.put_nowait(None)
     await flushing
-    assert told.space == [False, True]
-    assert told.errors == []
+    assert reports.space == [False, True]
+    assert reports.errors == []
     assert queue.durable_index == 2
 
 
@@ -210,7 +212,7 @@ async def test_a_flush_need_not_wait_for_a_full_disk(gated):
 async def test_closing_does_not_wait_for_a_full_disk(gated):
     """Closing on a full disk abandons the queued changes, which the log still has."""
     store = GatedStore()
-    queue, told = queue_of(store)
+    queue, reports = queue_of(store)
     queue.add(batch(1, row(2)))
     await store.started.get()
     flushing = asyncio.create_task(queue.flush())
@@ -221,23 +223,23 @@ async def test_closing_does_not_wait_for_a_full_disk(gated):
     with pytest.raises(StorageClosed):
         await flushing
     assert store.durable_index == 0
-    assert told.errors == []
+    assert reports.errors == []
 
 
 @pytest.mark.parametrize("error", [StorageFailed("broken"), RuntimeError("bug")])
 async def test_failure_is_permanent_and_reported_once(gated, error: Exception):
     """Any other failure ends the queue, is reported once, and fails every flush."""
     store = GatedStore()
-    queue, told = queue_of(store)
+    queue, reports = queue_of(store)
     queue.add(batch(1, row(2)))
     store.gate.put_nowait(error)
     with pytest.raises(StorageFailed) as raised:
         await queue.flush()
-    assert told.errors == [raised.value]
+    assert reports.errors == [raised.value]
     queue.add(batch(2, row(3)))
     assert queue.pending_bytes == queue.pending_bytes
     await queue.close()
-    assert len(told.errors) == 1
+    assert len(reports.errors) == 1
     assert queue.error is raised.value
     assert store.durable_index == 0
 

@@ -149,7 +149,7 @@ async def together(
                 for one in nodes
             )
         )
-        stack.callback(switchboard.mend_all)
+        stack.callback(switchboard.heal_all)
         for one in created:
             await one.prepare()
         yield cluster

@@ -218,16 +218,16 @@ def launch(member: CoordinatorProcess, command: Sequence[str], log: BinaryIO) ->
 def _serve(forker: socket.socket) -> None:
     """Fork for every run that is asked for; only what was forked returns, to run."""
     news: dict[int, int] = {}
-    told_of_ends, tells_of_ends = socket.socketpair()
-    tells_of_ends.setblocking(False)
-    signal.set_wakeup_fd(tells_of_ends.fileno(), warn_on_full_buffer=False)
+    exit_reader, exit_writer = socket.socketpair()
+    exit_writer.setblocking(False)
+    signal.set_wakeup_fd(exit_writer.fileno(), warn_on_full_buffer=False)
     signal.signal(signal.SIGCHLD, lambda *_: None)
     gc.freeze()
     while True:
-        ready, _, _ = select.select([forker, told_of_ends], [], [])
-        if told_of_ends in ready:
-            told_of_ends.recv(4096)
-            _tell_ends(news)
+        ready, _, _ = select.select([forker, exit_reader], [], [])
+        if exit_reader in ready:
+            exit_reader.recv(4096)
+            _report_exits(news)
         if forker not in ready:
             continue
         _, files, _, _ = socket.recv_fds(forker, 1, 5)
@@ -238,7 +238,7 @@ def _serve(forker: socket.socket) -> None:
         if child == 0:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            for other in (forker, told_of_ends, tells_of_ends):
+            for other in (forker, exit_reader, exit_writer):
                 other.close()
             for file in (its_news, *news.values()):
                 os.close(file)
@@ -250,7 +250,7 @@ def _serve(forker: socket.socket) -> None:
         os.write(its_news, f"{child}\n".encode())
 
 
-def _tell_ends(news: dict[int, int]) -> None:
+def _report_exits(news: dict[int, int]) -> None:
     """Tell the exit code of each run that has ended to whoever asked for it."""
     while news:
         child, status = os.waitpid(-1, os.WNOHANG)

@@ -466,7 +466,7 @@ async def test_verified_tokens_are_cached(monkeypatch: pytest.MonkeyPatch) -> No
     text = await member.token()
     assert member.user(text) == "ana"
     with monkeypatch.context() as patch:
-        patch.setattr(jwt, "verify", lambda *told: pytest.fail("verified twice"))
+        patch.setattr(jwt, "verify", lambda *args: pytest.fail("verified twice"))
         assert member.user(text) == "ana"
     member.store.user_add("new", "hash")
     assert member.user(text) == "ana"

@@ -62,8 +62,8 @@ async def test_a_correct_password_is_cached(monkeypatch: pytest.MonkeyPatch) -> 
     assert await room.matches("ana", "right", kept)
     runs: list[tuple[str, ...]] = []
 
-    def noted(*told: str) -> bool:
-        runs.append(told)
+    def noted(*args: str) -> bool:
+        runs.append(args)
         return False
 
     monkeypatch.setattr(passwords, "verify_password", noted)

@@ -182,7 +182,7 @@ async def test_waits_across_a_change_of_leader(tmp_path: Path) -> None:
         resumed = asyncio.create_task(named.ask(ticket="mine"))
         await named.end(named.holder)
         assert (await resumed).status == 200
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
         await plain.until_waiting(0)
 
 

@@ -56,9 +56,9 @@ class Page:
             found.append(("x-coordinator-csrf", "1"))
         return found
 
-    async def ask(self, method: str, target: str, body: Any = b"", **told: bool) -> Answer:
+    async def ask(self, method: str, target: str, body: Any = b"", **options: bool) -> Answer:
         """Make a request."""
-        return await self.house.member.ask(method, target, body, self.headers(**told))
+        return await self.house.member.ask(method, target, body, self.headers(**options))
 
 
 async def test_a_browser_login_sets_a_protected_cookie(house: Guarded) -> None:
@@ -90,10 +90,10 @@ async def test_a_change_by_cookie_needs_a_header_and_our_origin(house: Guarded) 
     page = Page(house)
     await page.login()
     assert (await page.ask("PUT", "/v1/kv/a", b"1")).status == 200
-    for told in ({"csrf": False}, {"origin": False}, {"csrf": False, "origin": False}):
-        refused = await page.ask("PUT", "/v1/kv/a", b"2", **told)
-        assert refused.status == 403, told
-        logged_in = await page.ask("POST", "/v1/auth/logout", **told)
+    for options in ({"csrf": False}, {"origin": False}, {"csrf": False, "origin": False}):
+        refused = await page.ask("PUT", "/v1/kv/a", b"2", **options)
+        assert refused.status == 403, options
+        logged_in = await page.ask("POST", "/v1/auth/logout", **options)
         assert logged_in.status == 403
     assert (await page.ask("GET", "/v1/kv/a", csrf=False, origin=False)).json["value"] == "1"
 

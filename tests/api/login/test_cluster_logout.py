@@ -106,7 +106,7 @@ async def test_a_member_without_a_leader_reports_the_failure(tmp_path: Path) -> 
         )
         assert (renewal.status, logout.status) == (503, 503)
         assert "Max-Age=0" in logout.headers["set-cookie"]
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
         await until(lambda: not leader_watch.is_leaderless)
         assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
         assert not await accepts(alone, successor)
@@ -143,7 +143,7 @@ async def test_a_simple_token_stays_revoked_after_its_logout_has_expired(
         assert len(store.users["root"].logouts) == 1
         await pass_a_lifetime()
         await until(lambda: not store.users["root"].logouts)
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
         await until(lambda: bool(alone.member.node.machine.auth.users["root"].dropped_logouts))
         assert (await alone.ask("GET", "/v1/kv/a", token=token)).status == 401
         assert (await leader.ask("GET", "/v1/kv/a")).status == 404
@@ -220,6 +220,6 @@ async def test_a_cut_off_member_serves_only_serializable_reads_after_a_logout(
             alone.ask("PUT", "/v1/kv/a", b"1", token=token),
         )
         assert [answer.status for answer in answers] == [503, 503]
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
         await until(lambda: bool(alone.member.node.machine.auth.users["root"].logouts))
         assert (await alone.ask("GET", stale_read, token=token)).status == 401

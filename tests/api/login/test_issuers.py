@@ -90,7 +90,7 @@ async def test_no_issuer_names_another_ones_users(
             await member.user(issuer, subject, **claims)
 
 
-async def test_issuers_with_one_url_are_told_apart(
+async def test_issuers_with_one_url_are_distinguished(
     tmp_path: Path, east: Issuer, west: Issuer
 ) -> None:
     """Kubernetes clusters often share an issuer URL; audience and signature then decide."""

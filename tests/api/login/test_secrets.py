@@ -33,8 +33,8 @@ async def everything(house: Guarded, folder: Path) -> tuple[dict[str, str], list
     """
     answers: list[bytes] = []
 
-    async def ask(method: str, target: str, body: Any = b"", **told: Any) -> Any:
-        answer = await house.ask(method, target, body, **told)
+    async def ask(method: str, target: str, body: Any = b"", **options: Any) -> Any:
+        answer = await house.ask(method, target, body, **options)
         answers.append(answer.body)
         return answer
 

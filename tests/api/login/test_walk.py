@@ -173,7 +173,7 @@ async def test_a_role_without_rights_is_denied_every_operation(house: Guarded) -
             assert NAMED.match(refused.message), (tag, refused.message)
 
 
-async def test_a_caller_without_a_user_is_told_what_it_needs(house: Guarded) -> None:
+async def test_a_caller_without_a_user_learns_what_it_needs(house: Guarded) -> None:
     """Like a pod that matches no role rule, it is denied everything, and the cause is named."""
     node = house.member.node
     revision = node.machine.auth.revision

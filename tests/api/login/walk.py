@@ -103,10 +103,10 @@ async def asked(house: Guarded, route: tuple[Any, ...], token: str) -> tuple[int
     method, _, target, body = route
     headers = [("authorization", f"Bearer {token}")] if token else []
     async with house.member.raw() as raw:
-        return await _told(raw, method, target, body, headers)
+        return await _response_of(raw, method, target, body, headers)
 
 
-async def _told(
+async def _response_of(
     raw: Raw, method: str, target: str, body: Any, headers: list[tuple[str, str]]
 ) -> tuple[int, str]:
     payload = body if body is not None else (b"x" if method == "PUT" else b"")

@@ -38,9 +38,9 @@ async def finding(
 async def event(client: Client, kind: str, name: str) -> ClusterEvent:
     """Wait until the member tells of an event."""
     while True:
-        for told in (await client.cluster.events()).events:
-            if (told.kind, told.name) == (kind, name):
-                return told
+        for reported in (await client.cluster.events()).events:
+            if (reported.kind, reported.name) == (kind, name):
+                return reported
 
 
 @asynccontextmanager
@@ -130,10 +130,10 @@ async def test_losses_with_a_session_are_reported_as_events(server: EmbeddedCoor
         await gone.locks.lock("lost", owner="worker-1", session=session).acquire()
         await client.kv.put("plain", "1")
         server.session(session.id).expire()
-        told = await event(client, "lock_lost", "lost")
-        assert told.what.endswith("lost lock 'lost' because its session expired")
-        assert "worker-1" in told.what
-        assert told.revision
+        reported = await event(client, "lock_lost", "lost")
+        assert reported.what.endswith("lost lock 'lost' because its session expired")
+        assert "worker-1" in reported.what
+        assert reported.revision
         later = await client.cluster.events(after=after)
         assert all("plain" not in each.what for each in later.events)
         assert later.since_ms < later.time_ms
@@ -146,9 +146,9 @@ async def test_a_repeated_event_is_merged_with_a_count(server: EmbeddedCoordinat
         for _ in range(3):
             async with client.services.register("flapping", instance="a", port=1):
                 pass
-        told = await event(client, "instance_left", "flapping")
-        while told.count < 3:
-            told = await event(client, "instance_left", "flapping")
+        reported = await event(client, "instance_left", "flapping")
+        while reported.count < 3:
+            reported = await event(client, "instance_left", "flapping")
         kinds = [each.name for each in (await client.cluster.events()).events]
         assert kinds.count("flapping") == 1
 

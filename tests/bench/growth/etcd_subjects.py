@@ -103,12 +103,12 @@ async def listeners(port: int, sizes: tuple[int, ...]) -> Sizes:
                 assert (await talk.hear()).created
                 talks.append(talk)
 
-            async def tell_all(number: int) -> None:
+            async def notify_all(number: int) -> None:
                 await writer.call(f"{KV}Put", key=b"told", value=b"v" * 100)
                 for talk in talks:
                     assert (await talk.hear()).events
 
-            yield [Call("notify watchers, per watcher", tell_all, 3, size)]
+            yield [Call("notify watchers, per watcher", notify_all, 3, size)]
 
 
 def _putter(grpc: Grpc) -> Callable[[int], Awaitable[object]]:

@@ -157,12 +157,12 @@ async def subscribers(port: int, sizes: tuple[int, ...]) -> Sizes:
                 reader = other.topics.subscribe("news")
                 readers.append(await stack.enter_async_context(reader))
 
-            async def tell_all(number: int) -> None:
+            async def notify_all(number: int) -> None:
                 await client.topics.publish("news", b"x")
                 for reader in readers:
                     await anext(reader)
 
-            yield [Call("fan out a message, per subscriber", tell_all, 3, size)]
+            yield [Call("fan out a message, per subscriber", notify_all, 3, size)]
 
 
 async def consumer_groups(port: int, sizes: tuple[int, ...]) -> Sizes:
@@ -184,7 +184,7 @@ async def consumer_groups(port: int, sizes: tuple[int, ...]) -> Sizes:
             members += joined
             handling += [asyncio.create_task(member.handle(handle)) for member in joined]
 
-            async def tell_all(number: int, size: int = size) -> None:
+            async def notify_all(number: int, size: int = size) -> None:
                 await ask(TopicPublish(NS, "news", b"x"))
                 for _ in range(size):
                     await handled.acquire()
@@ -194,7 +194,7 @@ async def consumer_groups(port: int, sizes: tuple[int, ...]) -> Sizes:
                     "publish, by number of groups",
                     lambda number: client.topics.publish("t", b"x"),
                 ),
-                Call("consume a message, per group", tell_all, 2, size),
+                Call("consume a message, per group", notify_all, 2, size),
                 Call(
                     "list consumer groups, per group",
                     lambda number: client.consumers.list(),

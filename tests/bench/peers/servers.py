@@ -35,12 +35,12 @@ class Program:
     def version(self) -> str:
         """Tell which version it is: as it says itself, or as its archive of classes is called."""
         if self.command[0].endswith("java"):
-            said = Path(self.command[2].rpartition(":")[2]).name
+            version_text = Path(self.command[2].rpartition(":")[2]).name
         else:
             environment = {**os.environ, **self.environment}
             asked = [*self.command, "--version"]
-            said = subprocess.check_output(asked, env=environment, text=True)
-        found = re.search(r"\d+\.\d+\.\d+(a\d+)?", said)
+            version_text = subprocess.check_output(asked, env=environment, text=True)
+        found = re.search(r"\d+\.\d+\.\d+(a\d+)?", version_text)
         return found[0] if found else "unknown"
 
 
@@ -227,7 +227,7 @@ def redis(program: Program, directory: Path, count: int, sync: str = "always") -
     )
 
     def leads(port: int) -> bool:
-        return said(port, b"PING\r\n").startswith(b"+PONG")
+        return reply_to(port, b"PING\r\n").startswith(b"+PONG")
 
     members = PeerProcesses(program, [command], [port])
     members.start(leads)
@@ -257,7 +257,9 @@ def zookeeper(program: Program, directory: Path, count: int) -> PeerProcesses:
         commands.append((str(written),))
 
     def leads(port: int) -> bool:
-        return any(mode in said(port, b"srvr") for mode in (b"Mode: leader", b"Mode: standalone"))
+        return any(
+            mode in reply_to(port, b"srvr") for mode in (b"Mode: leader", b"Mode: standalone")
+        )
 
     members = PeerProcesses(program, commands, clients)
     members.start(leads)
@@ -269,7 +271,7 @@ def apscheduler(program: Program, directory: Path, count: int) -> PeerProcesses:
     return PeerProcesses(program, [], [0])
 
 
-def said(port: int, question: bytes) -> bytes:
+def reply_to(port: int, question: bytes) -> bytes:
     """Ask something in one line."""
     with socket.create_connection(("127.0.0.1", port), timeout=5) as connection:
         connection.sendall(question)

@@ -55,7 +55,7 @@ def cost_table(costs: Costs) -> list[str]:
         f"| Service instance | | {number(costs.instance_kb)} kB | Every member |",
         f"| Service watch | | {number(costs.watch_kb)} kB | The client's member |",
         f"| Instance change | {number(costs.change_us)} µs | | Every member |",
-        f"| Notification, per watcher | {number(costs.told_us)} µs | | The client's member |",
+        f"| Notification, per watcher | {number(costs.notify_us)} µs | | The client's member |",
         write("Write", costs.put, "The leader"),
         write("Replication, per follower", costs.confirm, "The leader"),
         write("Replicated write", costs.follow, "Every follower"),

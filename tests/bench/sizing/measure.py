@@ -86,7 +86,7 @@ class Watching:
 
     def __init__(self, watching: list[Client], each: int) -> None:
         self._clients, self._each = watching, each
-        self._told = asyncio.Semaphore(0)
+        self._notified = asyncio.Semaphore(0)
         self._tasks: list[asyncio.Task[None]] = []
 
     async def begin(self) -> None:
@@ -101,12 +101,12 @@ class Watching:
     async def heard(self, times: int) -> None:
         """Wait until so many lists have come."""
         for _ in range(times):
-            await self._told.acquire()
+            await self._notified.acquire()
 
     async def _follow(self, client: Client, service: int) -> None:
         async with client.services.watch(f"s{service}") as lists:
             async for _ in lists:
-                self._told.release()
+                self._notified.release()
 
     def end(self) -> None:
         """Watch no more."""
@@ -192,11 +192,11 @@ async def _of_one(server: Server, part: int) -> dict[str, Any]:
             await _settled(server)
             found["watch_kb"] = 1000 * (server.memory_mb() - memory) / watches
 
-            async def tell_all() -> None:
+            async def notify_all() -> None:
                 await change_all()
                 await watching.heard(watches)
 
-            found["told_us"] = (await _cpu_of(server, tell_all) - change_us) / watches
+            found["notify_us"] = (await _cpu_of(server, notify_all) - change_us) / watches
             watching.end()
     return found
 

@@ -48,7 +48,7 @@ class Costs(Struct, frozen=True):
         confirm: The same write for each further member, to the leader.
         follow: The same write, to every other member.
         change_us: A change of an instance, to the only member.
-        told_us: That change for each client that watches the service, to the member that it has.
+        notify_us: That change for each client that watches the service, to that client's member.
         client_us: A connected client with its session for a second, to the member that it has.
         renew_us: The same, to the leader if the client has another member.
     """
@@ -62,7 +62,7 @@ class Costs(Struct, frozen=True):
     confirm: Write
     follow: Write
     change_us: float
-    told_us: float
+    notify_us: float
     client_us: float
     renew_us: float
 
@@ -126,8 +126,8 @@ def load_of(costs: Costs, fleet: Fleet, members: int) -> Load:
     """Work out what the members of one group have to do for a fleet."""
     others = members - 1
     clients, watches = fleet.processes / members, fleet.watches / members
-    told = fleet.changes * fleet.watches / max(fleet.services, 1) / members
-    carried_us = clients * costs.client_us + told * costs.told_us
+    notifications = fleet.changes * fleet.watches / max(fleet.services, 1) / members
+    carried_us = clients * costs.client_us + notifications * costs.notify_us
     # What a change costs beside a write of a key, it costs every member.
     extra_us = fleet.changes * max(0.0, costs.change_us - costs.put.alone_us)
     writes = fleet.puts + fleet.changes

@@ -59,10 +59,10 @@ class Application:
         if program.suffix == ".json":
             return str(json.loads(program.read_text())["version"])
         own = installed / self.program.partition("/")[0] / "bin"
-        return await told_release(program, *self.version, PATH=f"{own}:{os.environ['PATH']}")
+        return await printed_version(program, *self.version, PATH=f"{own}:{os.environ['PATH']}")
 
 
-async def told_release(program: Path, *arguments: str, **environment: str) -> str:
+async def printed_version(program: Path, *arguments: str, **environment: str) -> str:
     """Give the first number with dots that a program prints."""
     status, printed = await command(program, *arguments, folder=None, **environment)
     found = re.search(r"\d+(\.\d+)+", printed)

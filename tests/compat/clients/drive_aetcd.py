@@ -108,7 +108,7 @@ async def main(port):
     for part in (keys, watches, leases, cluster):
         await part(client)
     await client.close()
-    client.tell()
+    client.report()
 
 
 asyncio.run(main(int(sys.argv[1])))

@@ -48,15 +48,15 @@ for call in ("watch_response", "watch_prefix_response"):
     equal(next(answers).events[0].value, call.encode())
     cancel()
 for call in ("add_watch_callback", "add_watch_prefix_callback"):
-    seen, told = [], threading.Event()
+    seen, notified = [], threading.Event()
 
-    def note(answer, seen=seen, told=told):
+    def note(answer, seen=seen, notified=notified):
         seen.extend(answer.events)
-        told.set()
+        notified.set()
 
     number = getattr(client, call)("w/", note)
     client.put("w/", call)
-    equal(told.wait(20), True)
+    equal(notified.wait(20), True)
     equal(seen[0].value, call.encode())
     client.cancel_watch(number)
 for call in (
@@ -104,4 +104,4 @@ with tempfile.TemporaryFile() as file:
     client.snapshot(file)
     equal(file.tell() > 1000, True)
 client.close()
-client.tell()
+client.report()

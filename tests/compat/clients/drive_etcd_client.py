@@ -65,7 +65,7 @@ async def drive(port):
         (key,) = await etcd.keys_prefix(b"raw/")
         await etcd.unlock(key)
         equal(await etcd.keys_prefix(b"raw/"), [])
-        etcd.tell()
+        etcd.report()
     option = EtcdLockOption(lock_name=b"mine", timeout=5.0, ttl=10)
     async with client.with_lock(option) as etcd:
         await etcd.put(b"k/locked", b"1")

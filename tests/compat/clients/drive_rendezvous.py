@@ -41,17 +41,17 @@ with Client(f"127.0.0.1:{sys.argv[1]}", timeout=20) as client:
     except DistStoreError as error:
         text = str(error)
     assert "nobody has set 'round-1/gone' in time" in text
-    told = {}
+    gathered = {}
 
-    def tell(rank):
-        told[rank] = synchronize(store, b"%d" % rank, rank, 3, "facts/")
+    def exchange(rank):
+        gathered[rank] = synchronize(store, b"%d" % rank, rank, 3, "facts/")
 
-    agents = [threading.Thread(target=tell, args=(rank,)) for rank in range(3)]
+    agents = [threading.Thread(target=exchange, args=(rank,)) for rank in range(3)]
     for agent in agents:
         agent.start()
     for agent in agents:
         agent.join()
-    assert told == dict.fromkeys(range(3), [b"0", b"1", b"2"])
+    assert gathered == dict.fromkeys(range(3), [b"0", b"1", b"2"])
 try:
     backend.get_state()
 except RendezvousConnectionError:

@@ -22,7 +22,7 @@ class Recorder:
         self._seen.add(name)
         return getattr(self._client, name)
 
-    def tell(self):
+    def report(self):
         """Print how many calls were made, or exit with those that were not."""
         kind = type(self._client)
         offered = {

@@ -17,7 +17,7 @@ def url(number: int) -> str:
     return f"http://10.0.0.{number}:2380"
 
 
-def come(machine: FakeMachine, number: int, name: str = "", *urls: str) -> DiscoveryInfo:
+def join(machine: FakeMachine, number: int, name: str = "", *urls: str) -> DiscoveryInfo:
     found: DiscoveryInfo = machine.apply(
         DiscoveryRegister(NS, TOKEN, number, name or f"m{number}", list(urls) or [url(number)])
     )
@@ -34,8 +34,8 @@ def machine() -> FakeMachine:
 def test_the_first_members_to_register_form_the_cluster(machine: FakeMachine):
     """The first N form the cluster, in the order of their registrations and not of their ids."""
     for number in (7, 2):
-        assert not come(machine, number).complete
-    found = come(machine, 5)
+        assert not join(machine, number).complete
+    found = join(machine, 5)
     assert found.complete
     assert [one.member for one in found.members] == [7, 2, 5]
     assert [one.revision for one in found.members] == sorted(one.revision for one in found.members)
@@ -44,10 +44,10 @@ def test_the_first_members_to_register_form_the_cluster(machine: FakeMachine):
 def test_a_late_member_learns_that_the_cluster_is_complete(machine: FakeMachine):
     """A member that registers after the last one gets an error that names the cluster's members."""
     for number in (1, 2, 3):
-        come(machine, number)
+        join(machine, number)
     revision = machine.published
     with pytest.raises(Conflict, match="the cluster of this token is complete: m1 ") as refused:
-        come(machine, 4)
+        join(machine, 4)
     assert refused.value.details["members"] == ["m1", "m2", "m3"]
     assert machine.published == revision
 
@@ -55,31 +55,31 @@ def test_a_late_member_learns_that_the_cluster_is_complete(machine: FakeMachine)
 def test_registering_again_keeps_the_position(machine: FakeMachine):
     """A member that registers again keeps its position, changes nothing, and may change its URLs
     until the cluster is complete."""
-    come(machine, 1)
-    come(machine, 2)
+    join(machine, 1)
+    join(machine, 2)
     revision = machine.published
-    come(machine, 1)
+    join(machine, 1)
     assert machine.published == revision
-    come(machine, 1, "renamed", url(11), url(12))
-    found = come(machine, 3)
+    join(machine, 1, "renamed", url(11), url(12))
+    found = join(machine, 3)
     assert [(one.member, one.name) for one in found.members] == [
         (1, "renamed"),
         (2, "m2"),
         (3, "m3"),
     ]
-    assert come(machine, 2).complete, "asking again after completion tells who has come"
+    assert join(machine, 2).complete, "asking again after completion tells who has come"
     with pytest.raises(Conflict, match="can no longer change"):
-        come(machine, 2, "m2", url(99))
+        join(machine, 2, "m2", url(99))
 
 
 def test_a_duplicate_name_or_peer_url_is_rejected(machine: FakeMachine):
     """A member with the name or a peer URL of another one is rejected, naming the field."""
-    come(machine, 1)
+    join(machine, 1)
     with pytest.raises(AlreadyExists, match="--name must differ") as refused:
-        come(machine, 2, "m1")
+        join(machine, 2, "m1")
     assert refused.value.details == {"field": "name"}
     with pytest.raises(AlreadyExists) as refused:
-        come(machine, 2, "m2", url(2), url(1))
+        join(machine, 2, "m2", url(2), url(1))
     assert refused.value.details == {"field": "peer_urls[1]"}
 
 
@@ -88,17 +88,17 @@ def test_an_expired_token_is_remembered_for_a_while(machine: FakeMachine):
     is then forgotten."""
     timer = model.timer_key(NS, TOKEN)
     assert machine.timers == {timer: model.LIFE_MS}
-    come(machine, 1)
+    join(machine, 1)
     machine.run_timer(timer)
     assert machine.scan(*model.members(NS, TOKEN)) == []
     with pytest.raises(Gone, match="has expired"):
-        come(machine, 2)
+        join(machine, 2)
     with pytest.raises(Gone):
         model.token_view(machine, NS, TOKEN)
     assert machine.timers == {timer: model.REMEMBERED_MS}
     machine.run_timer(timer)
     with pytest.raises(NotFound, match="no discovery token"):
-        come(machine, 2)
+        join(machine, 2)
     assert (machine.live, machine.timers) == ({}, {})
 
 
@@ -107,7 +107,7 @@ def test_tokens_are_unique_per_namespace(machine: FakeMachine):
     with pytest.raises(AlreadyExists):
         machine.apply(DiscoveryNew(NS, 5, TOKEN))
     machine.apply(DiscoveryNew("other", 1, TOKEN))
-    come(machine, 1)
+    join(machine, 1)
     assert model.token_view(machine, "other", TOKEN).members == []
 
 
@@ -130,9 +130,9 @@ def test_a_token_of_size_one_completes_with_one_member(machine: FakeMachine):
 def test_a_token_shows_its_timestamps(machine: FakeMachine):
     """A token shows when it was created, when it expires, and when each member first registered."""
     machine.clock_ms = 5_000_000
-    come(machine, 1)
+    join(machine, 1)
     machine.clock_ms = 6_000_000
-    come(machine, 1, "renamed")
+    join(machine, 1, "renamed")
     shown = model.token_view(machine, NS, TOKEN)
     assert (shown.created_ms, shown.expires_ms) == (1_000_000, 1_000_000 + 86_400_000)
     assert [one.registered_ms for one in shown.members] == [5_000_000]

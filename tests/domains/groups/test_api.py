@@ -65,17 +65,17 @@ async def test_each_member_is_notified_once_per_change(small):
         streams.append(client.send_request(GroupFollow(*GROUP, f"{number}")))
     generation = client.items(streams[0], GroupState)[0].generation
 
-    def told() -> list[int]:
+    def item_counts() -> list[int]:
         return [len(client.raw[stream]) for stream in streams]
 
-    assert told() == [1] * count
+    assert item_counts() == [1] * count
     for number in range(count - 1):
         client.ask(GroupArrive(*GROUP, 1, f"{number}", generation, 1))
-    assert told() == [1] * count
+    assert item_counts() == [1] * count
     client.ask(GroupArrive(*GROUP, 1, f"{count - 1}", generation, 1))
-    assert told() == [2] * count
+    assert item_counts() == [2] * count
     client.ask(GroupJoin(*GROUP, 2, "late", 0, "late"))
-    assert told() == [3] * count
+    assert item_counts() == [3] * count
     assert max(len(item) for stream in streams for item in client.raw[stream]) < 64
     states = [client.items(stream, GroupState)[-1] for stream in streams]
     assert [state.rank for state in states] == list(range(count))

@@ -111,8 +111,8 @@ def test_coordctl_and_the_sync_client_support_latches(server: CoordinatorProcess
             assert "missing: web" in ctl.ok("latch", "show", "ready")
             late = ctl.run("latch", "wait", "ready", "db,web", "--timeout", "10ms")
             assert "`coordctl latch show ready` lists the arrivals" in late.stderr
-            told = ctl.ok("latch", "arrive", "ready", "db,web", "web")
-            assert told == "ready: 2 of 2 have arrived\n"
+            output = ctl.ok("latch", "arrive", "ready", "db,web", "web")
+            assert output == "ready: 2 of 2 have arrived\n"
             latch.wait()
             ctl.ok("latch", "wait", "ready", "db,web")
             assert ctl.ok("latch", "ls", "ready").split()[-4:] == ["ready", "2", "2", "open"]

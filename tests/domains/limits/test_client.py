@@ -277,8 +277,8 @@ def test_the_sync_client_and_coordctl_support_rate_limits(server: CoordinatorPro
             assert taken == "5 units of threads taken\n"
             with pytest.raises(AcquireTimeout), budget.take(1, timeout=0):
                 pass
-            said = ctl.ok("limit", "set", "threads", "20", "--per", "60s", "--burst", "30")
-            assert said == "limit threads is 20 per 60s, burst 30\n"
+            output = ctl.ok("limit", "set", "threads", "20", "--per", "60s", "--burst", "30")
+            assert output == "limit threads is 20 per 60s, burst 30\n"
             assert "threads  20 per 60s  30" in ctl.ok("limit", "ls", "threads")
             assert ctl.ok("limit", "show", "threads").startswith("threads: 20 per 60s, burst 30")
             assert ctl.ok("limit", "show", "none") == "none is not in use\n"

@@ -46,7 +46,7 @@ def state(machine: FakeMachine, session: int) -> TicketState:
     return BUDGETS.ticket(machine, NS, NAME, f"t{session}")
 
 
-def tell(machine: FakeMachine, now_ms: int, term: int = 1) -> None:
+def report_clock(machine: FakeMachine, now_ms: int, term: int = 1) -> None:
     """Let the leader of a term tell what its clock says."""
     machine.term = term
     machine.apply(LimitRefill(NS, NAME, term, now_ms))
@@ -61,11 +61,11 @@ def test_used_units_refill_over_time(machine):
     assert take(machine, 1, 100).token == machine.published
     settle(machine, 1, 100)
     assert take(machine, 2, 30).state == "queued"
-    tell(machine, 5000)  # It begins to count.
-    tell(machine, 7999)
+    report_clock(machine, 5000)  # It begins to count.
+    report_clock(machine, 7999)
     assert state(machine, 2).state == "queued"
     assert shown(machine).free == 29
-    tell(machine, 8000)
+    report_clock(machine, 8000)
     assert state(machine, 2).token == machine.published
     assert (shown(machine).free, shown(machine).taken) == (0, 30)
 
@@ -107,8 +107,8 @@ def test_units_accumulate_up_to_the_burst(machine):
     take(machine, 1, 100)
     settle(machine, 1, 50)
     take(machine, 1, 20)
-    tell(machine, 0)
-    tell(machine, 1_000_000)
+    report_clock(machine, 0)
+    report_clock(machine, 1_000_000)
     assert (shown(machine).taken, shown(machine).free) == (20, 80)
     settle(machine, 1, 0)
     assert shown(machine).free == 100
@@ -119,8 +119,8 @@ def test_fractions_of_a_unit_are_not_lost(machine):
     take(machine, 1, 100)
     settle(machine, 1, 100)
     for now_ms in range(0, 1001, 7):
-        tell(machine, now_ms)
-    tell(machine, 1001)
+        report_clock(machine, now_ms)
+    report_clock(machine, 1001)
     assert shown(machine).free == 10
 
 
@@ -128,15 +128,15 @@ def test_a_leader_change_refills_no_unit_twice(machine):
     """A new leader starts its own count; late refills from a deposed leader are ignored."""
     take(machine, 1, 100)
     settle(machine, 1, 100)
-    tell(machine, 1000)
-    tell(machine, 3000)
+    report_clock(machine, 1000)
+    report_clock(machine, 3000)
     assert shown(machine).free == 20
-    tell(machine, 900_000, term=2)
+    report_clock(machine, 900_000, term=2)
     assert shown(machine).free == 20
     machine.apply(LimitRefill(NS, NAME, 1, 9000))
-    tell(machine, 899_000, term=2)
+    report_clock(machine, 899_000, term=2)
     assert shown(machine).free == 20
-    tell(machine, 901_000, term=2)
+    report_clock(machine, 901_000, term=2)
     assert shown(machine).free == 30
 
 
@@ -177,7 +177,7 @@ def test_a_refill_is_due_only_when_it_is_needed(machine):
     take(machine, 1, 5)
     settle(machine, 1, 5)
     assert machine.get(due) is not None
-    tell(machine, 1000)
+    report_clock(machine, 1000)
     assert machine.get(due) is None
     take(machine, 1, 75)
     take(machine, 2, 1)
@@ -233,11 +233,11 @@ def test_time_before_a_resize_does_not_count_at_the_new_rate(machine):
     """A higher rate begins when it is set."""
     take(machine, 1, 100)
     settle(machine, 1, 100)
-    tell(machine, 0)
+    report_clock(machine, 0)
     machine.apply(LimitResize(NS, NAME, 100, 1000, 100))
-    tell(machine, 1000)
+    report_clock(machine, 1000)
     assert shown(machine).free == 0
-    tell(machine, 1500)
+    report_clock(machine, 1500)
     assert shown(machine).free == 50
 
 

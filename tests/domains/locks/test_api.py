@@ -270,8 +270,8 @@ async def test_a_downgrade_reports_the_new_token_on_the_stream(small):
     id = acquire(holder, 1)
     grants.follow()
     shared = holder.ask(LockShare(NS, NAME, 1, "o1", state(holder, id).token))
-    (told,) = holder.items(id, TicketState)
-    assert told == shared
+    (notified,) = holder.items(id, TicketState)
+    assert notified == shared
     small.node.end_session(1)
     assert states(holder, id)[1:] == [("released", "the session has ended")]
 

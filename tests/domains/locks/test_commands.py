@@ -68,8 +68,8 @@ def test_a_try_does_not_wait(machine):
     assert machine.published == before
 
 
-@pytest.mark.parametrize(("format", "is_told"), [(2, False), (3, True)])
-def test_a_failed_acquire_names_the_holder(machine, format, is_told):
+@pytest.mark.parametrize(("format", "names_holder"), [(2, False), (3, True)])
+def test_a_failed_acquire_names_the_holder(machine, format, names_holder):
     """After a timeout or a failed try the reason names the holder and the queue position, once
     every member supports that."""
     machine.format = format
@@ -79,7 +79,7 @@ def test_a_failed_acquire_names_the_holder(machine, format, is_told):
     machine.run_timer(waiter_timer(machine))
     refused = acquire(machine, 3, "t4", owner="hasty", timeout_ms=0)
     texts = [state(machine, "t3").reason, refused.reason]
-    if is_told:
+    if names_holder:
         assert all("by writer of " in text for text in texts)
         assert all(text.endswith("; 1 waited before this one") for text in texts)
     else:

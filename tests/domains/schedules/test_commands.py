@@ -45,7 +45,7 @@ class Fleet:
     def __init__(self, **definition: Any) -> None:
         self.machine = FakeMachine(DOMAIN)
         self.define(**definition)
-        self.tell(0, 0, SECOND)
+        self.report_times(0, 0, SECOND)
         for session in (1, 2, 3):
             self.machine.open_session(session)
 
@@ -58,14 +58,16 @@ class Fleet:
         assert stored is not None
         return model.decode(stored.value)
 
-    def tell(self, planned_ms: int, run_ms: int, next_ms: int, *, is_late: bool = False) -> None:
+    def report_times(
+        self, planned_ms: int, run_ms: int, next_ms: int, *, is_late: bool = False
+    ) -> None:
         """Say what a leader says of the planned times."""
         since = self.record.planned_since
         self.machine.apply(ScheduleDue(*NAME, since, planned_ms, run_ms, is_late, next_ms))
 
-    def come(self, seconds: int) -> None:
+    def reach(self, seconds: int) -> None:
         """Let a planned time come."""
-        self.tell(seconds * SECOND, seconds * SECOND, (seconds + 1) * SECOND)
+        self.report_times(seconds * SECOND, seconds * SECOND, (seconds + 1) * SECOND)
 
     def join(self, session: int, ticket: str = "", *, confirms: bool = False) -> str:
         ticket = ticket or f"t{session}"
@@ -101,12 +103,12 @@ def test_the_worker_that_has_waited_longest_runs():
     """Each planned time goes to one worker, in the order in which they became ready."""
     fleet = Fleet()
     assert [fleet.join(1), fleet.join(2)] == [QUEUED, QUEUED]
-    fleet.come(1)
+    fleet.reach(1)
     assert fleet.join(1) == GRANTED
     assert fleet.join(2) == QUEUED
     fleet.finish(1)
     assert fleet.join(1, "again") == QUEUED
-    fleet.come(2)
+    fleet.reach(2)
     assert fleet.join(2) == GRANTED
     fleet.finish(2, FAILED, "ValueError: no")
     assert fleet.states() == {1: DONE, 2: FAILED}
@@ -121,9 +123,9 @@ def test_a_planned_time_is_handled_once():
     fleet = Fleet()
     fleet.join(1)
     since = fleet.record.planned_since
-    fleet.come(1)
+    fleet.reach(1)
     before = fleet.machine.published
-    fleet.come(1)
+    fleet.reach(1)
     fleet.machine.apply(ScheduleDue(*NAME, since + 1, 2000, 2000, False, 3000))
     fleet.machine.apply(ScheduleDue("default", "other", since, 2000, 2000, False, 3000))
     assert fleet.machine.published == before
@@ -133,17 +135,17 @@ def test_a_planned_time_is_handled_once():
 def test_a_clock_that_was_ahead_repeats_no_planned_time():
     """After a leader whose clock was ahead, only planned times that were not handled yet run."""
     fleet = Fleet()
-    fleet.come(1)
-    fleet.tell(2000, 90_000, 91_000)  # a minute and a half ahead
-    fleet.tell(91_000, 91_000, 92_000)
-    fleet.tell(92_000, 0, 2000)  # the right time again
-    fleet.come(2)
+    fleet.reach(1)
+    fleet.report_times(2000, 90_000, 91_000)  # a minute and a half ahead
+    fleet.report_times(91_000, 91_000, 92_000)
+    fleet.report_times(92_000, 0, 2000)  # the right time again
+    fleet.reach(2)
     record = fleet.record
     turns = {
         second: bool(record.handled_until(second * SECOND)) for second in (1, 2, 3, 90, 91, 92)
     }
     assert turns == {1: True, 2: True, 3: False, 90: True, 91: True, 92: False}
-    fleet.tell(3000, 90_000, 92_000)
+    fleet.report_times(3000, 90_000, 92_000)
     assert fleet.record.open == [2000], "what ran has no second run"
 
 
@@ -153,7 +155,7 @@ def test_the_number_of_handled_spans_is_bounded():
     planned_ms = 1000
     for number in range(1, 30):
         run_ms = number * 100_000
-        fleet.tell(planned_ms, run_ms, run_ms + 1000)
+        fleet.report_times(planned_ms, run_ms, run_ms + 1000)
         planned_ms = run_ms + 1000
     assert len(fleet.record.spans) == model.SPANS_MAX
     assert all(fleet.record.handled_until(number * 100_000) for number in range(1, 30))
@@ -162,12 +164,12 @@ def test_the_number_of_handled_spans_is_bounded():
 def test_a_run_waits_for_a_worker():
     """Without a worker a run waits; the next worker to arrive starts it, if that is in time."""
     fleet = Fleet(late_ms=5000)
-    fleet.come(1)
+    fleet.reach(1)
     assert fleet.states() == {1: WAITING}
     assert fleet.join(1) == GRANTED
     fleet.finish(1)
-    fleet.come(2)
-    fleet.come(3)
+    fleet.reach(2)
+    fleet.reach(3)
     assert fleet.states() == {1: DONE, 2: MISSED, 3: WAITING}
     assert fleet.due() == [4000]
     fleet.machine.apply(ScheduleMiss(*NAME, 3000))
@@ -182,7 +184,7 @@ def test_a_lost_run_is_retried_if_it_has_tries_left():
         fleet = Fleet(tries=tries)
         fleet.join(1)
         fleet.join(2)
-        fleet.come(1)
+        fleet.reach(1)
         before = fleet.machine.published
         fleet.machine.end_session(1)
         assert fleet.machine.published == before + 1
@@ -197,12 +199,12 @@ def test_a_lost_run_is_noticed_before_its_hook_runs():
     """A worker that arrives between the end of a session and its hook finds the right state."""
     fleet = Fleet()
     fleet.join(1)
-    fleet.come(1)
+    fleet.reach(1)
     gone = fleet.machine.end_lease(1)
     assert fleet.join(2) == QUEUED
     assert fleet.states() == {1: LOST}
     fleet.machine.run_hooks(gone)
-    fleet.come(2)
+    fleet.reach(2)
     assert fleet.states() == {1: LOST, 2: RUNNING}
 
 
@@ -211,7 +213,7 @@ def test_a_worker_that_stops_hands_its_run_over():
     fleet = Fleet(tries=2)
     fleet.join(1)
     fleet.join(2)
-    fleet.come(1)
+    fleet.reach(1)
     fleet.machine.apply(ScheduleCancel(*NAME, "t1"))
     assert [(run.state, run.tries) for run in fleet.runs()] == [(RUNNING, 1)]
     fleet.finish(2, STOPPED)
@@ -227,7 +229,7 @@ def test_an_unconfirmed_run_goes_to_the_next_worker_and_uses_no_try(fate: str):
     fleet = Fleet()
     fleet.join(1, confirms=True)
     fleet.join(2, confirms=True)
-    fleet.come(1)
+    fleet.reach(1)
     token = fleet.holder.create_revision
     assert [(run.state, run.tries) for run in fleet.runs()] == [(WAITING, 0)]
     if fate == "dies":
@@ -249,10 +251,10 @@ def test_the_only_worker_keeps_its_offer_until_another_one_joins():
     """The offer outlasts its time and its planned time; each lapse gives the next one more time."""
     fleet, key = Fleet(), model.offer_key(*NAME)
     fleet.join(1, confirms=True)
-    fleet.come(1)
+    fleet.reach(1)
     first_ms = fleet.machine.timers[key]
     fleet.machine.run_timer(key)
-    fleet.come(2)
+    fleet.reach(2)
     assert (fleet.holder.lease, fleet.states()) == (1, {1: MISSED, 2: WAITING})
     assert fleet.join(2, confirms=True) == QUEUED
     fleet.machine.run_timer(key)
@@ -264,8 +266,8 @@ def test_format_5_keeps_its_behaviour_and_its_records():
     """While older members remain, the grant is the start, and a pause leaves waiting runs."""
     fleet = Fleet()
     fleet.machine.format = 5
-    fleet.come(1)
-    fleet.come(2)
+    fleet.reach(1)
+    fleet.reach(2)
     fleet.machine.apply(SchedulePause(*NAME))
     assert fleet.join(1, confirms=True) == GRANTED
     assert fleet.states() == {1: MISSED, 2: RUNNING}
@@ -278,7 +280,7 @@ def test_a_pause_skips_the_planned_runs_that_have_not_begun():
     fleet = Fleet(overlap=WAIT)
     fleet.join(1)
     for seconds in (1, 2, 3):
-        fleet.come(seconds)
+        fleet.reach(seconds)
     manual = fleet.machine.apply(ScheduleRun(*NAME)).planned_ms // SECOND
     fleet.machine.apply(SchedulePause(*NAME))
     assert fleet.states() == {1: RUNNING, 2: SKIPPED, 3: SKIPPED, manual: WAITING}
@@ -287,7 +289,7 @@ def test_a_pause_skips_the_planned_runs_that_have_not_begun():
     assert fleet.states() == {1: SKIPPED, 2: SKIPPED, 3: SKIPPED, manual: RUNNING}
     fleet = Fleet()
     fleet.join(1, confirms=True)
-    fleet.come(1)
+    fleet.reach(1)
     fleet.machine.apply(SchedulePause(*NAME))
     with pytest.raises(NotHeld):
         fleet.begin(1)
@@ -299,13 +301,13 @@ def test_overlapping_runs_are_skipped_or_wait():
     fleet = Fleet()
     fleet.join(1)
     for seconds in (1, 2, 3):
-        fleet.come(seconds)
+        fleet.reach(seconds)
     assert fleet.states() == {1: RUNNING, 2: SKIPPED, 3: SKIPPED}
     fleet = Fleet(overlap=WAIT, late_ms=10_000)
     fleet.join(1)
     fleet.join(2)
     for seconds in (1, 2, 3):
-        fleet.come(seconds)
+        fleet.reach(seconds)
     assert fleet.states() == {1: RUNNING, 2: WAITING, 3: WAITING}
     fleet.finish(1)
     assert fleet.states() == {1: DONE, 2: RUNNING, 3: WAITING}
@@ -317,7 +319,7 @@ def test_only_the_runner_ends_a_run_and_writes_under_its_guard():
     """The token of a run that is over, or of the cluster's own hold, lets nothing through."""
     fleet = Fleet()
     fleet.join(1)
-    fleet.come(1)
+    fleet.reach(1)
     token = fleet.runs()[0].token
     fleet.machine.check_guard(Guard("schedules", *NAME, token, 1, "me"))
     with pytest.raises(NotHeld):
@@ -334,7 +336,7 @@ def test_a_paused_schedule_skips_planned_times():
     assert fleet.machine.apply(SchedulePause(*NAME)).changed
     assert not fleet.machine.apply(SchedulePause(*NAME)).changed
     assert fleet.due() == []
-    fleet.tell(0, 0, 5000)
+    fleet.report_times(0, 0, 5000)
     assert fleet.record.next_ms == 0
     fleet.machine.apply(ScheduleRun(*NAME))
     assert list(fleet.states().values()) == [RUNNING]
@@ -371,7 +373,7 @@ def test_removing_a_schedule_ends_its_run():
     fleet = Fleet()
     fleet.join(1)
     fleet.join(2)
-    fleet.come(1)
+    fleet.reach(1)
     token = fleet.runs()[0].token
     fleet.machine.apply(ScheduleRemove(*NAME))
     assert fleet.due() == []
@@ -381,8 +383,8 @@ def test_removing_a_schedule_ends_its_run():
         fleet.join(3)
     fleet.machine.end_session(1)
     fleet.define()
-    fleet.tell(0, 0, 7000)
-    fleet.come(7)
+    fleet.report_times(0, 0, 7000)
+    fleet.reach(7)
     assert fleet.join(2) == GRANTED
 
 
@@ -391,7 +393,7 @@ def test_history_is_bounded():
     fleet = Fleet(keep=3)
     fleet.join(1)
     for seconds in range(1, 12):
-        fleet.come(seconds)
+        fleet.reach(seconds)
     states = fleet.states()
     assert states[1] == RUNNING
     assert states == {1: RUNNING, 9: SKIPPED, 10: SKIPPED, 11: SKIPPED}
@@ -402,9 +404,9 @@ def test_a_failed_run_outlasts_skipped_ones_in_the_history():
     fleet = Fleet(keep=3)
     fleet.join(1)
     for seconds in range(1, 12):
-        fleet.come(seconds)
+        fleet.reach(seconds)
     fleet.finish(1, FAILED, "ValueError: no paper")
-    fleet.come(12)
+    fleet.reach(12)
     assert fleet.states()[1] == FAILED
 
 
@@ -414,9 +416,9 @@ def test_each_worker_gets_the_time_to_confirm_that_it_asks_for(asked: int, given
     fleet, key = Fleet(), model.offer_key(*NAME)
     fleet.machine.apply(ScheduleJoin(*NAME, 1, "me", "t1", confirms=True, offer_ms=asked))
     fleet.join(2, confirms=True)
-    fleet.come(1)
+    fleet.reach(1)
     assert fleet.machine.timers[key] == given
     fleet.begin(1)
     fleet.finish(1)
-    fleet.come(2)
+    fleet.reach(2)
     assert fleet.machine.timers[key] == 500

@@ -34,7 +34,7 @@ def items(connection: TestedConnection, id: int) -> list[Any]:
     return connection.items(id, ServiceSnapshot | ServiceChange)
 
 
-def told(connection: TestedConnection, id: int) -> list[tuple[list[str], list[str]]]:
+def changes_of(connection: TestedConnection, id: int) -> list[tuple[list[str], list[str]]]:
     """The changes after the snapshot: who came or changed, and who went."""
     return [
         ([i.instance for i in item.changed], [i.instance for i in item.removed])
@@ -84,7 +84,7 @@ async def test_one_instance_can_be_watched_alone(small):
     assert [one.instance for one in items(watcher, id)[0].instances] == ["a"]
     for name in ("a-1", "a", "b"):
         connection.ask(ServiceDeregister(NS, "orders", name))
-    assert told(watcher, id) == [([], ["a"])]
+    assert changes_of(watcher, id) == [([], ["a"])]
 
 
 async def test_a_watch_sends_a_snapshot_and_then_changes(small):
@@ -98,7 +98,7 @@ async def test_a_watch_sends_a_snapshot_and_then_changes(small):
     connection.ask(ServiceSetStatus(NS, "orders", "a", "draining"))
     connection.ask(ServiceRegister(NS, "other", 1, "x"))
     connection.ask(ServiceDeregister(NS, "orders", "a"))
-    assert told(watcher, id) == [(["b"], []), (["a"], []), ([], ["a"])]
+    assert changes_of(watcher, id) == [(["b"], []), (["a"], []), ([], ["a"])]
     assert items(watcher, id)[-1].removed[0].status == "draining"
 
 
@@ -109,7 +109,7 @@ async def test_the_end_of_a_session_is_one_change(small):
         register(connection, name)
     id = watcher.send_request(ServiceWatch(NS))
     small.node.end_session(1)
-    assert told(watcher, id) == [([], ["a", "b", "c"])]
+    assert changes_of(watcher, id) == [([], ["a", "b", "c"])]
     assert items(watcher, id)[-1].revision == small.node.revision
 
 
@@ -120,7 +120,7 @@ async def test_a_watch_of_all_services_sees_them_all(small):
     connection.ask(ServiceRegister(NS, "other", 1, "x"))
     connection.ask(ServiceRegister("elsewhere", "orders", 1, "y"))
     register(connection, "a")
-    assert told(watcher, id) == [(["x"], []), (["a"], [])]
+    assert changes_of(watcher, id) == [(["x"], []), (["a"], [])]
 
 
 async def test_a_watch_resumes_after_a_revision(small):
@@ -131,7 +131,7 @@ async def test_a_watch_resumes_after_a_revision(small):
     register(connection, "b")
     connection.ask(ServiceDeregister(NS, "orders", "a"))
     id = watcher.send_request(ServiceWatch(NS, "orders", then))
-    assert told(watcher, id) == [(["b"], []), ([], ["a"])]
+    assert changes_of(watcher, id) == [(["b"], []), ([], ["a"])]
     assert len(items(watcher, id)) == 2
 
 
@@ -141,12 +141,12 @@ async def test_a_watch_sends_no_more_than_it_has_credit_for(small):
     id = watcher.send_request(ServiceWatch(NS, "orders", credit=1))
     for name in "abc":
         register(connection, name)
-    assert told(watcher, id) == []
+    assert changes_of(watcher, id) == []
     watcher.give_credit(id, 2)
-    assert told(watcher, id) == [(["a"], []), (["b"], [])]
+    assert changes_of(watcher, id) == [(["a"], []), (["b"], [])]
     watcher.give_credit(id, 5)
     register(connection, "d")
-    assert told(watcher, id)[2:] == [(["c"], []), (["d"], [])]
+    assert changes_of(watcher, id)[2:] == [(["c"], []), (["d"], [])]
     unlimited = watcher.send_request(ServiceWatch(NS))
     watcher.give_credit(unlimited, 5)
     watcher.cancel_stream(id)
@@ -168,7 +168,7 @@ async def test_a_watch_reports_its_progress(small):
     register(connection, "b")
     with pytest.raises(Unavailable, match="catch up"):
         watcher.ask(Progress(id, max_staleness_ms=1))
-    assert told(watcher, id) == [([], []), (["a"], []), ([], [])]
+    assert changes_of(watcher, id) == [([], []), (["a"], []), ([], [])]
     assert items(watcher, id)[-1] == ServiceChange(shown)
     observing = watcher.send_request(ElectionObserve(NS, "e"))
     with pytest.raises(InvalidRequest, match="no such watch"):

@@ -187,8 +187,8 @@ def test_maintenance_lasts_until_an_operator_ends_it(machine):
     register(machine)
     order(machine, "maintenance", "corrupt disk")
     kept = ("maintenance", "corrupt disk")
-    said = ServiceSetStatus(NS, "orders", "i1", "passing", "", 1)
-    assert not machine.apply(said).changed
+    set_status = ServiceSetStatus(NS, "orders", "i1", "passing", "", 1)
+    assert not machine.apply(set_status).changed
     assert [(one.status, one.status_reason) for one in instances(machine)] == [kept]
     machine.end_session(1)
     assert instances(machine) == []

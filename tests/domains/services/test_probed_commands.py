@@ -48,7 +48,7 @@ def status(machine: FakeMachine) -> tuple[str, str]:
     return shown.status, shown.status_reason
 
 
-def tell(machine: FakeMachine, reason: str, revision: int = 0) -> None:
+def report_probe(machine: FakeMachine, reason: str, revision: int = 0) -> None:
     """Have the leader tell what came of a probe."""
     machine.apply(ServiceProbed(*NAMES, revision or instance(machine).revision, reason))
 
@@ -62,9 +62,9 @@ def is_listed(machine: FakeMachine) -> bool:
 def test_a_passing_probe_restores_the_previous_status(machine: FakeMachine, before: str) -> None:
     """A failing probe makes an instance critical; a passing one restores its previous status."""
     register(machine, status=before)
-    tell(machine, "503")
+    report_probe(machine, "503")
     assert status(machine) == ("critical", "503")
-    tell(machine, "")
+    report_probe(machine, "")
     assert status(machine) == (before, "")
 
 
@@ -74,10 +74,10 @@ def test_a_probe_does_not_override_an_explicit_status(machine: FakeMachine, want
     for fails_before in (False, True):
         if fails_before:
             machine.apply(ServiceSetStatus(*NAMES, "passing"))
-            tell(machine, "503")
+            report_probe(machine, "503")
         machine.apply(ServiceSetStatus(*NAMES, wanted, "new disk"))
         for reason in ("503", ""):
-            tell(machine, reason)
+            report_probe(machine, reason)
             assert status(machine) == (wanted, "new disk")
 
 
@@ -85,13 +85,13 @@ def test_a_stale_probe_result_is_ignored(machine: FakeMachine) -> None:
     """A result for an instance that has changed since the probe does not count."""
     before = instance(machine).revision
     register(machine, port=81)
-    tell(machine, "503", before)
+    report_probe(machine, "503", before)
     assert status(machine) == ("passing", "")
 
 
 def test_a_critical_instance_stays_so_when_it_registers_again(machine: FakeMachine) -> None:
     """A new session does not clear the status; a new address does, until it is probed."""
-    tell(machine, "503")
+    report_probe(machine, "503")
     register(machine, session=2)
     assert status(machine) == ("critical", "503")
     register(machine, session=2, port=81)
@@ -101,7 +101,7 @@ def test_a_critical_instance_stays_so_when_it_registers_again(machine: FakeMachi
 def test_an_instance_can_wait_for_its_first_probe(machine: FakeMachine) -> None:
     """Registered as critical, it takes traffic once its probe passes."""
     register(machine, status="critical")
-    tell(machine, "")
+    report_probe(machine, "")
     assert status(machine) == ("passing", "")
 
 

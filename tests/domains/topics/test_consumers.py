@@ -583,19 +583,19 @@ def test_an_existing_group_needs_no_pattern(machine: FakeMachine) -> None:
 def test_omitted_group_settings_are_kept(machine: FakeMachine) -> None:
     """Joining a group changes only the settings that are passed, and reports the differences."""
 
-    def told(**settings: Any) -> tuple[bool, int, list[str]]:
+    def configure(**settings: Any) -> tuple[bool, int, list[str]]:
         result = machine.apply(ConsumerGroupSet(NS, GROUP, "orders", **settings))
         return result.changed, result.ack_within_ms, result.differences
 
     wanted = {"ordered_by": "customer", "headers": {"a": "b"}, "hold": True}
-    assert told(tries=3, **wanted) == (True, 30_000, [])
-    assert told() == (False, 30_000, [])
-    assert told(tries=3, hold=True) == (False, 30_000, [])
+    assert configure(tries=3, **wanted) == (True, 30_000, [])
+    assert configure() == (False, 30_000, [])
+    assert configure(tries=3, hold=True) == (False, 30_000, [])
     differences = ["ack_within_ms is 5000 and was 30000", "tries is 7 and was 3"]
-    assert told(tries=7, ack_within_ms=5000) == (True, 5000, differences)
+    assert configure(tries=7, ack_within_ms=5000) == (True, 5000, differences)
     group = info(machine)
     assert (group.tries, group.ordered_by, group.headers, group.hold) == (7, *wanted.values())
-    assert told(ordered_by="", headers={}, hold=False)[2] == [
+    assert configure(ordered_by="", headers={}, hold=False)[2] == [
         "ordered_by is '' and was 'customer'",
         "headers is {} and was {'a': 'b'}",
         "hold is False and was True",

@@ -196,12 +196,12 @@ def test_a_deleted_topic_ends_in_a_gap(bench):
     bench.publish("a")
     bench.settle()
     received = [sequence for _, sequence in bench.seen(subscription)]
-    told = [
+    in_gaps = [
         sequence
         for gap in bench.gaps(subscription)
         for sequence in range(gap.after_sequence + 1, gap.first_sequence)
     ]
-    assert sorted(received + told) == [1, 2, 3, 4, 5, 6]
+    assert sorted(received + in_gaps) == [1, 2, 3, 4, 5, 6]
 
 
 def test_messages_are_delivered_in_revision_order(bench):
@@ -454,12 +454,12 @@ def test_a_large_fanout_is_spread_over_loop_turns(bench, monkeypatch: pytest.Mon
     bench.settle()
     bench.publish("a")
     bench.publish("b")
-    told = []
+    reported = []
     while bench.due:
         bench.turn()
-        told.append(sum(len(bench.messages(one)) for one in crowd))
+        reported.append(sum(len(bench.messages(one)) for one in crowd))
         assert bench.seen(other) == [("b", 1)]
-    assert told == [3, 6, 9, 10]
+    assert reported == [3, 6, 9, 10]
     for _ in range(9):
         bench.publish("a")
     bench.turn()
@@ -605,10 +605,10 @@ class Subscriptions(RuleBasedStateMachine):
         seen = {entry[:2] for entry in self.received}
         for topic, sequence, revision in self.published:
             if model.matches(self.pattern, topic) and revision > self.begin_at:
-                assert (topic, sequence) in seen or (topic, sequence) in self.told(topic)
+                assert (topic, sequence) in seen or (topic, sequence) in self.reported(topic)
         assert self.bench.info(self.subscription).lag == 0
 
-    def told(self, topic: str) -> set[tuple[str, int]]:
+    def reported(self, topic: str) -> set[tuple[str, int]]:
         found = {entry for entry in self.gone if entry[0] == topic}
         if self.start == "earliest":
             # What was gone before the subscription saw the topic first is no gap.

@@ -48,7 +48,7 @@ class Followed:
         for topic in self.topics:
             self.machine.apply(TopicPublish(NS, topic, b""))
         self.later: list[Any] = []
-        self.told: list[tuple[int, list[str]]] = []
+        self.notified: list[tuple[int, list[str]]] = []
         record = records.group_record(self.machine, NS, GROUP)
         assert record is not None
         monkeypatch.setattr(feed, "NowView", lambda keyspace: keyspace)
@@ -64,7 +64,7 @@ class Followed:
 
     def join(self, id: int) -> Follower:
         connection = SimpleNamespace(
-            node=None, caller=None, send=lambda ids, item: self.told.append((id, item.topics))
+            node=None, caller=None, send=lambda ids, item: self.notified.append((id, item.topics))
         )
         request = ConsumerGroupFollow(NS, GROUP, id)
         follower = Follower(cast("Any", connection), id, 1, self.group, request)
@@ -92,10 +92,10 @@ async def test_announced_messages_are_not_checked_for_again(
     assert await followed.turn() == 0
     followed.group.check_soon()
     assert await followed.turn() == 0
-    assert followed.told == [(1, followed.topics)]
+    assert followed.notified == [(1, followed.topics)]
     followed.group.recheck()
     await followed.turn()
-    assert followed.told == [(1, followed.topics), (2, followed.topics)]
+    assert followed.notified == [(1, followed.topics), (2, followed.topics)]
     first.cancel()
     second.cancel()
 
@@ -105,12 +105,12 @@ async def test_idle_topics_do_not_hide_active_ones(monkeypatch: pytest.MonkeyPat
     followed = Followed(monkeypatch, 2 * TOPICS_PER_CHECK + 1, format=5)
     followed.group.mark(followed.topics)
     followers = [followed.join(1)]
-    told = set[str]()
+    notified = set[str]()
     for number in range(2, 20):
         assert await followed.turn() <= 3
-        told.update(followed.told[-1][1])
+        notified.update(followed.notified[-1][1])
         followers.append(followed.join(number))
-    assert told == set(followed.topics)
+    assert notified == set(followed.topics)
     for follower in followers:
         follower.cancel()
 
@@ -128,28 +128,28 @@ async def test_remaining_messages_wake_the_next_member(gives_credit: bool, forma
     member.gives_credit = gives_credit
     streams = [member.send_request(ConsumerGroupFollow(NS, GROUP)) for _ in range(3)]
 
-    async def told() -> int:
+    async def notification_count() -> int:
         """Count how often the members were told something."""
         await turns()
         return sum(len(member.items(stream, MessagesReady)) for stream in streams)
 
-    assert await told() == 0
+    assert await notification_count() == 0
     small.node.execute(TopicPublish(NS, "orders.new", b"1"))
-    assert await told() == 1
+    assert await notification_count() == 1
     small.node.execute(TopicPublish(NS, "orders.new", b"2"))
-    assert await told() == 1
+    assert await notification_count() == 1
     taken = small.node.execute(MessageTake(NS, GROUP, session, 1))
-    assert await told() == 2
+    assert await notification_count() == 2
     small.node.execute(MessageTake(NS, GROUP, session, 1))
     small.node.execute(
         MessageSettle(NS, GROUP, session, taken.token, back=[GivenBack(0, is_unused=True)])
     )
-    assert await told() == 3
+    assert await notification_count() == 3
     taken = small.node.execute(MessageTake(NS, GROUP, session, 1))
     small.node.execute(
         MessageSettle(NS, GROUP, session, taken.token, back=[GivenBack(0, is_unused=True)])
     )
-    assert await told() == (3 if gives_credit else 4)
+    assert await notification_count() == (3 if gives_credit else 4)
     for stream in streams:
         member.cancel_stream(stream)
 
@@ -168,18 +168,18 @@ async def test_many_groups_are_notified_in_batches(
     member = small.connect()
     streams = [member.send_request(ConsumerGroupFollow(NS, name)) for name in names]
 
-    async def told() -> int:
+    async def notification_count() -> int:
         await turns()
         return sum(len(member.items(stream, MessagesReady)) for stream in streams)
 
-    assert await told() == 0
+    assert await notification_count() == 0
     monkeypatch.setattr(feed, "TAKE_SECONDS", 3600)
     small.node.execute(TopicPublish(NS, "orders.new", b"1"))
-    assert await told() == GROUPS_AT_ONCE
+    assert await notification_count() == GROUPS_AT_ONCE
     small.node.execute(MessageTake(NS, names[0], session))
-    assert await told() == GROUPS_AT_ONCE + 1
+    assert await notification_count() == GROUPS_AT_ONCE + 1
     feed._FEEDS[cast("Any", small.node)][NS]._on_take_timeout()
-    assert await told() == 2 * GROUPS_AT_ONCE + 1
+    assert await notification_count() == 2 * GROUPS_AT_ONCE + 1
 
 
 async def test_many_groups_are_marked_over_several_loop_turns(
@@ -225,12 +225,12 @@ async def test_a_filtering_group_is_woken_only_by_its_messages(
     topic = "orders.new"
 
     async def publish(count: int, kind: str) -> list[tuple[int, list[str]]]:
-        followed.told.clear()
+        followed.notified.clear()
         for _ in range(count):
             followed.machine.apply(TopicPublish(NS, topic, b"", {"kind": kind}))
         followed.group.mark([topic])
         await followed.turn()
-        return followed.told
+        return followed.notified
 
     followed.join(1)
     assert await publish(FILTER_SCAN_MAX - 1, "y") == []
@@ -251,14 +251,14 @@ async def test_a_follower_is_woken_only_for_its_pattern() -> None:
     member = small.connect()
     streams = [member.send_request(ConsumerGroupFollow(NS, GROUP, 9, each)) for each in patterns]
 
-    async def told() -> list[int]:
+    async def notification_counts() -> list[int]:
         await turns()
         return [len(member.items(stream, MessagesReady)) for stream in streams]
 
     small.node.execute(TopicPublish(NS, "refunds.new", b"1"))
-    assert await told() == [0, 1]
+    assert await notification_counts() == [0, 1]
     small.node.execute(MessageTake(NS, GROUP, session, pattern="refunds.>"))
     small.node.execute(ConsumerGroupSet(NS, GROUP, "refunds.>"))
-    assert await told() == [1, 1]
+    assert await notification_counts() == [1, 1]
     for stream in streams:
         member.cancel_stream(stream)

@@ -79,7 +79,7 @@ def planned(machine: FakeMachine, pattern: str = ">", after: str = "") -> list[P
     return whole(records.planned_list(machine, PlannedMessageList(NS, pattern=pattern, page=after)))
 
 
-def tell_time(machine: FakeMachine, now_ms: int) -> None:
+def report_time(machine: FakeMachine, now_ms: int) -> None:
     """Let the leader say what time it is."""
     machine.clock_ms = now_ms
     machine.apply(PlannedMessagesPublish(now_ms))
@@ -218,10 +218,10 @@ def test_a_planned_message_is_published_at_its_time(machine: FakeMachine) -> Non
     [shown] = planned(machine)
     assert shown == PlannedMessage(TOPIC, later.id, later.at_ms, 5, b"later")
     publish(machine, "now")
-    tell_time(machine, NOW_MS + 999)
+    report_time(machine, NOW_MS + 999)
     assert payloads(machine) == "now"
-    tell_time(machine, NOW_MS + 1000)
-    tell_time(machine, NOW_MS + 1000)
+    report_time(machine, NOW_MS + 1000)
+    report_time(machine, NOW_MS + 1000)
     [_, message] = messages(machine)
     assert (message.sequence, message.payload, message.headers) == (2, b"later", {"a": "b"})
     assert planned(machine) == []
@@ -241,7 +241,7 @@ def test_planned_messages_are_published_in_order(machine: FakeMachine) -> None:
     drafts = [MessageDraft(TOPIC, b"%d" % n, at_ms=NOW_MS + 20) for n in range(12)]
     machine.apply(TopicPublishMany(NS, drafts))
     assert len({message.id for message in planned(machine)}) == 14
-    tell_time(machine, NOW_MS + 20)
+    report_time(machine, NOW_MS + 20)
     assert payloads(machine) == "a c " + " ".join(map(str, range(12)))
 
 
@@ -251,7 +251,7 @@ def test_planned_messages_are_deduplicated_by_id(machine: FakeMachine) -> None:
     again = publish(machine, id="42", delay_ms=5000)
     assert (first.id, again.id, again.at_ms) == ("42", "42", first.at_ms)
     assert (again.changed, again.revision) == (False, first.revision)
-    tell_time(machine, NOW_MS + 1000)
+    report_time(machine, NOW_MS + 1000)
     assert publish(machine, id="42", delay_ms=1000).sequence == 1
     assert len(messages(machine)) == 1
 
@@ -262,10 +262,10 @@ def test_a_planned_message_can_be_cancelled(machine: FakeMachine) -> None:
     publish(machine, id="42", delay_ms=1000)
     machine.apply(PlannedMessageCancel(NS, TOPIC, "42"))
     assert planned(machine) == []
-    tell_time(machine, NOW_MS + 1000)
+    report_time(machine, NOW_MS + 1000)
     assert messages(machine) == []
     later = publish(machine, "other", id="42", delay_ms=1000)
-    tell_time(machine, later.at_ms)
+    report_time(machine, later.at_ms)
     with pytest.raises(NotFound, match="no message '42' is planned"):
         machine.apply(PlannedMessageCancel(NS, TOPIC, "42"))
 
@@ -276,9 +276,9 @@ def test_one_entry_publishes_a_bounded_part(machine: FakeMachine) -> None:
         publish(machine, delay_ms=1)
     for _ in range(3):
         publish(machine, "x" * DUE_BYTES_MAX, "large", delay_ms=2)
-    tell_time(machine, NOW_MS + 5)
+    report_time(machine, NOW_MS + 5)
     assert len(messages(machine)) == DUE_PER_ENTRY
-    tell_time(machine, NOW_MS + 5)
+    report_time(machine, NOW_MS + 5)
     assert (len(messages(machine)), len(messages(machine, "large"))) == (DUE_PER_ENTRY + 1, 1)
 
 
@@ -293,12 +293,12 @@ def test_a_planned_message_waits_for_room_in_a_full_topic(machine: FakeMachine) 
     publish(machine, "first", "full")
     publish(machine, "a", "full", delay_ms=10)
     publish(machine, "b", delay_ms=11)
-    tell_time(machine, NOW_MS + 20)
+    report_time(machine, NOW_MS + 20)
     assert (payloads(machine, "full"), payloads(machine)) == ("first", "b")
     [waiting] = planned(machine)
     assert waiting.at_ms == NOW_MS + 20 + REFUSED_RETRY_MS
     machine.apply(ConsumerGroupRemove(NS, "slow"))
-    tell_time(machine, waiting.at_ms)
+    report_time(machine, waiting.at_ms)
     assert payloads(machine, "full") == "a"
 
 
@@ -310,14 +310,14 @@ def test_planned_messages_keep_their_order_in_a_full_topic(machine: FakeMachine)
     for delay_ms, payload in enumerate(("open", "cancelled", "close"), 1):
         publish(machine, payload, id=payload, delay_ms=delay_ms)
     publish(machine, "free", "other", delay_ms=2)
-    tell_time(machine, NOW_MS + 2)
+    report_time(machine, NOW_MS + 2)
     assert payloads(machine, "other") == "free"
     before = machine.published
     assert run_timer(machine, "overdue") == REFUSED_RETRY_MS
     assert machine.published == before
 
     machine.apply(TopicCreate(NS, TOPIC, Retention(0, 9, 0)))
-    tell_time(machine, NOW_MS + 3)
+    report_time(machine, NOW_MS + 3)
     machine.apply(PlannedMessageCancel(NS, TOPIC, "cancelled"))
     assert [message.id for message in planned(machine)] == ["close", "open"]
     run_timer(machine, "overdue")
@@ -333,7 +333,7 @@ def test_deleting_a_topic_cancels_its_overdue_messages(machine: FakeMachine) -> 
     machine.apply(ConsumerGroupSet(NS, "slow", TOPIC, hold=True))
     publish(machine, "first")
     publish(machine, "late", delay_ms=1)
-    tell_time(machine, NOW_MS + 1)
+    report_time(machine, NOW_MS + 1)
     machine.apply(TopicDelete(NS, TOPIC))
     run_timer(machine, "overdue")
     assert (messages(machine), machine.scan(*records.overdue(NS, TOPIC))) == ([], [])
@@ -353,7 +353,7 @@ def test_a_delay_outlives_a_clock_that_was_ahead(machine: FakeMachine) -> None:
     before = machine.published
     machine.apply(PlannedMessagesMove(records.due_at()[0], NOW_MS - AHEAD_MS))
     assert machine.published == before, "clocks differ a little"
-    tell_time(machine, NOW_MS + 1000)
+    report_time(machine, NOW_MS + 1000)
     assert payloads(machine) == "delay"
 
 
@@ -417,7 +417,7 @@ def test_a_deleted_topic_leaves_nothing_behind(
     assert publish(machine, "new", id="p9").changed
     assert publish(machine, "new", id="l9", delay_ms=2000).changed
     assert len(planned(machine)) == 1
-    tell_time(machine, NOW_MS + 1000)
+    report_time(machine, NOW_MS + 1000)
     assert payloads(machine) == "new"
     slices = 0
     while systemkey.pack(NS, "topics", leftovers.KIND, TOPIC) in machine.timers:
@@ -426,7 +426,7 @@ def test_a_deleted_topic_leaves_nothing_behind(
     assert slices > 1
     for kind, count in (("planned", 1), ("id", 1), ("recent", 1), (leftovers.KIND, 0)):
         assert len(machine.scan(*systemkey.children(NS, "topics", kind))) == count, kind
-    tell_time(machine, NOW_MS + 2000)
+    report_time(machine, NOW_MS + 2000)
     assert payloads(machine) == "new new"
     assert not publish(machine, "new", id="l9").changed
 

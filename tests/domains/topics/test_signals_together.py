@@ -164,7 +164,7 @@ async def test_signals_and_requests_survive_a_lost_member(
             refused = await http.post("/v1/topics/elsewhere/requests", json={})
         assert (refused.status_code, refused.json()["error"]["code"]) == (503, "unavailable")
     finally:
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
     await all_linked(cluster)
     asked = here.send_request(TopicRequest(NS, "only"))
     await until(lambda: len(questions(clients[lost], stream)) == 2)

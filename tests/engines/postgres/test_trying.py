@@ -72,6 +72,6 @@ def test_missing_postgresql_is_reported_with_install_advice(
     """Without PostgreSQL, the message says how to install it, and how to use another server."""
     monkeypatch.setattr(postgres, "installed", list)
     assert postgres.main([str(folder), "true"]) == 1
-    said = capsys.readouterr().err
-    assert "apt-get install postgresql" in said
-    assert "--postgres-url" in said
+    stderr = capsys.readouterr().err
+    assert "apt-get install postgresql" in stderr
+    assert "--postgres-url" in stderr

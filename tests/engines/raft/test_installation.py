@@ -244,7 +244,7 @@ async def test_waiting_callers_are_answered(target: Target):
         "outcome_unknown"
     ]
     assert not order_of(replica)._in_flight
-    assert [len(told) for told in outcomes.values()] == [1, 1, 1]
+    assert [len(reported) for reported in outcomes.values()] == [1, 1, 1]
 
 
 async def test_entries_covered_by_the_snapshot_are_not_applied_twice(target: Target):

@@ -25,8 +25,8 @@ class Watched:
             timeout_ms=TIMEOUT_MS,
             boottime_ns=lambda: 1_000_000 * (self.now_ms + self.slept_ms),
         )
-        self.told: list[int] = []
-        self.leader_watch.on_lost.append(lambda: self.told.append(self.now_ms))
+        self.lost_at_ms: list[int] = []
+        self.leader_watch.on_lost.append(lambda: self.lost_at_ms.append(self.now_ms))
 
     def pass_ms(self, span_ms: int, *heard: int) -> None:
         """Let time pass, with something from ``heard`` before each tick."""
@@ -40,12 +40,12 @@ def test_a_leader_without_quorum_is_leaderless_after_one_timeout():
     """It sends its clients away once, while it still leads, and recovers when a peer is back."""
     alone = Watched(1)
     alone.pass_ms(3000, 2)
-    assert not alone.told
+    assert not alone.lost_at_ms
     alone.pass_ms(1000)
-    assert not alone.told
+    assert not alone.lost_at_ms
     alone.pass_ms(3000)
-    assert len(alone.told) == 1
-    assert 4000 < alone.told[0] <= 4000 + 200
+    assert len(alone.lost_at_ms) == 1
+    assert 4000 < alone.lost_at_ms[0] <= 4000 + 200
     assert alone.raw.is_leader
     assert alone.leader_watch.is_leaderless
     alone.pass_ms(100, 3)
@@ -60,7 +60,7 @@ def test_stepping_down_does_not_restart_the_leaderless_timer():
     alone.pass_ms(800)
     alone.raw.raft.become_follower(alone.raw.term, 0)
     alone.pass_ms(400)
-    assert len(alone.told) == 1
+    assert len(alone.lost_at_ms) == 1
     assert alone.leader_watch.is_leaderless
 
 
@@ -72,14 +72,14 @@ def test_a_paused_leader_reads_peer_messages_before_giving_up():
     paused.now_ms += 60_000
     paused.pass_ms(100)
     paused.pass_ms(1000, 2)
-    assert not paused.told
+    assert not paused.lost_at_ms
 
 
 def test_a_single_member_is_never_leaderless():
     """A cluster of one always has a quorum."""
     alone = Watched(1, voters=1)
     alone.pass_ms(10_000)
-    assert not alone.told
+    assert not alone.lost_at_ms
 
 
 def test_a_follower_is_leaderless_two_timeouts_after_last_contact():
@@ -90,10 +90,10 @@ def test_a_follower_is_leaderless_two_timeouts_after_last_contact():
     follower.pass_ms(1500)
     follower.raw.forget_leader()
     follower.pass_ms(500)
-    assert not follower.told
+    assert not follower.lost_at_ms
     assert not follower.leader_watch.is_leaderless
     follower.pass_ms(200)
-    assert len(follower.told) == 1
+    assert len(follower.lost_at_ms) == 1
     assert follower.leader_watch.is_leaderless
 
 
@@ -106,7 +106,7 @@ def test_a_timely_election_sends_no_client_away(gap_ms: int):
     follower.pass_ms(gap_ms)
     follower.raw.raft.become_follower(follower.raw.term + 1, 3)
     follower.pass_ms(1000, 3)
-    assert not follower.told
+    assert not follower.lost_at_ms
 
 
 def test_leaderless_time_includes_system_sleep():

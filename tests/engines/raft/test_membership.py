@@ -297,22 +297,22 @@ def test_a_transfer_without_a_leader_fails():
 def admitted(group: Replicas, body: object, **who: Any) -> tuple[list[Proposal], list[Outcome]]:
     """Give a change to the leader; gives what it let through and what it told the proposer."""
     passed: list[Proposal] = []
-    told: list[Outcome] = []
+    outcomes: list[Outcome] = []
     membership = group.memberships[group.leader.standing.id]
-    membership.admit(Proposal(body, told.append, **who), passed.append)
+    membership.admit(Proposal(body, outcomes.append, **who), passed.append)
     group.settle()
-    return passed, told
+    return passed, outcomes
 
 
 def test_a_membership_change_is_proposed_or_refused():
     """An inadmissible change is refused to its proposer; other changes proceed to the log."""
     group = Replicas(3)
-    passed, told = admitted(group, MemberRemove(2))
+    passed, outcomes = admitted(group, MemberRemove(2))
     assert [one.body for one in passed] == [MemberRemove(2)]
-    assert told == []
-    passed, told = admitted(group, MemberRemove(9))
+    assert outcomes == []
+    passed, outcomes = admitted(group, MemberRemove(9))
     assert passed == []
-    [outcome] = told
+    [outcome] = outcomes
     assert outcome.error is not None
     assert outcome.error[:2] == ("not_found", MEMBER_NOT_FOUND)
 
@@ -325,15 +325,15 @@ def test_the_retry_of_an_unapplied_change_is_checked(body: Any):
     group.execute(ClientRegister(11))
     who: dict[str, Any] = {"client": 11, "sequence": 1, "in_doubt": True}
     group.down = {3}
-    passed, told = admitted(group, body, **who)
+    passed, outcomes = admitted(group, body, **who)
     assert passed == []
-    [outcome] = told
+    [outcome] = outcomes
     assert outcome.error is not None
     assert outcome.error[0] == OutcomeUnknown.code
     assert UNHEALTHY in outcome.error[1]
     group.down = set()
-    passed, told = admitted(group, body, **who)
-    assert ([one.body for one in passed], told) == ([body], [])
+    passed, outcomes = admitted(group, body, **who)
+    assert ([one.body for one in passed], outcomes) == ([body], [])
 
 
 def test_a_retry_waits_for_its_first_try():
@@ -344,22 +344,22 @@ def test_a_retry_waits_for_its_first_try():
     who: dict[str, Any] = {"client": 11, "sequence": 1}
     group.down = {2, 3}
     assert group.propose(MemberRemove(3), **who) == []
-    passed, told = admitted(group, MemberRemove(3), in_doubt=True, **who)
+    passed, outcomes = admitted(group, MemberRemove(3), in_doubt=True, **who)
     assert passed == []
-    assert [outcome.error is not None for outcome in told] == [True]
+    assert [outcome.error is not None for outcome in outcomes] == [True]
     group.down = {3}
     group.tick(5)
     assert group.leader.machine.conf_state.voters == (1, 2)
-    passed, told = admitted(group, MemberRemove(3), in_doubt=True, **who)
-    assert ([one.body for one in passed], told) == ([MemberRemove(3)], [])
+    passed, outcomes = admitted(group, MemberRemove(3), in_doubt=True, **who)
+    assert ([one.body for one in passed], outcomes) == ([MemberRemove(3)], [])
     assert group.execute(MemberRemove(3), **who).member.member == 3
 
 
 def test_a_leader_is_removed_by_its_successor():
     """A leader that is to be removed transfers leadership first, then lets the change proceed."""
     group = Replicas(3)
-    passed, told = admitted(group, MemberRemove(1))
-    assert told == []
+    passed, outcomes = admitted(group, MemberRemove(1))
+    assert outcomes == []
     [proposal] = passed
     assert group.leader.standing.id != 1
     group.execute(proposal.body)
@@ -373,9 +373,9 @@ def test_a_leader_without_successor_is_not_removed():
     membership = group.memberships[1]
     membership._strict = False
     group.down = {2, 3}
-    passed, told = admitted(group, MemberRemove(1))
+    passed, outcomes = admitted(group, MemberRemove(1))
     assert passed == []
-    assert [outcome.error is not None for outcome in told] == [True]
+    assert [outcome.error is not None for outcome in outcomes] == [True]
 
 
 # ---------------------------------------------------------------- publication
@@ -387,16 +387,16 @@ async def test_a_member_announces_itself_once(tmp_path: Path):
     settings = config(tmp_path, name="first", advertise_client_urls=("http://127.0.0.1:2379",))
     machine = Replicas(1).leader.machine
     identity = MemberIdentity(member_id=1, directory_id=1, cluster_id=5)
-    told = publication(settings, identity, machine)
-    assert told is not None
-    assert told.peer_urls == ["http://127.0.0.1:2380"]
-    machine.members[1].name, machine.members[1].client_urls = told.name, told.client_urls
+    outcomes = publication(settings, identity, machine)
+    assert outcomes is not None
+    assert outcomes.peer_urls == ["http://127.0.0.1:2380"]
+    machine.members[1].name, machine.members[1].client_urls = outcomes.name, outcomes.client_urls
     machine.members[1].format = FORMAT
     assert publication(settings, identity, machine) is None
     machine.members[1].client_urls = []
-    assert publication(settings, identity, machine) == told
+    assert publication(settings, identity, machine) == outcomes
     other = MemberIdentity(member_id=1, directory_id=2, cluster_id=5)
-    machine.members[1].client_urls = told.client_urls
+    machine.members[1].client_urls = outcomes.client_urls
     assert publication(settings, other, machine) is not None
 
 

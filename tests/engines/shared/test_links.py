@@ -11,16 +11,16 @@ class Replica:
     """The messages of one replica.
 
     Attributes:
-        said: What lies in the log.
+        sent: What lies in the log.
         news: Who was linked and lost.
     """
 
     def __init__(self, own: int, members: list[int]) -> None:
-        self.said: list[bytes] = []
+        self.sent: list[bytes] = []
         self.news: list[tuple[str, int]] = []
         self.links = LogLinks(
             own,
-            self.said.append,
+            self.sent.append,
             on_linked=lambda member: self.news.append(("linked", member)),
             on_lost=lambda member: self.news.append(("lost", member)),
         )
@@ -36,10 +36,10 @@ def test_a_message_is_read_only_by_its_recipients():
     assert sender.links.has_queued
     sender.links.flush()
     assert not sender.links.has_queued
-    assert len(sender.said) == 2
+    assert len(sender.sent) == 2
     for own, expected in ((2, [b"same", b"other"]), (3, [b"same", None]), (4, [None, None])):
         links = Replica(own, [1]).links
-        assert [links.read(1, message) for message in sender.said] == expected
+        assert [links.read(1, message) for message in sender.sent] == expected
 
 
 def test_the_same_frame_twice_arrives_twice():
@@ -48,7 +48,7 @@ def test_the_same_frame_twice_arrives_twice():
     assert sender.links.send(2, b"tick")
     assert sender.links.send(2, b"tick")
     sender.links.flush()
-    assert len(sender.said) == 2
+    assert len(sender.sent) == 2
 
 
 def test_a_large_frame_is_split_into_messages() -> None:
@@ -58,12 +58,12 @@ def test_a_large_frame_is_split_into_messages() -> None:
     large = bytes(range(256)) * (PART_BYTES // 100)
     assert all(sender.links.send(member, frame) for frame in (large, b"next") for member in (2, 3))
     sender.links.flush()
-    assert max(map(len, sender.said)) <= MESSAGE_BYTES_MAX
-    frames = [Replica(2, [1]).links.read(1, message) for message in sender.said[:1]]
+    assert max(map(len, sender.sent)) <= MESSAGE_BYTES_MAX
+    frames = [Replica(2, [1]).links.read(1, message) for message in sender.sent[:1]]
     assert frames == [None]
     whole, torn = Replica(2, [1]).links, Replica(3, [1]).links
-    assert [whole.read(1, message) for message in sender.said][-2:] == [large, b"next"]
-    assert [torn.read(1, message) for message in sender.said[1:]][-2:] == [None, b"next"]
+    assert [whole.read(1, message) for message in sender.sent][-2:] == [large, b"next"]
+    assert [torn.read(1, message) for message in sender.sent[1:]][-2:] == [None, b"next"]
 
 
 def test_oversized_frames_and_a_full_queue_are_refused():

@@ -79,7 +79,7 @@ class MemorySwitchboard:
             del self._dark[place]
             for link in list(self._links):
                 if link.target.place == place:
-                    link.break_off(is_target_told=False)
+                    link.break_off(notify_target=False)
         return MemoryNetwork(self, place, tuple(urls))
 
     # Faults.
@@ -88,12 +88,12 @@ class MemorySwitchboard:
         """Let nothing through in one direction; the only symptom is silence."""
         self._cut[source, target] = None
 
-    def mend(self, source: str, target: str) -> None:
+    def heal(self, source: str, target: str) -> None:
         """Let everything through again; what waits in a link that still holds arrives late."""
         self._cut.pop((source, target), None)
         self._resume()
 
-    def mend_all(self) -> None:
+    def heal_all(self) -> None:
         """Undo every cut."""
         self._cut.clear()
         self._resume()
@@ -106,7 +106,7 @@ class MemorySwitchboard:
         """
         links = [link for link in self._links if link.places == (source, target)]
         for link in links:
-            link.break_off(is_target_told=True)
+            link.break_off(notify_target=True)
         return bool(links)
 
     def end(self, network: MemoryNetwork, *, is_silent: bool = False) -> None:
@@ -127,7 +127,7 @@ class MemorySwitchboard:
             if link.source is network:
                 link.source_ended(is_silent=is_silent)
             elif link.target is network and not is_silent:
-                link.break_off(is_target_told=False)
+                link.break_off(notify_target=False)
         for stream in list(network.streams):
             stream.end_of(network, is_silent=is_silent)
 
@@ -397,13 +397,13 @@ class MemoryNetwork:
             if not is_open:
                 return
             if target is not None:
-                self.post(target, target.tell_incarnation, self, link)
+                self.post(target, target.report_incarnation, self, link)
                 return
         if member in self._peers:
             delay = 2 * self.switchboard.latency(self.place, link.source.place)
             self.later(delay, self._seen_dead, link)
 
-    def tell_incarnation(self, dialler: MemoryNetwork, link: MemoryLink) -> None:
+    def report_incarnation(self, dialler: MemoryNetwork, link: MemoryLink) -> None:
         """Answer a peer that checks whether this process is still the same."""
         incarnation = self.handler.hello().incarnation
         if incarnation != link.incarnation:

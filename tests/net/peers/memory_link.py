@@ -76,7 +76,7 @@ class MemoryLink:
         if self._frames and self._can_pass():
             self._wake()
 
-    def break_off(self, *, is_target_told: bool) -> None:
+    def break_off(self, *, notify_target: bool) -> None:
         """Break in the middle: what is on its way is lost, both ends learn of it in a while."""
         if self.is_broken:
             return
@@ -84,7 +84,7 @@ class MemoryLink:
         if not self.source.is_over:
             delay = self._switchboard.latency(*reversed(self.places))
             self.source.later(delay, self.source.link_down, self)
-        if is_target_told and not self.target.is_over:
+        if notify_target and not self.target.is_over:
             self._put(None)
 
     def source_ended(self, *, is_silent: bool) -> None:
@@ -102,7 +102,7 @@ class MemoryLink:
     def replace(self) -> None:
         """End because the source has dialled again, which it may not know itself."""
         self._is_over = True
-        self.break_off(is_target_told=False)
+        self.break_off(notify_target=False)
 
     def _lose(self) -> None:
         self.is_broken = True

@@ -79,10 +79,10 @@ async def test_another_format_is_refused(machine: Machine) -> None:
     one, two = await machine.member(1), await machine.member(2)
     two.format = PEER_FORMAT + 1
     connect(one, two)
-    told = "peer format {} is not supported; this member speaks 1".format
-    await two.until_event("refused", 1, told(PEER_FORMAT + 1))
+    reason = "peer format {} is not supported; this member speaks 1".format
+    await two.until_event("refused", 1, reason(PEER_FORMAT + 1))
     assert [event[:2] for event in one.events] in ([], [("refused", 2)])
-    await one.until_event("refused", 2, told(PEER_FORMAT + 1))
+    await one.until_event("refused", 2, reason(PEER_FORMAT + 1))
     assert not one.network.is_linked(2)
     assert not two.network.is_linked(1)
 
@@ -109,7 +109,7 @@ async def test_unknown_hello_fields_are_ignored(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize(
-    ("sent", "told"),
+    ("sent", "reason"),
     [
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "HTTP, which belongs on a client address"),
         (b"\x16\x03\x01\x02\x00\x01\x00\x01", "TLS, which is not expected on this address"),
@@ -125,7 +125,7 @@ async def test_unknown_hello_fields_are_ignored(machine: Machine) -> None:
     ],
 )
 async def test_a_foreign_protocol_is_disconnected(
-    machine: Machine, caplog: pytest.LogCaptureFixture, sent: bytes, told: str
+    machine: Machine, caplog: pytest.LogCaptureFixture, sent: bytes, reason: str
 ) -> None:
     """A client of another protocol is closed at the first wrong byte, with one log line why."""
     one = await machine.member(1, limits=replace(QUICK, handshake_s=600))
@@ -133,7 +133,7 @@ async def test_a_foreign_protocol_is_disconnected(
     writer.write(sent)
     await reader.read()
     (line,) = [r.getMessage() for r in caplog.records if r.levelno >= logging.WARNING]
-    assert told in line
+    assert reason in line
     assert "127.0.0.1" in line
     assert one.events == []
 

@@ -45,7 +45,7 @@ class Peer:
         self.incarnation = incarnation
         self.network: MemoryNetwork = board.open(f"host{number}", [url(number)])
         self.frames: list[tuple[int, bytes]] = []
-        self.told: list[tuple[str, int]] = []
+        self.notifications: list[tuple[str, int]] = []
         self.snapshots: list[tuple[bytes, bytes]] = []
         self.aborted = 0
         self.refusals: dict[int, str] = {}
@@ -69,16 +69,16 @@ class Peer:
         self.frames.append((member, frame))
 
     def linked(self, member: int) -> None:
-        self.told.append(("linked", member))
+        self.notifications.append(("linked", member))
 
     def unreachable(self, member: int) -> None:
-        self.told.append(("unreachable", member))
+        self.notifications.append(("unreachable", member))
 
     def process_died(self, member: int) -> None:
-        self.told.append(("process_died", member))
+        self.notifications.append(("process_died", member))
 
     def refused(self, member: int, reason: str) -> None:
-        self.told.append(("refused", member))
+        self.notifications.append(("refused", member))
         self.reasons.append(reason)
 
     def open_snapshot(self, member: int, head: bytes) -> SnapshotSink:
@@ -118,8 +118,8 @@ async def pair(board: MemorySwitchboard) -> tuple[Peer, Peer]:
     await asyncio.sleep(1)
     assert one.network.is_linked(2)
     assert two.network.is_linked(1)
-    one.told.clear()
-    two.told.clear()
+    one.notifications.clear()
+    two.notifications.clear()
     return one, two
 
 
@@ -171,20 +171,20 @@ def test_a_short_cut_delays_frames_and_a_long_one_breaks_the_link():
         await asyncio.sleep(1)
         assert two.frames == []
         assert one.frames == [(2, b"through")]
-        board.mend("host1", "host2")
+        board.heal("host1", "host2")
         await asyncio.sleep(1)
         assert two.frames == [(1, b"late")]
         board.cut("host1", "host2")
         one.network.send(2, b"lost")
         await asyncio.sleep(3)
-        assert one.told == [("unreachable", 2)]
+        assert one.notifications == [("unreachable", 2)]
         assert not one.network.is_linked(2)
-        board.mend_all()
+        board.heal_all()
         await asyncio.sleep(1)
         assert one.network.send(2, b"after")
         await asyncio.sleep(1)
         assert two.frames == [(1, b"late"), (1, b"after")]
-        assert two.told == []
+        assert two.notifications == []
 
     play(scene)
 
@@ -198,8 +198,8 @@ def test_broken_link_loses_its_frames_and_is_dialled_again():
         one.network.send(2, b"lost")
         assert board.break_link("host1", "host2")
         await asyncio.sleep(1)
-        assert one.told == [("unreachable", 2), ("linked", 2)]
-        assert two.told == []  # dialled back, it met the same process
+        assert one.notifications == [("unreachable", 2), ("linked", 2)]
+        assert two.notifications == []  # dialled back, it met the same process
         assert one.network.send(2, b"after")
         await asyncio.sleep(1)
         assert two.frames == [(1, b"after")]
@@ -214,10 +214,10 @@ def test_a_dead_process_is_reported_to_its_peers():
         one, two = await pair(board)
         board.end(one.network)
         await asyncio.sleep(0.1)
-        assert ("process_died", 1) in two.told
-        assert ("unreachable", 1) in two.told
+        assert ("process_died", 1) in two.notifications
+        assert ("unreachable", 1) in two.notifications
         await asyncio.sleep(3)
-        assert two.told.count(("process_died", 1)) == 1
+        assert two.notifications.count(("process_died", 1)) == 1
 
     play(scene)
 
@@ -230,13 +230,13 @@ def test_a_power_loss_is_noticed_only_by_timeout():
         board.end(one.network, is_silent=True)
         two.network.send(1, b"into the dark")
         await asyncio.sleep(1)
-        assert two.told == []
+        assert two.notifications == []
         await asyncio.sleep(2)
-        assert two.told == [("unreachable", 1)]
+        assert two.notifications == [("unreachable", 1)]
         again = Peer(board, 1, incarnation=2)
         await again.start(2)
         await asyncio.sleep(1)
-        assert ("process_died", 1) in two.told
+        assert ("process_died", 1) in two.notifications
         assert two.network.is_linked(1)
         two.network.send(1, b"hello again")
         await asyncio.sleep(1)
@@ -292,7 +292,7 @@ def test_a_rejected_member_gets_the_reason():
         await two.start(1)
         await asyncio.sleep(0.5)
         assert not one.network.is_linked(2)
-        assert ("refused", 2) in one.told
+        assert ("refused", 2) in one.notifications
         assert set(one.reasons) == {"removed"}
         assert not two.network.is_linked(1)  # whom two refuses itself
         two.refusals.clear()
@@ -328,7 +328,7 @@ def test_peers_can_be_changed():
         assert not one.network.is_linked(2)
         await asyncio.sleep(1)
         assert one.network.is_linked(3)
-        assert ("process_died", 1) not in two.told
+        assert ("process_died", 1) not in two.notifications
 
     play(scene)
 
@@ -432,7 +432,7 @@ def test_close_ends_everything():
         assert not one.network.send(2, b"too late")
         two.network.send(1, b"too late")
         await asyncio.sleep(1)
-        assert one.told == []
+        assert one.notifications == []
         assert one.frames == []
 
     play(scene)
@@ -452,7 +452,7 @@ def test_address_is_used_once():
 def test_runs_repeat_exactly():
     """The same seed gives the same run."""
 
-    async def told(board: MemorySwitchboard) -> list[float]:
+    async def event_times(board: MemorySwitchboard) -> list[float]:
         one, two = await pair(board)
         board.latency = lambda source, target: board.rng.random() / 10
         times: list[float] = []
@@ -470,7 +470,7 @@ def test_runs_repeat_exactly():
     runs: list[list[float]] = []
 
     async def scene(board: MemorySwitchboard) -> None:
-        runs.append(await told(board))
+        runs.append(await event_times(board))
 
     play(scene)
     play(scene)

@@ -243,7 +243,7 @@ async def test_a_restarted_receiver_rejects_a_resumed_stream(machine: Machine) -
 
 
 @pytest.mark.parametrize(
-    ("prepare", "head", "told", "end"),
+    ("prepare", "head", "reason", "end"),
     [
         (lambda sink: setattr(sink, "fails_at", 0), b"", "the disk is full", "aborted"),
         (lambda sink: setattr(sink, "fails_at", 50), b"", "the disk is full", "aborted"),
@@ -253,13 +253,13 @@ async def test_a_restarted_receiver_rejects_a_resumed_stream(machine: Machine) -
     ids=["first", "middle", "finish", "open"],
 )
 async def test_the_sinks_error_reaches_the_sender(
-    machine: Machine, prepare: Callable[[Sink], None], head: bytes, told: str, end: str
+    machine: Machine, prepare: Callable[[Sink], None], head: bytes, reason: str, end: str
 ) -> None:
     """An error of the sink aborts it, and its text reaches the sender."""
     one, two = await machine.pair()
     two.prepare = prepare
     source = Source(some_chunks(100))
-    with pytest.raises(PeerRefused, match=told):
+    with pytest.raises(PeerRefused, match=reason):
         await send(one, source, head)
     await two.until(lambda: [sink.end for sink in two.sinks] == ([end] if end else []))
     two.prepare = lambda sink: None

@@ -122,7 +122,7 @@ async def load(cluster: Cluster, calls: list[int]) -> AsyncIterator[None]:
                     await client.kv.put(f"stay/{number}", str(calls[0]), guard=lock)
                     calls[0] += 1
 
-    async def come_and_go(number: int) -> None:
+    async def connect_repeatedly(number: int) -> None:
         while not stop.is_set():
             async with Client(urls[number], tls=cluster.tls) as client:
                 await client.kv.put(f"come/{number}", str(calls[1]))
@@ -131,7 +131,7 @@ async def load(cluster: Cluster, calls: list[int]) -> AsyncIterator[None]:
     async with asyncio.TaskGroup() as group:
         for number in range(len(urls)):
             group.create_task(stay(number))
-            group.create_task(come_and_go(number))
+            group.create_task(connect_repeatedly(number))
         try:
             yield
         finally:

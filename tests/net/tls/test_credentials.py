@@ -323,21 +323,21 @@ def test_expiry_is_warned_of_in_advance(tmp_path: Path, caplog: pytest.LogCaptur
     now_s = [datetime.datetime.now(datetime.UTC).timestamp()]
     ours = TlsCredentials(authority.port("peer", files), lambda: now_s[0])
 
-    def told() -> list[str]:
+    def logged() -> list[str]:
         lines = [one.getMessage() for one in caplog.records]
         caplog.clear()
         return lines
 
-    assert told() == []
+    assert logged() == []
     now_s[0] += 2.5 * 86_400
     ours.refresh()
     ours.refresh()
-    (line,) = told()
+    (line,) = logged()
     assert line.startswith("--peer-cert-file")
     assert "CN=one expires on" in line
     now_s[0] += 86_400
     ours.refresh()
-    (line,) = told()
+    (line,) = logged()
     assert "CN=one expired on" in line
 
 

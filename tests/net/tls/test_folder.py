@@ -64,7 +64,7 @@ def test_one_command_creates_authorities_and_certificates(
         meet(folder, host=host)
     for name, cert, ca in ("client", "server", "ca"), ("peer", "peer", "peer-ca"):
         read_material(port(folder, name, cert, ca))
-    said = capsys.readouterr().out
+    output = capsys.readouterr().out
     for flag in (
         "--cert-file certs/server.pem --key-file certs/server-key.pem",
         "--trusted-ca-file certs/ca.pem --client-cert-auth",
@@ -72,8 +72,8 @@ def test_one_command_creates_authorities_and_certificates(
         "--peer-trusted-ca-file certs/peer-ca.pem",
         "--cacert certs/ca.pem --cert certs/client.pem --key certs/client-key.pem",
     ):
-        assert flag in said
-    assert "PRIVATE" not in said
+        assert flag in output
+    assert "PRIVATE" not in output
 
 
 def test_a_client_is_never_a_member(tmp_path: Path) -> None:

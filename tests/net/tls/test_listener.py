@@ -40,7 +40,7 @@ class House:
 
     Attributes:
         made: The protocols of those who came in.
-        told: What was said of those who did not.
+        warnings: The warnings about those who did not.
     """
 
     def __init__(self, authority: Authority, name: str, **options: Any) -> None:
@@ -49,7 +49,7 @@ class House:
         port = authority.port(name, self.files, alpn=("http/1.1", "h2"))
         self.credentials = TlsCredentials(port)
         self.made: list[Echo] = []
-        self.told: list[str] = []
+        self.warnings: list[str] = []
         self.options: dict[str, Any] = {"handshake_s": HANGING_SECONDS, **options}
 
     async def start(self) -> None:
@@ -62,7 +62,7 @@ class House:
             lambda: Echo(self.made),
             plain=b"plain answer",
             refuse=lambda reason: f"refused: {reason}".encode(),
-            warn=self.told.append,
+            warn=self.warnings.append,
             **self.options,
         )
         self.listener.start()
@@ -124,7 +124,7 @@ def test_clients_with_a_certificate_are_served(run: Run, tmp_path: Path) -> None
                 await echo(reader, writer, bytes([number]) * 200_000)
                 writer.close()
             assert len(one.made) == 10
-            assert one.told == []
+            assert one.warnings == []
 
     run(scene())
 
@@ -138,7 +138,7 @@ def test_a_plaintext_client_gets_a_plaintext_error(run: Run, tmp_path: Path) -> 
             writer.write(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n" + b"x" * 5000)
             assert await reader.read() == b"plain answer"
             writer.close()
-            assert one.told == ["a connection from 127.0.0.1 was rejected: does not speak TLS"]
+            assert one.warnings == ["a connection from 127.0.0.1 was rejected: does not speak TLS"]
             assert one.made == []
 
     run(scene())
@@ -153,7 +153,7 @@ def test_a_rejected_certificate_gets_the_reason(run: Run, tmp_path: Path) -> Non
             assert (await reader.read()).startswith(b"refused: the certificate of CN=alice is no")
             writer.close()
             assert one.made == []
-            assert "CN=alice" in one.told[0]
+            assert "CN=alice" in one.warnings[0]
 
     run(scene())
 
@@ -178,8 +178,8 @@ def test_failed_handshakes_never_reach_the_application(run: Run, tmp_path: Path)
             await echo(reader, writer, b"still here")
             writer.close()
             assert len(one.made) == 1
-            assert all("TLS handshake failed" in line for line in one.told)
-            assert len(one.told) == 2
+            assert all("TLS handshake failed" in line for line in one.warnings)
+            assert len(one.warnings) == 2
 
     run(scene())
 
@@ -218,7 +218,7 @@ def test_a_stalled_handshake_times_out(run: Run, tmp_path: Path) -> None:
             assert await halting.read() == b""
             first.close()
             second.close()
-            assert len(one.told) == 2
+            assert len(one.warnings) == 2
 
     run(scene())
 
@@ -232,7 +232,7 @@ def test_the_oldest_silent_connection_is_evicted(run: Run, tmp_path: Path) -> No
             reader, writer = await one.dial(one.context())
             await echo(reader, writer, b"came in")
             assert await silent[0][0].read() == b""
-            assert one.told == [
+            assert one.warnings == [
                 "a connection from 127.0.0.1 was rejected: too many pending handshakes"
             ]
             one.listener.close()

@@ -81,7 +81,7 @@ def test_a_diverged_member_serves_nothing_after_a_restart():
         host.boot()
         await members.until(lambda: members.cluster.nodes[-1].refusal is not None)
         assert not host.is_serving
-        members.cluster.switchboard.mend_all()
+        members.cluster.switchboard.heal_all()
         await members.until(lambda: host.is_serving)
         assert host.node is not None
         await healed(members, host.node)

@@ -303,11 +303,16 @@ async def test_joining_requires_another_member():
 async def test_a_member_describes_its_cluster(tmp_path: Path):
     """A member's answer to an inquiry holds what a joining member needs."""
     member = await closed(await booted(config(tmp_path)))
-    told = decode_description(
+    description = decode_description(
         bootstrap.describe(member.identity, member.machine, raw_of(member.replica))
     )
-    assert (told.cluster, told.member) == (member.identity.cluster_id, member.identity.member_id)
-    assert {tuple(one.peer_urls) for one in told.members} == {(url,) for url in URLS.values()}
+    assert (description.cluster, description.member) == (
+        member.identity.cluster_id,
+        member.identity.member_id,
+    )
+    assert {tuple(one.peer_urls) for one in description.members} == {
+        (url,) for url in URLS.values()
+    }
 
 
 def test_a_single_member_may_run_without_peers(tmp_path: Path):

@@ -45,12 +45,14 @@ def url(number: int) -> str:
     return f"http://10.0.0.{number}:2380"
 
 
-def come(discovery: DiscoveryToken, number: int, name: str = "") -> asyncio.Task[InitialCluster]:
+def start_member(
+    discovery: DiscoveryToken, number: int, name: str = ""
+) -> asyncio.Task[InitialCluster]:
     work = meet(discovery, name or f"m{number}", [url(number)], poll_s=0.01, retry_s=0.01)
     return asyncio.ensure_future(work)
 
 
-async def until_come(client: Client, token: str, count: int) -> None:
+async def until_joined(client: Client, token: str, count: int) -> None:
     while True:
         if len((await client.discovery.get(token)).members) >= count:
             return
@@ -64,8 +66,8 @@ async def test_three_members_find_each_other_by_token(client: Client):
     discovery = parse_discovery_url(token)
     members = []
     for number in (3, 1, 2):
-        members.append(come(discovery, number))
-        await until_come(client, token, len(members))
+        members.append(start_member(discovery, number))
+        await until_joined(client, token, len(members))
     clusters = await asyncio.gather(*members)
     assert list(clusters[0].names_to_urls) == ["m3", "m1", "m2"]
     assert clusters[0].names_to_urls["m1"] == (url(1),)
@@ -74,44 +76,44 @@ async def test_three_members_find_each_other_by_token(client: Client):
     registered = (await client.discovery.get(token)).members
     assert {one.name: one.member for one in registered} == clusters[0].member_ids
     with pytest.raises(DiscoveryRefused, match="the cluster of this token is complete: m3"):
-        await come(discovery, 4)
+        await start_member(discovery, 4)
 
 
 async def test_a_restarted_member_keeps_its_registration(client: Client):
     """A member restarted before the others have registered is still the same member."""
     token = await client.discovery.new(2)
     discovery = parse_discovery_url(token)
-    first = come(discovery, 1)
-    await until_come(client, token, 1)
+    first = start_member(discovery, 1)
+    await until_joined(client, token, 1)
     first.cancel()
     await asyncio.gather(first, return_exceptions=True)
-    again = come(discovery, 1)
-    clusters = await asyncio.gather(again, come(discovery, 2))
+    again = start_member(discovery, 1)
+    clusters = await asyncio.gather(again, start_member(discovery, 2))
     assert clusters[0] == clusters[1]
-    assert await come(discovery, 1) == clusters[0], "even after completion"
+    assert await start_member(discovery, 1) == clusters[0], "even after completion"
 
 
 async def test_a_duplicate_name_is_refused(client: Client):
     """A second member with the same name is refused, with advice on how to fix it."""
     token = await client.discovery.new(2)
     discovery = parse_discovery_url(token)
-    first = come(discovery, 1, "a")
-    await until_come(client, token, 1)
+    first = start_member(discovery, 1, "a")
+    await until_joined(client, token, 1)
     with pytest.raises(
         DiscoveryRefused, match="'a' is taken by another member .*--name must differ"
     ):
-        await come(discovery, 2, "a")
-    await asyncio.gather(first, come(discovery, 2, "b"))
+        await start_member(discovery, 2, "a")
+    await asyncio.gather(first, start_member(discovery, 2, "b"))
 
 
 async def test_an_unknown_or_malformed_token_fails_the_start(keeper: CoordinatorProcess):
     """A token that was never created, or is malformed, fails the start with the reason."""
     with pytest.raises(DiscoveryRefused, match="there is no discovery token"):
-        await come(DiscoveryToken((keeper.url,), TOKEN), 1)
+        await start_member(DiscoveryToken((keeper.url,), TOKEN), 1)
     with pytest.raises(DiscoveryRefused, match="token: 32 hexadecimal digits"):
-        await come(DiscoveryToken((keeper.url,), "x"), 1)
+        await start_member(DiscoveryToken((keeper.url,), "x"), 1)
     with pytest.raises(DiscoveryRefused, match="there is no discovery token"):
-        await come(DiscoveryToken((keeper.url,), TOKEN, "else/where"), 1)
+        await start_member(DiscoveryToken((keeper.url,), TOKEN, "else/where"), 1)
 
 
 async def test_both_forms_of_discovery_flags_give_the_same_cluster(
@@ -179,12 +181,12 @@ async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptu
         b"nonsense\r\n\r\n",
         http(200, chunked, "Transfer-Encoding: chunked"),
     ) as server:
-        cluster = await come(DiscoveryToken(("http://127.0.0.1:1", server), TOKEN), 1)
+        cluster = await start_member(DiscoveryToken(("http://127.0.0.1:1", server), TOKEN), 1)
     assert cluster.names_to_urls == {"m1": (url(1),)}
-    told = [record.getMessage() for record in caplog.records]
-    assert len(told) == 5
-    assert all("http://127.0.0.1:1 cannot be queried" in line for line in told)
-    assert f"{server}: the cluster has no leader; retrying" in told[1]
+    logged = [record.getMessage() for record in caplog.records]
+    assert len(logged) == 5
+    assert all("http://127.0.0.1:1 cannot be queried" in line for line in logged)
+    assert f"{server}: the cluster has no leader; retrying" in logged[1]
 
 
 @pytest.mark.parametrize(
@@ -200,7 +202,7 @@ async def test_discovery_retries_while_no_server_answers(caplog: pytest.LogCaptu
 async def test_an_answer_that_describes_no_token_is_retried(body: str):
     """A body of another shape counts as no answer, even with status 200."""
     async with answering(http(200, body), http(200, COMPLETE)) as server:
-        cluster = await come(DiscoveryToken((server,), TOKEN), 1)
+        cluster = await start_member(DiscoveryToken((server,), TOKEN), 1)
     assert cluster.names_to_urls == {"m1": (url(1),)}
 
 
@@ -210,7 +212,7 @@ async def test_cancelled_discovery_closes_its_connection():
     server = await asyncio.start_server(lambda *ends: accepted.put_nowait(ends), "127.0.0.1", 0)
     async with server:
         endpoint = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        meeting = asyncio.ensure_future(come(DiscoveryToken((endpoint,), TOKEN), 1))
+        meeting = asyncio.ensure_future(start_member(DiscoveryToken((endpoint,), TOKEN), 1))
         reader, writer = await accepted.get()
         await reader.readuntil(b"}")
         meeting.cancel()
@@ -224,7 +226,7 @@ async def test_an_expired_token_ends_the_wait():
     gone = '{"error": {"code": "gone", "message": "the discovery token has expired: ..."}}'
     async with answering(http(200, waiting), http(410, gone)) as server:
         with pytest.raises(DiscoveryRefused, match="has expired"):
-            await come(DiscoveryToken((server,), TOKEN), 1)
+            await start_member(DiscoveryToken((server,), TOKEN), 1)
 
 
 @pytest.mark.parametrize(

@@ -241,8 +241,8 @@ async def test_discovery_retries_until_dns_answers(caplog: pytest.LogCaptureFixt
         await server.until_asked(12)
         server.code = 0
         assert "me" in (await looking).names_to_urls
-    (told,) = [record.getMessage() for record in caplog.records]
-    assert told == (
+    (logged,) = [record.getMessage() for record in caplog.records]
+    assert logged == (
         f"the SRV records of {SECURE} could not be looked up: "
         f"127.0.0.1 port {server.address[1]} answers SERVFAIL; retrying"
     )

@@ -77,7 +77,7 @@ def _commit(to: int, index: int, *entries: Entry) -> Message:
     return Message(MessageType.MSG_APP, to, 1, 1, 1, index, list(entries), index)
 
 
-def _told(outbox: Outbox, network: Any, clock_ms: int) -> list[tuple[int, int]]:
+def _flushed_commits(outbox: Outbox, network: Any, clock_ms: int) -> list[tuple[int, int]]:
     """Flush; give whom messages of Raft went to, and the commit index that each tells."""
     network.sent.clear()
     outbox.flush(clock_ms)
@@ -104,7 +104,7 @@ def test_an_isolated_commit_is_sent_at_once():
     one.outbox.add(_commit(2, 5, Entry(1, 6)))
     one.outbox.flush(BUSY_MS * 10)
     one.outbox.add(_commit(2, 6))
-    assert _told(one.outbox, one.network, BUSY_MS * 10) == [(2, 6)]
+    assert _flushed_commits(one.outbox, one.network, BUSY_MS * 10) == [(2, 6)]
 
 
 def _busy() -> One:
@@ -121,11 +121,11 @@ def test_a_commit_is_piggybacked_on_the_next_frame():
     one = _busy()
     one.outbox.add(_commit(2, 7))
     one.outbox.add(_commit(3, 7))
-    assert _told(one.outbox, one.network, 1007) == []
+    assert _flushed_commits(one.outbox, one.network, 1007) == []
     one.outbox.add(Message(MessageType.MSG_HEARTBEAT, 2, 1, 1, commit=7))
-    assert _told(one.outbox, one.network, 1008) == [(2, 7), (2, 7)]
+    assert _flushed_commits(one.outbox, one.network, 1008) == [(2, 7), (2, 7)]
     one.outbox.add(_commit(3, 7, Entry(1, 8)))
-    assert _told(one.outbox, one.network, 1009) == [(3, 7)]
+    assert _flushed_commits(one.outbox, one.network, 1009) == [(3, 7)]
     assert one.outbox.commits == {}
 
 
@@ -137,9 +137,9 @@ def test_a_follower_with_waiting_callers_gets_commits_at_once():
     one.outbox.flush(1007)
     one.outbox.add(_commit(2, 7))
     one.outbox.add(_commit(3, 7))
-    assert _told(one.outbox, one.network, 1007) == [(2, 7)]
+    assert _flushed_commits(one.outbox, one.network, 1007) == [(2, 7)]
     one.outbox.add(_commit(2, 8))
-    assert _told(one.outbox, one.network, 1008) == []
+    assert _flushed_commits(one.outbox, one.network, 1008) == []
 
 
 async def test_the_last_commit_is_sent_without_another_write():

@@ -139,14 +139,14 @@ async def test_a_second_snapshot_replaces_the_first(source: Target):
     network, done = Network(), asyncio.get_running_loop().create_future()
     network.hold(5)
     sender = sender_of(source, network)
-    told: list[bool] = []
-    sender.send(request(source, 5), told.append)
+    outcomes: list[bool] = []
+    sender.send(request(source, 5), outcomes.append)
     await network.started.wait()
     await put(source, 3)
     sender.send(request(source, 5), done.set_result)
     network.hold(5).set()
     assert await done
-    assert told == []
+    assert outcomes == []
     assert network.open == []
     assert [head.snapshot for head in network.heads] == [
         head.snapshot for head in (network.heads[0], request(source, 5))
@@ -232,11 +232,11 @@ async def test_stopping_releases_the_database(source: Target):
     network = Network()
     network.hold(5)
     sender = sender_of(source, network)
-    told: list[bool] = []
-    sender.send(request(source, 5), told.append)
+    outcomes: list[bool] = []
+    sender.send(request(source, 5), outcomes.append)
     await network.started.wait()
     await sender.stop()
-    assert (told, network.open, sender.sending_to) == ([], [], [])
+    assert (outcomes, network.open, sender.sending_to) == ([], [], [])
     assert source.persistence._pins == {}
     await source.persistence.release()
 

@@ -136,7 +136,7 @@ def take(server: FakeServer) -> None:
 
     async def force() -> None:
         server.cluster.apply(locks.LockForceRelease("default", "l", "because"))
-        await server.tell()
+        await server.send_pending()
 
     asyncio.run_coroutine_threadsafe(force(), socket.loop).result()
 
@@ -208,13 +208,13 @@ def test_closing_fails_the_calls_of_waiting_threads(server: FakeServer) -> None:
     """Threads that wait while another one closes the client get an SDK error."""
     client = sync.Client(server.url).connect()
     client.locks.lock("l", owner="first").acquire()
-    told: list[BaseException] = []
+    raised: list[BaseException] = []
 
     def wait(work: Callable[[], Any]) -> None:
         try:
             work()
         except BaseException as error:
-            told.append(error)
+            raised.append(error)
 
     watch = client.kv.watch(prefix="k").open()
     works = [client.locks.lock("l").acquire, lambda: next(watch), client.locks.lock("l").lost.wait]
@@ -227,7 +227,7 @@ def test_closing_fails_the_calls_of_waiting_threads(server: FakeServer) -> None:
     client.close()
     for thread in threads:
         thread.join()
-    assert [isinstance(error, CoordinatorError) for error in told] == [True] * 3
+    assert [isinstance(error, CoordinatorError) for error in raised] == [True] * 3
 
 
 def test_a_failed_connect_leaves_no_thread(unused_tcp_port: int) -> None:

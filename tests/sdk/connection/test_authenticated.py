@@ -139,13 +139,13 @@ async def test_a_function_may_supply_the_tokens(patient: CoordinatorProcess) -> 
 
 async def test_a_wrong_password_is_reported(server: CoordinatorProcess) -> None:
     """Unknown users and wrong passwords get the same clear error, without the password."""
-    told = set()
+    messages = set()
     for user in ("root", "nobody"):
         with pytest.raises(Unauthenticated) as caught:
             await Client(server.url, auth=Password(user, SECRET + "!")).connect()
         assert SECRET not in "".join(traceback.format_exception(caught.value))
-        told.add(str(caught.value))
-    [text] = told
+        messages.add(str(caught.value))
+    [text] = messages
     assert text.startswith("etcdserver: authentication failed, invalid user ID or password; check")
     assert SECRET not in server.log.read_text()
 

@@ -293,8 +293,8 @@ async def test_another_program_on_the_port_is_reported() -> None:
     other = await asyncio.get_running_loop().create_server(Other, "127.0.0.1", 0)
     async with other:
         port = other.sockets[0].getsockname()[1]
-        said = await refusal("404 not here", f"http://127.0.0.1:{port}")
-        assert re.search("another program .*404 not here.* port is correct", said)
+        message = await refusal("404 not here", f"http://127.0.0.1:{port}")
+        assert re.search("another program .*404 not here.* port is correct", message)
 
 
 def test_only_the_default_endpoint_gets_the_environment_hint() -> None:

@@ -216,8 +216,8 @@ async def test_a_failing_token_function_is_retried(guarded: FakeServer) -> None:
     async with Client(guarded.url, auth=Token(fetch), retry=FAST) as client:
         await client.kv.put("a")
     failures += [OSError(SECRET)] * 100_000
-    said = await refusal("Token(...) failed with OSError", guarded.url, auth=Token(fetch))
-    assert SECRET not in said
+    message = await refusal("Token(...) failed with OSError", guarded.url, auth=Token(fetch))
+    assert SECRET not in message
     nothing: Any = lambda: None  # noqa: E731
     with pytest.raises(Unauthenticated, match="returned no token"):
         await Client(guarded.url, auth=Token(nothing), retry=FAST).connect()
@@ -316,8 +316,8 @@ async def test_secrets_are_not_logged(
         async with Client(guarded.url, auth=ADA, retry=FAST) as client:
             await client.kv.put("a")
         await refused(guarded, Password("bob", SECRET))
-    told = capfd.readouterr()
-    assert SECRET not in caplog.text + told.out + told.err
+    captured = capfd.readouterr()
+    assert SECRET not in caplog.text + captured.out + captured.err
 
 
 @pytest.mark.parametrize(

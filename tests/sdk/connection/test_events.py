@@ -21,7 +21,7 @@ URLS = ["http://a:1", "http://b:1"]
 REFUSED = ConnectionRefusedError()
 
 
-class Told:
+class EventRecorder:
     """Takes in events, and waits for them."""
 
     def __init__(self) -> None:
@@ -106,11 +106,11 @@ async def test_on_event_receives_events_in_order(
     """A lost connection, a lost session with what was attached to it, and the new registration are
     reported in the order in which they happened, as they are logged."""
     caplog.set_level(logging.INFO, "coordinator_sdk")
-    told = Told()
-    async with Client(server.url, retry=fast, on_event=told) as client:
-        assert (await told.until("connected")).facts["endpoint"] == server.url
+    recorder = EventRecorder()
+    async with Client(server.url, retry=fast, on_event=recorder) as client:
+        assert (await recorder.until("connected")).facts["endpoint"] == server.url
         server.drop()
-        await told.until("disconnected")
+        await recorder.until("disconnected")
         registration = await client.services.register("web", instance="one")
         lock = await client.locks.lock("nightly").acquire()
         session = registration.session
@@ -118,13 +118,15 @@ async def test_on_event_receives_events_in_order(
         assert session is lock.session
         server.cluster.expire(session.id)
         session._renewal.lose("no renewal was acknowledged")
-        again = await told.until("registered_again")
+        again = await recorder.until("registered_again")
         other = await client.locks.lock("daily").acquire()
         await client.locks.force_release("daily", "it is stuck")
         await other.lost.wait()
-        assert (await told.until("taken_away")).message == "lock 'daily' was revoked: it is stuck"
+        assert (
+            await recorder.until("taken_away")
+        ).message == "lock 'daily' was revoked: it is stuck"
         assert (again.facts["service"], again.facts["instance"]) == ("web", "one")
-    assert told.kinds == [
+    assert recorder.kinds == [
         "connected",
         "disconnected",
         "connected",
@@ -132,7 +134,7 @@ async def test_on_event_receives_events_in_order(
         "registered_again",
         "taken_away",
     ]
-    lost = told.events[3]
+    lost = recorder.events[3]
     assert lost.message == (
         "a session was lost, and with it registration web/one, lock 'nightly': "
         "no renewal was acknowledged"
@@ -187,14 +189,14 @@ async def test_the_sync_client_delivers_events(
 ) -> None:
     """The synchronous client calls an ordinary function, for the final events too."""
     monkeypatch.setattr("coordinator_sdk._connection.events.LAST_EVENTS_SECONDS", 60)
-    told = Told()
+    recorder = EventRecorder()
 
     def use() -> None:
-        with SyncClient(server.url, on_event=told) as client:
+        with SyncClient(server.url, on_event=recorder) as client:
             client.kv.put("a", "1")
 
     await asyncio.to_thread(use)
-    assert told.kinds == ["connected"]
+    assert recorder.kinds == ["connected"]
 
 
 def test_warnings_show_without_logging_setup() -> None:

@@ -70,9 +70,9 @@ async def test_a_client_still_reads_without_a_leader(
                         assert set(refused.value.details["members"]) == set(urls)
                         with pytest.raises(NoLeader):
                             await one.kv.get("a")
-                    told = [record.getMessage() for record in caplog.records]
-                    assert len([line for line in told if line.startswith("no leader")]) == 2
-                    cluster.switchboard.mend_all()
+                    logged = [record.getMessage() for record in caplog.records]
+                    assert len([line for line in logged if line.startswith("no leader")]) == 2
+                    cluster.switchboard.heal_all()
                     await until(lambda: client.leaderless is None and new.leaderless is None)
                     await put(new, "b", "2")
                 await put(client, "a", "2")

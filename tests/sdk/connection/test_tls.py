@@ -57,8 +57,8 @@ async def test_a_server_is_trusted_by_its_ca(authority: Authority) -> None:
 async def test_an_expired_certificate_is_named(authority: Authority) -> None:
     """An expired certificate is distinguished from an untrusted one."""
     async with fake_server(context=authority.context("localhost", days=-1)) as server:
-        told = await fails(f"https://localhost:{server.port}", TLS(ca=authority.ca))
-        assert told.endswith("presents a certificate that has expired")
+        explanation = await fails(f"https://localhost:{server.port}", TLS(ca=authority.ca))
+        assert explanation.endswith("presents a certificate that has expired")
 
 
 async def test_an_untrusted_endpoint_is_reported_once(
@@ -103,8 +103,8 @@ def test_openssl_alerts_are_explained(reason: str, text: str) -> None:
     """The peer's TLS alerts become a sentence that says how to fix the problem."""
     error = ssl.SSLError(1, reason)
     error.reason = reason
-    told, is_certain = explain_tls_error(error, SECURE)
-    assert f"https://localhost:1 {text}" in str(told)
+    explanation, is_certain = explain_tls_error(error, SECURE)
+    assert f"https://localhost:1 {text}" in str(explanation)
     assert is_certain
 
 

@@ -26,7 +26,7 @@ def near(server: EmbeddedCoordinator) -> Iterator[Client]:
         yield client
 
 
-def told(client: Client, domain: str, name: str) -> list[PastGrant]:
+def past_grants(client: Client, domain: str, name: str) -> list[PastGrant]:
     """Return the grants of a name, newest first."""
     return client.cluster.grants(domain, name).grants
 
@@ -37,7 +37,7 @@ def test_each_grant_records_how_long_it_was_held(server: EmbeddedCoordinator, ne
         token = lock.token
         server.clock.advance(240)
     with near.locks.lock("passed", owner="second"):
-        now, before = told(near, "locks", "passed")
+        now, before = past_grants(near, "locks", "passed")
     assert (now.owner, now.ending, now.until_ms, now.account) == ("second", "held", 0, "")
     assert (before.owner, before.ending, before.account) == ("first", "released", "given back")
     assert before.token == token
@@ -50,12 +50,12 @@ def test_a_forced_release_records_who_and_why(near: Client) -> None:
     """A forced release names who did it and the reason, for locks and for permits."""
     near.locks.lock("forced", owner="sleeper").acquire()
     near.locks.force_release("forced", reason="it hangs")
-    (grant,) = told(near, "locks", "forced")
+    (grant,) = past_grants(near, "locks", "forced")
     assert (grant.ending, grant.reason) == ("forced", "it hangs")
     assert grant.by.startswith("127.0.0.1")
     assert grant.account == f"taken away by {grant.by}: it hangs"
     with near.locks.semaphore("permits", limit=2, owner="one", permits=2):
-        (held,) = told(near, "semaphores", "permits")
+        (held,) = past_grants(near, "semaphores", "permits")
         assert (held.owner, held.ending) == ("one", "held")
 
 
@@ -73,7 +73,7 @@ def test_a_timed_out_hand_over_records_its_reason(
         near.locks.hand_over("replaced", reason="lunch", within=5)
         server.clock.advance(5)
         waiting.join()
-        now, before = told(near, "locks", "replaced")
+        now, before = past_grants(near, "locks", "replaced")
         assert (now.owner, before.owner, before.ending) == ("second", "first", "replaced")
         assert "lunch" in before.account
         assert lock.lost.wait(10)
@@ -87,13 +87,13 @@ def test_closed_expired_and_ended_sessions_are_distinguished(
     ended."""
     with Client(server.url) as other:
         other.elections.lead("led", owner="a").__enter__()
-    (closed,) = told(near, "elections", "led")
+    (closed,) = past_grants(near, "elections", "led")
     assert (closed.ending, closed.by) == ("closed", "")
     with Client(server.url) as silent:
         lock = silent.locks.lock("led", owner="b").acquire()
         server.session(lock).expire()
         assert lock.lost.wait(10)
-    (expired,) = told(near, "locks", "led")
+    (expired,) = past_grants(near, "locks", "led")
     assert (expired.ending, expired.account) == ("expired", "its program was not heard of any more")
     with Client(server.url) as ended:
         lock = ended.locks.lock("ended", owner="c").acquire()
@@ -102,7 +102,7 @@ def test_closed_expired_and_ended_sessions_are_distinguished(
         url = f"{server.url}/v1/sessions/{holder.session:016x}"
         urllib.request.urlopen(urllib.request.Request(url, method="DELETE")).close()
         assert lock.lost.wait(10)
-    (by_others,) = told(near, "locks", "ended")
+    (by_others,) = past_grants(near, "locks", "ended")
     assert by_others.ending == "closed"
     assert by_others.account.startswith("its session was ended by 127.0.0.1")
 
@@ -113,8 +113,8 @@ def test_each_holder_of_a_shared_lock_has_its_own_grant(
     """Each holder of a shared lock is listed once, and the lock itself is not listed as one."""
     with Client(server.url) as other, near.locks.lock("shared", shared=True, owner="a"):
         with other.locks.lock("shared", shared=True, owner="b"):
-            assert [grant.owner for grant in told(near, "locks", "shared")] == ["b", "a"]
-        b, a = told(near, "locks", "shared")
+            assert [grant.owner for grant in past_grants(near, "locks", "shared")] == ["b", "a"]
+        b, a = past_grants(near, "locks", "shared")
         assert (a.ending, b.ending) == ("held", "released")
 
 

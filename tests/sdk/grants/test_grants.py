@@ -44,7 +44,7 @@ def queue(server: FakeServer, name: str = "l", kind: str = "locks") -> list[str]
 async def force(server: FakeServer, name: str = "l", reason: str = "because") -> None:
     """Take a lock from its holder, as an operator would."""
     server.cluster.apply(locks.LockForceRelease("default", name, reason))
-    await server.tell()
+    await server.send_pending()
 
 
 async def test_a_lock_is_held_in_its_body(server: FakeServer, client: Client) -> None:

@@ -50,9 +50,9 @@ def test_a_wait_chain_links_waiters_to_holders(server: EmbeddedCoordinator, near
         threads[1].start()
         while not waiting(near, "report"):
             pass
-        told = near.cluster.waits()
-        assert told.total == 2
-        report, ledger = told.awaited
+        waits = near.cluster.waits()
+        assert waits.total == 2
+        report, ledger = waits.awaited
         assert (report.name, ledger.name) == ("report", "ledger")
         assert [holder.owner for holder in report.holders] == ["second"]
         assert report.holders[0].waits_with == ledger.waiters[0].ticket

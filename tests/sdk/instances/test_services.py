@@ -160,8 +160,8 @@ async def test_a_subscription_replays(client: Client) -> None:
 
 def gap_stream(gaps: bool) -> tuple[MessageStream, list[topics.TopicGap]]:
     """A subscription that was told of a gap between two messages."""
-    told: list[topics.TopicGap] = []
-    stream = MessageStream(topics.TopicSubscribe("n", "t"), gaps, on_gap=told.append)
+    reported: list[topics.TopicGap] = []
+    stream = MessageStream(topics.TopicSubscribe("n", "t"), gaps, on_gap=reported.append)
     stream.id = 1
     for value in (
         topics.TopicMessages([topics.TopicMessage("t", 1, 1, 0, b"")]),
@@ -173,7 +173,7 @@ def gap_stream(gaps: bool) -> tuple[MessageStream, list[topics.TopicGap]]:
         assert isinstance(found, Stream)
         if not stream.done():
             stream.deliver(found.item)
-    return stream, told
+    return stream, reported
 
 
 async def test_a_gap_is_an_error_by_default() -> None:
@@ -194,9 +194,9 @@ def test_a_position_past_the_end_of_a_topic_is_reported() -> None:
 
 async def test_a_gap_can_be_skipped() -> None:
     """A subscription that continues over gaps notes them, and resumes after them."""
-    stream, told = gap_stream(gaps=True)
+    stream, reported = gap_stream(gaps=True)
     assert [message.sequence for message in stream.items] == [1, 10]
-    assert [gap.first_sequence for gap in told] == [10]
+    assert [gap.first_sequence for gap in reported] == [10]
     refused = TopicTruncated("gone", topic="t", first_sequence=20)
     assert stream.survives(refused)
     assert stream.request().after == {"t": 19}  # type: ignore[attr-defined]

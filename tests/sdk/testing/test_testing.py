@@ -128,14 +128,14 @@ def test_all_members_get_the_same_member_list(tmp_path: Path) -> None:
     def flag(member: CoordinatorProcess, name: str) -> str:
         return member.options[member.options.index(name) + 1]
 
-    told = {flag(member, "--initial-cluster") for member in cluster.members}
-    assert told == {",".join(f"{one.name}={one.peer_url}" for one in cluster.members)}
+    initial_clusters = {flag(member, "--initial-cluster") for member in cluster.members}
+    assert initial_clusters == {",".join(f"{one.name}={one.peer_url}" for one in cluster.members)}
     assert {flag(one, "--initial-cluster-state") for one in cluster.members} == {"new"}
     assert cluster.url == ",".join(one.url for one in cluster.members)
     joiner = cluster.joiner()
     assert joiner.peer_url.startswith("http://localhost:")
     assert flag(joiner, "--listen-peer-urls").startswith("http://127.0.0.1:")
-    assert flag(joiner, "--initial-cluster") == f"{told.pop()},m4={joiner.peer_url}"
+    assert flag(joiner, "--initial-cluster") == f"{initial_clusters.pop()},m4={joiner.peer_url}"
     assert flag(joiner, "--initial-cluster-state") == "existing"
     cluster.remove(joiner)
     assert [one.name for one in cluster.members] == ["m1", "m2", "m3"]

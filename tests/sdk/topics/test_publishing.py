@@ -56,8 +56,8 @@ async def test_a_message_id_is_published_once_across_clients(
         route, space = "/v1/topics/orders/messages", {"namespace": client.namespace}
         body = {"payload": "42", "id": "order-42"}
         answer = await http.post(route, params=space, json=body)
-        told = answer.json()
-        assert (answer.status_code, told["sequence"], told["changed"]) == (201, 1, False)
+        published = answer.json()
+        assert (answer.status_code, published["sequence"], published["changed"]) == (201, 1, False)
         refused = await http.post(route, params=space, json=body | {"payload": "43"})
         assert refused.status_code == 409
         assert refused.json()["error"]["message"].startswith("id: 'order-42' is that of message 1")

@@ -70,8 +70,8 @@ async def test_a_program_finishes_its_work(
             if process.returncode is None:
                 os.kill(pid, signal.SIGKILL)
                 await process.wait()
-        said = {b"finished"} if handler == "none" else {b"finished", b"handler"}
-        assert (process.returncode, set(out.split()), err) == (status, said, b"")
+        expected = {b"finished"} if handler == "none" else {b"finished", b"handler"}
+        assert (process.returncode, set(out.split()), err) == (status, expected, b"")
         if asking is not None:
             assert (await asking).payload == b"done"
         elif form in ("schedule", "gunicorn"):

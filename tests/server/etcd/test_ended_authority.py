@@ -69,7 +69,7 @@ async def _clear(house: Guarded, how: str, clock: Any) -> None:
     await house.ask("DELETE", "/v1/roles/ana")
 
 
-async def _told(talk: Talk) -> str:
+async def _end_of(talk: Talk) -> str:
     """Give the end of a stream, or that of its watch where only its right is gone."""
     try:
         while True:
@@ -103,7 +103,7 @@ async def _open_all(grpc: Grpc, house: Guarded, shown: str, name: str) -> dict[s
     observing = grpc.talk(f"{ELECTION}Observe", token)
     observing.say(name=elected)
     assert (await observing.hear()).kv.key
-    ends = {"watch": _told(watch), "renewals": _told(renewals), "observing": _told(observing)}
+    ends = {"watch": _end_of(watch), "renewals": _end_of(renewals), "observing": _end_of(observing)}
     for kind, path, prefix in (
         ("lock", "/v3lockpb.Lock/Lock", locked),
         ("campaign", f"{ELECTION}Campaign", elected),
@@ -131,11 +131,11 @@ async def test_open_streams_end_with_their_credential(
         ends = await _open_all(grpc, house, shown, how[:4])
         await _end(house, how, key, shown)
         async with asyncio.timeout(SOON_SECONDS):
-            said = dict(zip(ends, await asyncio.gather(*ends.values()), strict=True))
+            reasons = dict(zip(ends, await asyncio.gather(*ends.values()), strict=True))
     await _clear(house, how, clock)
     text, code = (DENIED, 7) if how == "role gone" else (INVALID, 16)
     reason = f"rpc error: code = PermissionDenied desc = {DENIED}"
-    assert said == {
+    assert reasons == {
         "watch": reason if how == "role gone" else f"{code}: {text}",
         "renewals": f"{code}: {text}",
         "observing": f"2: {text}",
@@ -203,7 +203,7 @@ async def test_open_calls_outlive_their_login_token(
         assert (await renewals.hear()).TTL
         await _end(house, how, "", shown)
         async with asyncio.timeout(SOON_SECONDS):
-            ends = await _told(watch), await _told(renewals)
+            ends = await _end_of(watch), await _end_of(renewals)
         assert all(one.endswith((INVALID, DENIED)) for one in ends)
     await _clear(house, how, clock)
 
@@ -223,6 +223,6 @@ async def test_streams_end_within_five_seconds_of_expiry(
         watch = grpc.talk(f"{API}Watch/Watch", ("token", key["secret"]))
         watch.say(create_request={"key": b"k"})
         assert (await watch.hear()).created
-        ended = await _told(watch)
+        ended = await _end_of(watch)
         assert until_ms <= time.time() * 1000
         assert ended == f"16: {INVALID}"

@@ -52,8 +52,8 @@ async def test_many_watches_on_a_socket(member: Running, grpc: Grpc) -> None:
             await say(socket, create_request={"key": base64.b64encode(key).decode()})
             assert (await hear(socket))["created"] is True
         await grpc.call(PUT, key=b"ws/b", value=b"1")
-        told = await hear(socket)
-        assert (told["watch_id"], told["events"][0]["kv"]["value"]) == ("1", "MQ==")
+        notification = await hear(socket)
+        assert (notification["watch_id"], notification["events"][0]["kv"]["value"]) == ("1", "MQ==")
         await say(socket, cancel_request={"watch_id": "1"})
         assert (await hear(socket))["canceled"] is True
         await grpc.call(PUT, key=b"ws/b", value=b"2")
@@ -136,8 +136,8 @@ class Scripted:
         reads: Whether it reads.
     """
 
-    def __init__(self, *said: dict[str, Any]) -> None:
-        self.said = said
+    def __init__(self, *messages: dict[str, Any]) -> None:
+        self.messages = messages
         self.taken = 0
         self.heard: list[Any] = []
         self.is_sent_to, self.reads = asyncio.Event(), asyncio.Event()
@@ -154,8 +154,8 @@ class Scripted:
         self.taken += 1
         if self.taken == 1:
             return {"type": "websocket.connect"}
-        if self.taken <= len(self.said) + 1:
-            return {"type": "websocket.receive", "text": json.dumps(self.said[self.taken - 2])}
+        if self.taken <= len(self.messages) + 1:
+            return {"type": "websocket.receive", "text": json.dumps(self.messages[self.taken - 2])}
         return await asyncio.Event().wait()
 
     async def send(self, event: Any) -> None:

@@ -55,7 +55,7 @@ async def test_hasleader_calls_fail_at_once_without_a_leader(tmp_path: Path) -> 
             member.serving.leader_wait.timeout_s = 0.0
             with pytest.raises(Refused, match="14: etcdserver: request timed out"):
                 await grpc.call(PUT, key=b"a")
-            cluster.switchboard.mend_all()
+            cluster.switchboard.heal_all()
             await until(
                 lambda: bool(member.node.replica.standing.lead) and not leader_watch.is_leaderless
             )
@@ -91,7 +91,7 @@ async def test_changes_wait_for_a_leader(tmp_path: Path) -> None:
             assert not (await hasty.call(RANGE, key=b"a", serializable=True)).kvs
             assert not put.done()
             assert not other_put.done()
-            cluster.switchboard.mend_all()
+            cluster.switchboard.heal_all()
             assert (await put).header.revision
             assert (await other_put).status == 200
             assert "revision" in json.loads(await socket.recv())["header"]

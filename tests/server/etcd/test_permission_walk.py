@@ -268,7 +268,7 @@ def _json(message: Any) -> dict[str, Any]:
     return found
 
 
-def told(path: str, code: int, text: str) -> tuple[int, dict[str, Any]]:
+def gateway_error(path: str, code: int, text: str) -> tuple[int, dict[str, Any]]:
     """Give what the gateway answers a refusal with."""
     code, text = refusal(path, code, text)
     return _STATUS[code], {"error": text, "message": text, "code": code}
@@ -298,4 +298,4 @@ async def test_every_route_is_guarded(guarded: Guarded, route: str) -> None:
         if path == WATCH:
             assert reason(answer) == refusal(path, code, text)
         else:
-            assert answer == told(path, code, text), headers
+            assert answer == gateway_error(path, code, text), headers

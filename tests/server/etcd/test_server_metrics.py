@@ -59,7 +59,7 @@ async def test_etcds_alerts_and_dashboards_have_data(tmp_path: Path) -> None:
         assert after["etcd_server_health_failures"] == before["etcd_server_health_failures"] + 1
         failed = "etcd_server_proposals_failed_total"
         assert after[failed] > before[failed]
-        cluster.switchboard.mend_all()
+        cluster.switchboard.heal_all()
         changes = "etcd_server_leader_changes_seen_total"
         leader_watch = member.node.cluster.leader_watch
         await until(lambda: leader_watch.leaders_seen > before[changes])

@@ -92,8 +92,8 @@ async def test_status_reports_version_sizes_and_log_position(grpc: Grpc, member:
 )
 async def test_the_version_is_new_enough(grpc: Grpc, least: tuple[int, int, int]) -> None:
     """Programs that reject an old etcd accept the reported version."""
-    told = (await grpc.call(f"{MAINTENANCE}Status")).version
-    assert tuple(map(int, told.split("."))) >= least
+    version = (await grpc.call(f"{MAINTENANCE}Status")).version
+    assert tuple(map(int, version.split("."))) >= least
 
 
 async def test_there_is_nothing_to_downgrade_to(grpc: Grpc) -> None:

@@ -306,8 +306,8 @@ async def test_a_missing_leader_ends_streams_that_need_one(grpc: Grpc, member: R
     for talk in (needing, other):
         talk.say(create_request={"key": b"led"})
         assert (await talk.hear()).created
-    for tell in member.node.cluster.leader_watch.on_lost:
-        tell()
+    for callback in member.node.cluster.leader_watch.on_lost:
+        callback()
     with pytest.raises(Refused, match="14: etcdserver: no leader"):
         await needing.hear()
     await put(grpc, b"led")

@@ -81,9 +81,9 @@ def check_consumers(record: Record) -> list[str]:
             for message in handled
             if message not in touched or places[message]
         ]
-    for told in record.told:
-        if type(told.body) is MessageComplete:
-            message = _message_of(told.body.puts[0].key)
+    for ack in record.answered:
+        if type(ack.body) is MessageComplete:
+            message = _message_of(ack.body.puts[0].key)
             if message not in settled:
                 found.append(f"{message}: somebody was told that it is acknowledged")
     return found

@@ -50,11 +50,11 @@ def check_groups(record: Record) -> list[str]:
         for name in changed:
             found += _judge(groups[name], revision, name, passed)
         found += _written(groups, revision)
-    for told in record.told:
-        if type(told.body) is GroupArrive and told.result.passed_generation == told.body.generation:
-            generation = told.body.name, told.body.generation
-            if told.result.passed > passed.get(generation, 0):
-                found.append(f"{told.body.name}: nothing has passed barrier {told.result.passed}")
+    for ack in record.answered:
+        if type(ack.body) is GroupArrive and ack.result.passed_generation == ack.body.generation:
+            generation = ack.body.name, ack.body.generation
+            if ack.result.passed > passed.get(generation, 0):
+                found.append(f"{ack.body.name}: nothing has passed barrier {ack.result.passed}")
     found += [
         f"{name}: {len(group.ranks)} are left" for name, group in groups.items() if group.ranks
     ]

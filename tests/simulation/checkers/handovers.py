@@ -47,9 +47,9 @@ def check_hand_overs(record: Record) -> list[str]:
                 is_replaced = decode_ticket(value).reason.startswith(NOT_LEFT)
                 if is_replaced and before.get(name) != parts[4]:
                     found.append(f"revision {revision.number}: {parts[4]} lost {name} unasked")
-    for told in record.told:
-        if type(told.body) is LockHandOver:
-            follows = first.get((told.result.revision, told.body.name))
-            if follows != told.result.host or told.body.to not in ("", follows):
-                found.append(f"{told.body.name}: {follows} is next, not {told.result.host}")
+    for ack in record.answered:
+        if type(ack.body) is LockHandOver:
+            follows = first.get((ack.result.revision, ack.body.name))
+            if follows != ack.result.host or ack.body.to not in ("", follows):
+                found.append(f"{ack.body.name}: {follows} is next, not {ack.result.host}")
     return found

@@ -81,12 +81,12 @@ def check_jobs(record: Record) -> list[str]:
                 if not is_forgotten and revision.at < job.kept_until:
                     found.append(f"revision {revision.number}: {name} has expired too early")
                 job.is_done = False
-    for told in record.told:
-        if type(told.body) is JobStart and told.result.token:
-            if (told.body.name, told.result.token) not in begun:
-                found.append(f"{told.body.name}: nobody began run {told.result.token}")
-        elif type(told.body) is JobFinish and (told.body.name, told.body.token) not in ended:
-            found.append(f"{told.body.name}: the outcome of run {told.body.token} is missing")
+    for ack in record.answered:
+        if type(ack.body) is JobStart and ack.result.token:
+            if (ack.body.name, ack.result.token) not in begun:
+                found.append(f"{ack.body.name}: nobody began run {ack.result.token}")
+        elif type(ack.body) is JobFinish and (ack.body.name, ack.body.token) not in ended:
+            found.append(f"{ack.body.name}: the outcome of run {ack.body.token} is missing")
     return found
 
 

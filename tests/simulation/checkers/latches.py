@@ -61,11 +61,11 @@ def check_latches(record: Record) -> list[str]:
                 )
             if latch.is_open:
                 openings[name].append(revision.number)
-    for told in record.told:
-        if type(told.body) is LatchArrive:
-            at = bisect_right(numbers[told.body.name], (told.result.revision, told.body.count))
-            if numbers[told.body.name][at - 1][1] != told.result.arrived:
-                found.append(f"{told.body.name}: somebody was told {told.result}")
+    for ack in record.answered:
+        if type(ack.body) is LatchArrive:
+            at = bisect_right(numbers[ack.body.name], (ack.result.revision, ack.body.count))
+            if numbers[ack.body.name][at - 1][1] != ack.result.arrived:
+                found.append(f"{ack.body.name}: somebody was told {ack.result}")
     for wait in record.latch_waits:
         opened = openings[wait.name]
         has_opened = bisect_right(opened, wait.last) > bisect_right(opened, wait.first)

@@ -69,10 +69,10 @@ def check_locks(record: Record) -> list[str]:
             found += _torn(locks, revision)
         for name in sorted(changed):
             found += _left_waiting(name, locks, revision)
-    for told in record.told:
-        if type(told.body) in (LockAcquire, LockShare) and told.result.state == GRANTED:
-            if (told.result.ticket, told.result.token) not in tokens:
-                found.append(f"ticket {told.result.ticket} was told token {told.result.token}")
+    for ack in record.answered:
+        if type(ack.body) in (LockAcquire, LockShare) and ack.result.state == GRANTED:
+            if (ack.result.ticket, ack.result.token) not in tokens:
+                found.append(f"ticket {ack.result.ticket} was told token {ack.result.token}")
     return found
 
 

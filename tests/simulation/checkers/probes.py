@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.services import Instance
     from tests.simulation.record import Record
 
-SAID = "said so"
+MANUAL_REASON = "said so"
 """The reason of every status that a client sets."""
 
 
@@ -37,7 +37,7 @@ def check_probes(record: Record) -> list[str]:
 
 def _complaint(before: Instance | None, now: Instance) -> str:
     trouble = trouble_at(now.port)
-    if now.status_reason not in ("", SAID, trouble):
+    if now.status_reason not in ("", MANUAL_REASON, trouble):
         return f"at port {now.port} is {now.status}, as {now.status_reason}"
     if (sources := now.sources) is not None:
         if sources.process not in (PASSING, WARNING) and now.status != sources.process:
@@ -50,10 +50,12 @@ def _complaint(before: Instance | None, now: Instance) -> str:
             return ""
         is_wrong = before.sources.probe != sources.probe and bool(sources.probe) != bool(trouble)
         return f"at port {now.port} has the probe result {sources.probe!r}" if is_wrong else ""
-    if before is None or before.version != now.version or now.status_reason == SAID:
+    if before is None or before.version != now.version or now.status_reason == MANUAL_REASON:
         return ""  # A client has done it.
     if now.status == CRITICAL:
         is_right = bool(trouble) and before.status in (PASSING, WARNING)
     else:
-        is_right = before.status == CRITICAL and before.status_reason != SAID and not trouble
+        is_right = (
+            before.status == CRITICAL and before.status_reason != MANUAL_REASON and not trouble
+        )
     return "" if is_right else f"was {before.status} ({before.status_reason}), is {now.status}"

@@ -21,9 +21,9 @@ def check_reads(record: Record, reads: list[Any]) -> list[str]:
                 numbers, values = history.setdefault(event.kv.key, ([], []))
                 numbers.append(revision.number)
                 values.append(event.kv.value if event.kv.version else None)
-    acknowledged = [(told.told_at, told.revision) for told in record.told]
+    acknowledged = [(ack.acknowledged_at, ack.revision) for ack in record.answered]
     # What somebody has read is there for all that ask later.
-    acknowledged += [(read.told_at, read.revision) for read in reads]
+    acknowledged += [(read.acknowledged_at, read.revision) for read in reads]
     acknowledged.sort()
     newest: list[int] = []
     for _, number in acknowledged:

@@ -105,14 +105,14 @@ def _account(schedule: _Schedule, before: ScheduleRecord | None, revision: int) 
         if run.state == RUNNING and run.tries == 1 and is_planned and before.is_paused:
             yield f"began {run.planned_ms} during a pause"
     if after.planned_since == before.planned_since and 0 < before.next_ms < after.next_ms:
-        come = _count_unhandled(before, before.next_ms, after.next_ms)
+        due = _count_unhandled(before, before.next_ms, after.next_ms)
         recorded = sum(
             run.times
             for run in written
             if run.planned_ms not in before.open and run.planned_ms % PERIOD_MS == 0
         )
-        if come != recorded:
-            yield f"has passed {come} planned times, and accounts for {recorded}"
+        if due != recorded:
+            yield f"has passed {due} planned times, and accounts for {recorded}"
 
 
 def _count_unhandled(schedule: ScheduleRecord, start_ms: int, end_ms: int) -> int:

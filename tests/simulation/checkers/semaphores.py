@@ -64,10 +64,10 @@ def check_semaphores(record: Record) -> list[str]:
                 f"{name}: {semaphore.counted} permits count as taken in the end, and "
                 f"{semaphore.taken()} are"
             )
-    for told in record.told:
-        if type(told.body) in (SemaphoreAcquire, LimitTake) and told.result.state == GRANTED:
-            if tokens.get(told.body.ticket) != told.result.token:
-                found.append(f"ticket {told.body.ticket} was told token {told.result.token}")
+    for ack in record.answered:
+        if type(ack.body) in (SemaphoreAcquire, LimitTake) and ack.result.state == GRANTED:
+            if tokens.get(ack.body.ticket) != ack.result.token:
+                found.append(f"ticket {ack.body.ticket} was told token {ack.result.token}")
     return found
 
 

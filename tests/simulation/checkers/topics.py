@@ -34,9 +34,9 @@ def check_topics(record: Record) -> list[str]:
             messages[topic, sequence] = payload
             payloads[payload] = payloads.get(payload, 0) + 1
     found += [f"{payload[:12]!r} was published twice" for payload, n in payloads.items() if n > 1]
-    for told in record.told:
-        if type(told.body) is TopicPublish and told.result.sequence:
-            place = told.body.topic, told.result.sequence
-            if messages.get(place) != told.body.payload:
+    for ack in record.answered:
+        if type(ack.body) is TopicPublish and ack.result.sequence:
+            place = ack.body.topic, ack.result.sequence
+            if messages.get(place) != ack.body.payload:
                 found.append(f"acknowledged message {place} is lost")
     return found

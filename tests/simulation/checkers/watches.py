@@ -9,7 +9,7 @@ from coordinator_sdk.protocol.kv import Event, KeyValue
 if TYPE_CHECKING:
     from tests.simulation.record import Record
 
-Told = tuple[int, int, bytes, bytes]
+EventFacts = tuple[int, int, bytes, bytes]
 
 
 def check_watches(
@@ -31,23 +31,23 @@ def check_watches(
             for space, event in revision.events
             if space == spaces[number]
         ]
-        told = [_facts(event) for event in events if event.kv.mod_revision <= last]
-        if told != expected:
-            found.append(f"watcher {number} {_difference(told, expected)}")
+        received = [_facts(event) for event in events if event.kv.mod_revision <= last]
+        if received != expected:
+            found.append(f"watcher {number} {_difference(received, expected)}")
         found += _check_before(record, number, events, spaces[number])
     return found
 
 
-def _facts(event: Event) -> Told:
+def _facts(event: Event) -> EventFacts:
     kv = event.kv
     return kv.mod_revision, kv.version, kv.key, kv.value
 
 
-def _difference(told: list[Told], expected: list[Told]) -> str:
-    for position, (one, other) in enumerate(zip(told, expected, strict=False)):
+def _difference(received: list[EventFacts], expected: list[EventFacts]) -> str:
+    for position, (one, other) in enumerate(zip(received, expected, strict=False)):
         if one != other:
             return f"was told {one[:3]} as event {position}, in the history it is {other[:3]}"
-    return f"was told {len(told)} events, the history has {len(expected)}"
+    return f"was told {len(received)} events, the history has {len(expected)}"
 
 
 def _check_before(record: Record, number: int, events: list[Event], space: int) -> list[str]:

@@ -8,7 +8,7 @@ from coordinator.state.keyspace.records import USER
 from coordinator_sdk.protocol.kv import Put, Txn
 
 if TYPE_CHECKING:
-    from tests.simulation.record import Record, Told
+    from tests.simulation.record import Acknowledgment, Record
 
 GUARDED = b"guarded/"
 
@@ -30,8 +30,8 @@ def check_writes(record: Record) -> list[str]:
         for space, event in revision.events
         if space == USER and event.kv.key.startswith(GUARDED)
     }
-    for told in record.told:
-        found += _check_told(told, places, guarded)
+    for ack in record.answered:
+        found += _check_acknowledgment(ack, places, guarded)
     for body in record.denied:
         ops = body.success + body.failure if type(body) is Txn else [body]
         found += [
@@ -42,26 +42,26 @@ def check_writes(record: Record) -> list[str]:
     return found
 
 
-def _check_told(
-    told: Told,
+def _check_acknowledgment(
+    ack: Acknowledgment,
     places: dict[bytes, list[tuple[int, bytes]]],
     guarded: dict[tuple[int, bytes], bytes],
 ) -> list[str]:
-    body = told.body
+    body = ack.body
     found = []
     if type(body) is Put and body.key.startswith(GUARDED):
-        if guarded.get((told.revision, body.key)) != body.value:
-            found.append(f"guarded write {body.key!r} of revision {told.revision} is lost")
+        if guarded.get((ack.revision, body.key)) != body.value:
+            found.append(f"guarded write {body.key!r} of revision {ack.revision} is lost")
     elif type(body) is Put:
-        if places.get(body.value) != [(told.revision, body.key)]:
-            found.append(f"acknowledged {body.value[:12]!r} at {told.revision} is lost")
+        if places.get(body.value) != [(ack.revision, body.key)]:
+            found.append(f"acknowledged {body.value[:12]!r} at {ack.revision} is lost")
     elif type(body) is Txn:
         taken, other = body.success, body.failure
-        if not told.result.succeeded:
+        if not ack.result.succeeded:
             taken, other = other, taken
         for op in taken:
-            if type(op) is Put and places.get(op.value) != [(told.revision, op.key)]:
-                found.append(f"acknowledged {op.value[:12]!r} at {told.revision} is lost")
+            if type(op) is Put and places.get(op.value) != [(ack.revision, op.key)]:
+                found.append(f"acknowledged {op.value[:12]!r} at {ack.revision} is lost")
         for op in other:
             if type(op) is Put and op.value in places:
                 found.append(f"the branch not taken wrote {op.value[:12]!r}")

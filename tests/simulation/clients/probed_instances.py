@@ -16,7 +16,7 @@ from coordinator_sdk.protocol.services import (
     ServiceRegister,
     ServiceSetStatus,
 )
-from tests.simulation.checkers.probes import SAID
+from tests.simulation.checkers.probes import MANUAL_REASON
 from tests.simulation.client import Client, Refused, Session
 from tests.simulation.sessions import open_session, turns
 
@@ -43,8 +43,10 @@ async def be_probed(work: Workload, client: Client) -> None:
             await _register(work, client, session, names, rng.choice(PORTS), status)
             for _ in range(rng.randrange(4)):
                 await work.pause()
-                said = rng.choice((PASSING, DRAINING, DRAINING, MAINTENANCE, CRITICAL))
-                await _change(client, ServiceSetStatus(*names, said, SAID, session.id))
+                manual_status = rng.choice((PASSING, DRAINING, DRAINING, MAINTENANCE, CRITICAL))
+                await _change(
+                    client, ServiceSetStatus(*names, manual_status, MANUAL_REASON, session.id)
+                )
         session.stop_renewing()
     await _see_probes(work, client)
 

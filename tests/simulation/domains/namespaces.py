@@ -72,7 +72,7 @@ def without_team(record: Record) -> Record:
         replace(each, events=[pair for pair in each.events if name not in pair[1].kv.key])
         for each in record.revisions
     ]
-    rest.told = [told for told in record.told if getattr(told.body, "namespace", "") != TEAM]
+    rest.answered = [ack for ack in record.answered if getattr(ack.body, "namespace", "") != TEAM]
     return rest
 
 

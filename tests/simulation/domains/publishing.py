@@ -110,9 +110,9 @@ async def publish(work: Workload, client: Client) -> None:
 def check_publishing(record: Record) -> list[str]:
     """Planned messages come once and not early; expected sequences hold; a batch is whole."""
     cancelled = {
-        (told.body.topic, told.body.id): told.revision
-        for told in record.told
-        if type(told.body) is PlannedMessageCancel
+        (ack.body.topic, ack.body.id): ack.revision
+        for ack in record.answered
+        if type(ack.body) is PlannedMessageCancel
     }
     found: list[str] = []
     planned: dict[tuple[str, str], records.PlannedRecord] = {}

@@ -184,7 +184,7 @@ class SharedRun:
         self.counts += self.workload.counts
         self.counts["batches"] = self.system.end
         self.counts["revisions"] = len(self.record.revisions)
-        self.counts["acknowledged"] = len(self.record.told)
+        self.counts["acknowledged"] = len(self.record.answered)
         return Result(self.seed, found, digest, self.counts, trace)
 
     @contextlib.contextmanager
@@ -220,7 +220,7 @@ class SharedRun:
                 asyncio.ensure_future(domain.use(work, self._client()))
                 for _ in range(domain.clients)
             ]
-        await self._inject(FAULT_SECONDS * (2 if self.profile.mend_seconds else 1))
+        await self._inject(FAULT_SECONDS * (2 if self.profile.heal_seconds else 1))
         self._heal()
         work.is_ending = True
         what = "clients still wait"
@@ -280,7 +280,7 @@ class SharedRun:
 
     async def _harm(self, kind: str, host: SharedHost) -> None:
         weather, rng = self.weather, self.rng
-        seconds = self.profile.mend_seconds or rng.choice(PAUSES)
+        seconds = self.profile.heal_seconds or rng.choice(PAUSES)
         if kind in ("crash", "restart", "newcomer"):
             await self._end(kind, host)
         elif kind == "pause" and host.life is not None:

@@ -72,7 +72,7 @@ class World:
         *,
         shared: bool = False,
         also: Sequence[str] = (),
-        tells: bool = True,
+        declares_holds: bool = True,
     ) -> bool:
         """Let a task ask for something; tells whether it has it at once."""
         self.asked += 1
@@ -83,7 +83,7 @@ class World:
             "elections": lambda: ElectionCampaign(*place, b"", ticket),
             "semaphores": lambda: SemaphoreAcquire(*place, LIMIT, permits, ticket),
         }[kind]()
-        request.timeout_ms, request.holds = timeout_ms, task.holds if tells else []
+        request.timeout_ms, request.holds = timeout_ms, task.holds if declares_holds else []
         if kind == "locks":
             request.shared, request.also = shared, list(also)
         self.machine.apply(request)
@@ -140,7 +140,7 @@ class World:
         """Try it out: whoever can go on gives everything back, until nobody can any more."""
         world = self.copy()
         task = world.tasks[number]
-        world.ask(task, kind, name, permits, shared=shared, also=also, tells=False)
+        world.ask(task, kind, name, permits, shared=shared, also=also, declares_holds=False)
         is_moving = True
         while is_moving and task.awaited:
             is_moving = False

@@ -40,7 +40,7 @@ class Side:
         self.from_keys = from_keys
         self.stored = Stored(tail_bytes_max=4000)
         self.readers: list[PinnedSpace] = []
-        self.told: list[Any] = []
+        self.results: list[Any] = []
         """Everything that others heard of."""
 
     def step(self) -> None:
@@ -51,11 +51,11 @@ class Side:
                 case 0 if keyspace.revision > keyspace.compact_revision:
                     keyspace.compact(draw.randint(keyspace.compact_revision + 1, keyspace.revision))
                 case 1:
-                    self.told.append(self.stored.sweep(draw.randrange(1, 200)))
+                    self.results.append(self.stored.sweep(draw.randrange(1, 200)))
                 case 2:
                     self.readers.append(PinnedSpace(keyspace, draw.choice((USER, SYSTEM))))
                 case 3 if self.readers:
-                    self.told.append(read(self.readers.pop(0)))
+                    self.results.append(read(self.readers.pop(0)))
                 case _:
                     self.entry()
 
@@ -65,12 +65,12 @@ class Side:
         txn = stored.keyspace.begin(draw.randrange(10**6))
         for _ in range(draw.choice((1, 1, 2, 5))):
             self.change(txn)
-            self.told.append([stored.keyspace.get(USER, name) for name in NAMES])
+            self.results.append([stored.keyspace.get(USER, name) for name in NAMES])
         if draw.random() < 0.2:
             txn.rollback()
             return
-        self.told.append(txn.prepared_rows())
-        self.told.append(stored.commit(txn))
+        self.results.append(txn.prepared_rows())
+        self.results.append(stored.commit(txn))
 
     def change(self, txn: Transaction) -> None:
         """Write many keys, or delete a range, or what hangs on a lease."""
@@ -86,9 +86,9 @@ class Side:
                 first, end = sorted(draw.sample(NAMES, 2))
                 deleted: list[KeyValue] = []
                 steps = txn.delete_range_steps(space, first, draw.choice((end, b"\0")), deleted)
-                self.told += [drain(steps), deleted]
+                self.results += [drain(steps), deleted]
             case _ if exists:
-                self.told.append(txn.revoke_lease(lease))
+                self.results.append(txn.revoke_lease(lease))
             case _:
                 txn.grant_lease(lease, 1000, owner="somebody")
 
@@ -109,9 +109,9 @@ def test_bulk_deletion_equals_deleting_one_by_one(seed: int):
     for _ in range(40):
         together.step()
         one_by_one.step()
-        assert together.told == one_by_one.told
-        together.told.clear()
-        one_by_one.told.clear()
+        assert together.results == one_by_one.results
+        together.results.clear()
+        one_by_one.results.clear()
         assert contents(together.stored.keyspace) == contents(one_by_one.stored.keyspace)
         assert together.stored.rows == one_by_one.stored.rows
         written = together.stored.keyspace.written_bytes

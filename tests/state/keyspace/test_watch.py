@@ -608,19 +608,19 @@ def test_many_watchers_are_notified_over_several_turns(world, monkeypatch) -> No
     own: list[int] = []
     world.hub.watch_local(Watch(b"k"), lambda revision, events: own.append(revision))
 
-    def told() -> int:
+    def delivered() -> int:
         return sum(len(connection.got) for connection in crowd)
 
     world.write(b"k", b"1")
-    assert (told(), own) == (3, [2])
+    assert (delivered(), own) == (3, [2])
     world.write(b"k", b"2")
-    assert (told(), own) == (3, [2, 3])
+    assert (delivered(), own) == (3, [2, 3])
     turns = 0
     while world.hub.is_lagging:
-        before = told()
+        before = delivered()
         world.hub.begin_turn()
         world.hub.catch_up(1)
-        assert told() - before <= 3
+        assert delivered() - before <= 3
         turns += 1
     assert turns >= 4
     world.hub.begin_turn()

@@ -420,9 +420,9 @@ def test_a_batch_of_transactions_is_bounded():
 def test_batches_contain_nothing_for_the_event_log():
     """Nothing that happens in a batch belongs in the event log, which does not see batches."""
     operations = {str(kind.__struct_config__.tag) for kind in new_machine(format=FORMAT).batched}
-    told = frozenset[str]().union(*(api.events.operations for api in apis()))
-    assert told
-    assert operations.isdisjoint(told)
+    reported = frozenset[str]().union(*(api.events.operations for api in apis()))
+    assert reported
+    assert operations.isdisjoint(reported)
 
 
 @pytest.mark.parametrize("kind", ["topic", "holder", "instance"])

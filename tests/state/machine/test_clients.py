@@ -53,9 +53,9 @@ def test_registering_again_counts_as_activity(member: SteppedMember) -> None:
 
 def test_a_goodbye_removes_the_client(member: SteppedMember) -> None:
     """A client that said goodbye is forgotten, unless it has been used since."""
-    said = member.machine.index
+    seen_index = member.machine.index
     member.execute(Put(b"a", b"2"), client=DAEMON, sequence=2, floor=2)
-    member.execute(ClientsSeen([], [(DAEMON, said), (LOST, said), (999, said)]))
+    member.execute(ClientsSeen([], [(DAEMON, seen_index), (LOST, seen_index), (999, seen_index)]))
     assert (knows(member, DAEMON), knows(member, LOST)) == (True, False)
 
 

@@ -136,28 +136,28 @@ def test_no_request_fails_while_a_large_entry_is_applied():
     assert later.result().revision == answer.outcome.revision + 1
 
 
-def telling(member: SteppedMember) -> list[int]:
+def deliver_in_slices(member: SteppedMember) -> list[int]:
     """Have the member tell of events in slices of a hundred; gives what has been told, in sizes."""
     slices: list[int] = []
 
-    def tell(revision: int, events: Events) -> Iterator[None]:
+    def deliver(revision: int, events: Events) -> Iterator[None]:
         for start in range(0, len(events), 100):
             slices.append(len(events[start : start + 100]))
             yield
 
-    member.replica._on_events = tell
+    member.replica._on_events = deliver
     return slices
 
 
 def test_finishing_a_large_entry_is_as_short_as_a_slice():
     """Little work is left for all changes together once the last slice is applied."""
     member = filled()
-    told = telling(member)
+    slice_sizes = deliver_in_slices(member)
     answer = begin(member, Delete(b"k/", b"k0"))
     steps = []
     while not answer.outcomes:
         steps.append(steps_of(member.replica.apply))
-    assert sum(told) == COUNT
+    assert sum(slice_sizes) == COUNT
     assert steps[-1] < max(steps) / 10
     assert max(steps[len(steps) // 2 :]) <= max(steps[:3])
 
@@ -165,12 +165,12 @@ def test_finishing_a_large_entry_is_as_short_as_a_slice():
 def test_watchers_get_all_events_of_an_applied_entry():
     """Watchers get all changes of an entry, even if the state is replaced right afterwards."""
     member = filled()
-    told = telling(member)
+    slice_sizes = deliver_in_slices(member)
     begin(member, Delete(b"k/", b"k0"))
-    while not told:
+    while not slice_sizes:
         member.replica.apply()
     member.replica.freeze(Unavailable("test"))
-    assert sum(told) == COUNT
+    assert sum(slice_sizes) == COUNT
 
 
 @pytest.mark.slow

@@ -143,7 +143,7 @@ def test_a_restore_invalidates_earlier_logins():
 # ---------------------------------------------------------------- the audit trail
 
 
-def told(member: SteppedMember) -> list[tuple[int, str, str, str, str]]:
+def audit_trail(member: SteppedMember) -> list[tuple[int, str, str, str, str]]:
     """Give what is stored of the trail: begin, actor, origin, cause, operation."""
     member.save()
     rows = sorted(member.database.rows.tables["audit"].items())
@@ -164,7 +164,7 @@ def test_the_audit_trail_attributes_each_revision():
     member.execute(Put(b"k", b"3", 5), **who(member, "b"))
     member.refusal(Put(b"other"), **who(member, "b"))
     member.advance(3000)
-    lines = [line for line in told(member) if line[0] >= first]
+    lines = [line for line in audit_trail(member) if line[0] >= first]
     assert lines[0] == (first, "a", "10.0.0.9:1", "", "kv.put")
     assert lines[1] == (first + 2, "b", "10.0.0.9:1", "", "kv.put")
     assert lines[2][:3] == (first + 3, "", "")
@@ -184,10 +184,10 @@ def test_similar_changes_within_a_second_share_an_audit_record():
     for number in range(1000):
         member.propose(Put(b"k%d" % number), origin="x:1")
     member.settle()
-    assert len(told(member)) == 1
+    assert len(audit_trail(member)) == 1
     member.advance(1000)
     member.execute(Put(b"k"), origin="x:1")
-    assert len(told(member)) == 2
+    assert len(audit_trail(member)) == 2
 
 
 def test_the_audit_trail_is_compacted_with_the_history():
@@ -196,11 +196,11 @@ def test_the_audit_trail_is_compacted_with_the_history():
     member = SteppedMember()
     for number in range(20):
         member.execute(Put(b"k", b"%d" % number), origin=f"x:{number}")
-    begins = [line[0] for line in told(member)]
+    begins = [line[0] for line in audit_trail(member)]
     assert len(begins) == 20
     at = begins[10]
     member.execute(Compact(at))
-    assert [line[0] for line in told(member)] == begins[10:]
+    assert [line[0] for line in audit_trail(member)] == begins[10:]
     assert member.machine.audit_log.find(at) == at
     assert state_of(member.reloaded()) == state_of(member.machine)
 

@@ -1,4 +1,4 @@
-"""How a program reports what it was told."""
+"""Helpers with which a program reports the results of its calls."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Any
 from coordinator_sdk import errors
 
 
-def tell(what: str, *facts: Any) -> None:
+def emit(what: str, *facts: Any) -> None:
     """Write one line of the report."""
     sys.stdout.write(" ".join([what, *map(repr, facts)]) + "\n")
 
 
-def there(record: Any) -> Any:
-    """Give a record that has to exist."""
+def required(record: Any) -> Any:
+    """Return a record that has to exist."""
     assert record is not None
     return record
 

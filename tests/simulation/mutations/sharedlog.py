@@ -54,14 +54,14 @@ def remember_nothing(begin: Any) -> Any:
 def write_anew_what_is_in_doubt(answer: Any) -> Any:
     """What got no answer is taken for what was not written."""
 
-    def mutant(self: BatchAppender, request: AppendBatch, said: Appended | LogError) -> Any:
+    def mutant(self: BatchAppender, request: AppendBatch, response: Appended | LogError) -> Any:
         own = self._sending
-        is_silent = isinstance(said, LogError) and not isinstance(said, LogFull)
+        is_silent = isinstance(response, LogError) and not isinstance(response, LogFull)
         if own is not None and own.name == request.name and is_silent:
             self._forget(own)
             self._outgoing.take_back(own)
             return None
-        return answer(self, request, said)
+        return answer(self, request, response)
 
     return mutant
 

@@ -28,7 +28,7 @@ def offer_what_is_too_new(refusal: Any) -> Any:
 def hear_nobody(take: Any) -> Any:
     """What the others tell of their state is not compared."""
 
-    def mutant(self: Comparison, member: int, told: ChainAt) -> None:
+    def mutant(self: Comparison, member: int, reported: ChainAt) -> None:
         return
 
     return mutant

@@ -28,7 +28,7 @@ def skip_events_of_a_run(publish_batch: Any) -> Any:
     return mutant
 
 
-def join_while_one_is_told_of(settle: Any) -> Any:
+def join_during_notification(settle: Any) -> Any:
     """Who begins to watch between two slices is taken for one who has been there before."""
 
     def mutant(self: WatchHub, watcher: Any) -> None:

@@ -34,8 +34,8 @@ def renew_without_a_quorum(here: Any) -> Any:
 
     def mutant(self: Keepalive, leases: list[int], done: Any, *, ttl_only: bool) -> None:
         clock, now_ms = self._replica.clock, self._replica.now_ms
-        tell = clock.remaining_ms if ttl_only else clock.renew
-        done([tell(lease, now_ms) for lease in leases])
+        remaining_of = clock.remaining_ms if ttl_only else clock.renew
+        done([remaining_of(lease, now_ms) for lease in leases])
 
     return mutant
 

@@ -19,7 +19,7 @@ from coordinator_sdk.protocol.kv import Credit
 from tests.support import production
 
 
-class Line:
+class RawConnection:
     """One connection. It drops the items of streams, unless somebody waits for them.
 
     Attributes:
@@ -102,7 +102,7 @@ def _resolve(future: asyncio.Future[Any] | None, result: object) -> None:
 
 
 @asynccontextmanager
-async def connected(url: str) -> AsyncIterator[Line]:
+async def connected(url: str) -> AsyncIterator[RawConnection]:
     """Connect to a member under the production profile, log in and greet."""
     options: dict[str, Any] = {"ssl": production.client_context(), "subprotocols": [MSGPACK.name]}
     options |= {"compression": None, "max_size": None, "ping_interval": None, "proxy": None}
@@ -110,10 +110,10 @@ async def connected(url: str) -> AsyncIterator[Line]:
         connect(f"{url.replace('https', 'wss')}/v1/ws", **options) as socket,
         asyncio.TaskGroup() as group,
     ):
-        line = Line(socket)
-        tasks = [group.create_task(line._write()), group.create_task(line._read())]
-        await line.log_in()
-        await line.call(Hello(features=list(CLIENT_FEATURES)))
-        yield line
+        connection = RawConnection(socket)
+        tasks = [group.create_task(connection._write()), group.create_task(connection._read())]
+        await connection.log_in()
+        await connection.call(Hello(features=list(CLIENT_FEATURES)))
+        yield connection
         for task in tasks:
             task.cancel()
