@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import weakref
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -91,12 +92,12 @@ class Consumer(SyncIterator[ReceivedMessage]):
 
     def _handle_all(self, function: Callable[[ReceivedMessage], object]) -> None:
         for message in self:
-            message._inner._is_ack_awaited = False
+            message._inner._state.is_ack_awaited = False
             try:
                 with message:
                     function(message)
             except Exception as error:
-                self._inner._log(message._inner, error)
+                self._inner._log(message._inner._state, error)
 
     def __next__(self) -> ReceivedMessage:
         note_read(threading.current_thread())
@@ -106,7 +107,7 @@ class Consumer(SyncIterator[ReceivedMessage]):
         read = last_read()  # This task has a copy of the calling thread's context.
         message = await super()._next()
         if (thread := read.taker()) is not None:
-            message._inner._taken_by = thread, read
+            message._inner._state.taken_by = thread, read, weakref.ref(message._inner)
         return message
 
     def _wrap(self, item: _consumers.ReceivedMessage) -> ReceivedMessage:

@@ -77,7 +77,7 @@ class CallStack:
         site = earlier.steps[-1]
         is_generator = site.code.co_flags & inspect.CO_GENERATOR
         if is_generator and any(step.is_in_frame_of(site) for step in self.steps):
-            return True  # It has been resumed, no matter by whom.
+            return True  # The generator has been resumed, no matter by whom.
         for step, before in zip(self.steps, earlier.steps, strict=False):
             if step != before:
                 return step.is_in_frame_of(before)

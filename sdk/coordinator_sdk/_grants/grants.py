@@ -38,6 +38,7 @@ from ..protocol.locks import LockTicket
 from ..protocol.tickets import GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
 from ..sessions import LOST, Session, session_or_ttl
 from .callers import waits_for
+from .cancel_on_loss import Body
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -88,6 +89,7 @@ class Held:
         self._owner = owner
         self._token = 0
         self._session: Session | None = None
+        self._body: Body | None = None
 
     @property
     def _full_name(self) -> str:
@@ -204,9 +206,6 @@ class Grant(Held, WarnsIfUnused):
 
         # The `async with` or `with` that holds it: a task, or a `ThreadCaller`.
         self._caller: object = None
-        self._task: asyncio.Task[object] | None = None
-        self._cancelling = 0  # `Task.cancelling()` on entry, to tell our cancellation from others
-        self._has_cancelled_body = False
 
     # ------------------------------------------------------------- public attributes
 
@@ -394,7 +393,7 @@ class Grant(Held, WarnsIfUnused):
             session = self._session_or_ttl
             if not isinstance(session, Session):
                 session = self._sessions._live(session) or await self._sessions._borrow(session)
-                if self._kind not in HELD_KINDS:  # Its release may carry more than closing does.
+                if self._kind not in HELD_KINDS:  # Closing the session may not replace its release.
                     session._keep()
             self._session = session
             try:
@@ -526,16 +525,8 @@ class Grant(Held, WarnsIfUnused):
         if self._session.state != LOST and self._title:
             text = f"{self._title} was revoked: {reason}"
             self._link.journal.report("taken_away", text, lost=[self._title], reason=reason)
-        if self._task is not None:
-            if self._task is asyncio.current_task():  # the body itself noticed the loss
-                self._link.loop.call_soon(self._cancel_body)
-            else:
-                self._cancel_body()
-
-    def _cancel_body(self) -> None:
-        if self._task is not None and not self._task.done():
-            self._has_cancelled_body = True
-            self._task.cancel(f"{self._full_name} was lost: {self.reason_lost}")
+        if self._body is not None:
+            self._body.cancel(f"{self._full_name} was lost: {reason}")
 
     # ------------------------------------------------------------- releasing
 
@@ -624,19 +615,14 @@ class Grant(Held, WarnsIfUnused):
         task = asyncio.current_task()
         assert task is not None
         await self._enter(task)
-        self._task, self._cancelling = task, task.cancelling()
-        self._has_cancelled_body = False
+        self._body = Body(task)
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        task, self._task = self._task, None
+        body, self._body = self._body, None
+        is_by_loss = body is not None and body.end()
         self._unregister_caller()
-        was_cancelled_here, self._has_cancelled_body = self._has_cancelled_body, False
-        was_cancelled_outside = (
-            was_cancelled_here and task is not None and task.uncancel() > self._cancelling
-        )
         if self.lost.is_set():
-            is_by_loss = was_cancelled_here and not was_cancelled_outside
             if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
                 raise self._lost_error() from error
             return

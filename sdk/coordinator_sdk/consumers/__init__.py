@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from .._base.arguments import (
-    to_str_list,
-)
+from .._base.arguments import to_str_list
 from .._parts.listing import Grants
 from .._parts.pages import fetch_all_pages
 from ..protocol.consumers import (

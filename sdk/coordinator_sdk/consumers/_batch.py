@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ..protocol.consumers import ConsumerGroupResult, MessageComplete, MessagesSettled
     from ..sessions import Session
     from ._consumer import Consumer
-    from ._message import ReceivedMessage
+    from ._message_state import MessageState
 
 UNSTARTED_SECONDS = 1.0
 """How long a consumer keeps a prefetched message before it returns it to the group."""
@@ -44,14 +44,14 @@ class ReceivedBatch:
         self.session = session
         self.loop = consumer._link.loop
         self.token = 0
-        self.messages: dict[int, ReceivedMessage] = {}
+        self.messages: dict[int, MessageState] = {}
         self.ack_within = consumer._ack_within
         self.taken_at = self.loop.time()
         self.start_by = math.inf
         self.is_alone = False
         self.is_lost = False
         self.reason_lost = ""
-        self.unawaited: list[ReceivedMessage] = []
+        self.unawaited: list[MessageState] = []
         self._next_request: MessageSettle | None = None
         self._extended: list[int] = []
         self._answer: asyncio.Future[Sequence[int]]
@@ -60,25 +60,25 @@ class ReceivedBatch:
 
     # ------------------------------------------------------------- deadlines
 
-    def start(self, message: ReceivedMessage, moment: float) -> None:
+    def start(self, message: MessageState, moment: float) -> None:
         """Set the deadlines of a message that a reader gets, and report its start if necessary."""
-        message._is_started = True
-        if message._is_begun:
-            message._expires_at = self.taken_at + self.ack_within
+        message.is_started = True
+        if message.is_begun:
+            message.expires_at = self.taken_at + self.ack_within
         else:
-            message._is_begun = True
-            message._expires_at = moment + self.ack_within
-            self._request().begun.append(message._number)
-        if message._expires_at < self._timer_at:
-            self.check_at(message._expires_at)
+            message.is_begun = True
+            message.expires_at = moment + self.ack_within
+            self._request().begun.append(message.number)
+        if message.expires_at < self._timer_at:
+            self.check_at(message.expires_at)
         if self.consumer._time_limit is not None:
-            message._limit_at = moment + self.consumer._time_limit
-            self.check_at(message._limit_at)
+            message.limit_at = moment + self.consumer._time_limit
+            self.check_at(message.limit_at)
 
-    def extend(self, message: ReceivedMessage) -> asyncio.Future[Sequence[int]]:
+    def extend(self, message: MessageState) -> asyncio.Future[Sequence[int]]:
         """Restart the ``ack_within`` of one message."""
-        message._expires_at = self.loop.time() + self.ack_within
-        self._extended.append(message._number)
+        message.expires_at = self.loop.time() + self.ack_within
+        self._extended.append(message.number)
         return self.report()
 
     def check_at(self, moment: float) -> None:
@@ -100,15 +100,15 @@ class ReceivedBatch:
             self.consumer._return_unstarted(self)
         earliest = self.start_by
         for message in list(self.messages.values()):
-            if message._limit_at <= moment:
-                message._time_out(str(time_limit_error(self.consumer._time_limit or 0)))
-            elif message._expires_at <= moment:
+            if message.limit_at <= moment:
+                message.time_out(str(time_limit_error(self.consumer._time_limit or 0)))
+            elif message.expires_at <= moment:
                 within = f"ack_within={self.ack_within:g} s"
-                message._time_out(
+                message.time_out(
                     f"it took longer than {within}; call `extend` during long-running work"
                 )
             else:
-                earliest = min(earliest, message._limit_at, message._expires_at)
+                earliest = min(earliest, message.limit_at, message.expires_at)
         if self.messages:
             self.check_at(earliest)
 
@@ -124,7 +124,7 @@ class ReceivedBatch:
         change, self.ack_within = within - self.ack_within, within
         self.consumer._ack_within = within
         for number in self.messages.keys() if change < 0 else self.messages.keys() & set(renewed):
-            self.messages[number]._expires_at += change
+            self.messages[number].expires_at += change
         if self.messages:
             self.check_at(self.loop.time())
 
@@ -179,7 +179,7 @@ class ReceivedBatch:
         body.begun = [number for number in body.begun if number in self.messages]
         try:
             call = self.consumer._link.call_uncancellable(body, self.ack_within)
-        except ClientClosed as error:  # It was closed in this turn of the loop.
+        except ClientClosed as error:  # The client was closed in this turn of the loop.
             call = self.loop.create_future()
             call.set_exception(error)
         renewed = body.begun + body.extend
@@ -189,7 +189,7 @@ class ReceivedBatch:
         self,
         answer: asyncio.Future[Sequence[int]],
         renewed: list[int],
-        unawaited: list[ReceivedMessage],
+        unawaited: list[MessageState],
         call: asyncio.Future[MessagesSettled],
     ) -> None:
         error = None if call.cancelled() else call.exception()
@@ -210,15 +210,15 @@ class ReceivedBatch:
             self._lose_missing(missing, unawaited)
         answer.set_result(missing)
 
-    def _lose_missing(self, missing: Sequence[int], unawaited: list[ReceivedMessage]) -> None:
+    def _lose_missing(self, missing: Sequence[int], unawaited: list[MessageState]) -> None:
         for number in missing:
             if (message := self.messages.get(number)) is not None:
-                message._lose(TIMED_OUT)
+                message.lose(TIMED_OUT)
                 self._forget(number)
         for message in unawaited:
-            if message._number in missing:
-                message._lose(TIMED_OUT)
-                self.consumer._log(message, message._lost_error())
+            if message.number in missing:
+                message.lose(TIMED_OUT)
+                self.consumer._log(message, message.lost_error())
 
     def complete(self, body: MessageComplete) -> asyncio.Future[Any]:
         """Acknowledge a message together with writes."""
@@ -232,14 +232,14 @@ class ReceivedBatch:
         if not call.cancelled() and call.exception() is None:
             self.update_ack_within(call.result().ack_within_ms)
 
-    def keep(self, message: ReceivedMessage) -> None:
+    def keep(self, message: MessageState) -> None:
         """Put back a message whose acknowledgement was refused, unless the batch is lost by now."""
         if self.is_lost:
-            message._lose(self.reason_lost)
+            message.lose(self.reason_lost)
             return
-        self.messages[message._number] = message
+        self.messages[message.number] = message
         self.consumer._batches[self] = None
-        self.check_at(min(message._expires_at, message._limit_at))
+        self.check_at(min(message.expires_at, message.limit_at))
 
     def lose(self, reason: str) -> None:
         """Mark the batch and all its unsettled messages as lost."""
@@ -247,5 +247,5 @@ class ReceivedBatch:
         self._stop_timer()
         messages, self.messages = list(self.messages.values()), {}
         for message in messages:
-            message._lose(reason)
+            message.lose(reason)
         self.consumer._forget(self)

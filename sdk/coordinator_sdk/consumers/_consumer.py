@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import random
 import weakref
 from collections import deque
 from functools import partial
@@ -20,6 +19,7 @@ from .._connection.calls import LEAVE_SECONDS, note_failure
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
+from .._parts.backoff import Backoff
 from .._parts.timeouts import NO_TIMEOUT
 from .._workers.reads import current_taker, note_read
 from .._workers.worker import Worker, grace_after
@@ -44,10 +44,11 @@ from ..protocol.consumers import (
 from ._batch import UNSTARTED_SECONDS, ReceivedBatch
 from ._isolation import ISOLATION, POLL_SECONDS
 from ._message import ReceivedMessage
+from ._message_state import MessageState
 from ._settings import ConsumerOptions, matches, set_group
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine
+    from collections.abc import Awaitable, Callable, Coroutine, Iterable
 
     from msgspec import Raw
 
@@ -142,7 +143,7 @@ class Consumer(WarnsIfUnused):
         self._has_asked_for_order = False
         self._session: Session | None = None
         self._stream: _ReadyStream | None = None
-        self._ready: deque[ReceivedMessage] = deque()
+        self._ready: deque[MessageState] = deque()
         self._readers: deque[asyncio.Future[None]] = deque()
         self._batches: dict[ReceivedBatch, None] = {}
         """The batches that have unsettled messages."""
@@ -157,8 +158,8 @@ class Consumer(WarnsIfUnused):
         self._may_have_more = False
         self._fetches_since_notice = 0
         self._gaps_logged_at = -GAPS_LOGGED_EVERY
-        self._backoffs = 0
-        """Consecutive fetches that the cluster refused as overloaded."""
+        self._overload = Backoff(link.policy)
+        """Counts the consecutive fetches that the cluster refused as overloaded."""
         self._is_busy = False
         """Whether it is fetching messages, backing off, or opening a session."""
         self._is_closed = False
@@ -236,15 +237,15 @@ class Consumer(WarnsIfUnused):
         self._return_unstarted()
         for batch in self._batches:
             for message in batch.messages.values():
-                message._begin_taker_slot(self._opened_by)
+                message.begin_taker_slot(self._worker, self._opened_by)
         self._wake()
 
     async def _leave(self, within: float) -> None:
         """Return the messages that no body holds, and wait until all outcomes are reported."""
         for batch in list(self._batches):
             for message in list(batch.messages.values()):
-                if message._slot is None:
-                    message._interrupt()
+                if message.slot is None:
+                    message.interrupt()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(within):
                 while self._pending:
@@ -275,10 +276,10 @@ class Consumer(WarnsIfUnused):
 
     async def _handle_next(self, function: Callable[[ReceivedMessage], Awaitable[object]]) -> None:
         message = await self._next()
-        message._is_ack_awaited = False
+        message.is_ack_awaited = False
         try:
-            async with message:
-                await function(message)
+            async with ReceivedMessage(message) as handle:
+                await function(handle)
         except asyncio.CancelledError as error:
             task = asyncio.current_task()
             if task is None or task.cancelling():
@@ -287,12 +288,12 @@ class Consumer(WarnsIfUnused):
         except Exception as error:
             self._log(message, error)
 
-    def _log(self, message: ReceivedMessage, error: BaseException) -> None:
+    def _log(self, message: MessageState, error: BaseException) -> None:
         _log.warning(
             "consumer group %r: %s %s: %s",
             self.group,
-            message._title,
-            "is a dead letter" if message._is_dead_letter else "will be redelivered",
+            message.title,
+            "is a dead letter" if message.is_dead_letter else "will be redelivered",
             error_text(error),
             exc_info=error,
         )
@@ -310,13 +311,14 @@ class Consumer(WarnsIfUnused):
         await self._worker.pace()
         try:
             message = await self._next()
-            message._taken_by = taker, read
+            handle = ReceivedMessage(message)
+            message.taken_by = taker, read, weakref.ref(handle)
         except StopAsyncIteration:
             await self._end_of_items()
             raise
         finally:
             del taker  # A task that fails here would keep its reader's variables alive in a cycle.
-        return message
+        return handle
 
     async def _end_of_items(self) -> None:
         try:
@@ -325,7 +327,7 @@ class Consumer(WarnsIfUnused):
             if not self._is_closed:  # The readers of a closed consumer end normally.
                 raise
 
-    async def _next(self) -> ReceivedMessage:
+    async def _next(self) -> MessageState:
         """Wait for a message, and start it."""
         while not self._worker.is_stopping:
             if self._stream is None:
@@ -342,7 +344,7 @@ class Consumer(WarnsIfUnused):
                 continue
             if self._ready:
                 message = self._ready.popleft()
-                must_confirm = self._has_seen_retry and not message._is_begun
+                must_confirm = self._has_seen_retry and not message.is_begun
                 if self._start(message) and (not must_confirm or await self._confirm(message)):
                     return message
                 continue
@@ -357,23 +359,23 @@ class Consumer(WarnsIfUnused):
                 raise
         raise StopAsyncIteration
 
-    def _start(self, message: ReceivedMessage) -> bool:
+    def _start(self, message: MessageState) -> bool:
         """Start a buffered message; False if it has returned to the group instead."""
-        if message._is_lost:
+        if message.is_lost:
             return False
-        batch = message._batch
+        batch = message.batch
         moment = batch.loop.time()
         if moment >= batch.start_by or (batch.is_alone and not ISOLATION.run_alone(message)):
-            message._abandon(None)
+            message.abandon()
             return False
         if ISOLATION.overruns and self._would_overtake(message):
-            batch.report(back=[_passed_on(message._number)])
+            batch.report(back=[_passed_on(message.number)])
             return False
         batch.start(message, moment)
         self._started += 1
         return True
 
-    async def _confirm(self, message: ReceivedMessage) -> bool:
+    async def _confirm(self, message: MessageState) -> bool:
         """Wait until the cluster has counted a start; False if the message has returned instead.
 
         The start of a prefetched message is normally reported while it runs, so one that kills the
@@ -385,13 +387,13 @@ class Consumer(WarnsIfUnused):
         self._confirmations_left -= 1
         try:
             with contextlib.suppress(CoordinatorError):  # The batch notices a loss itself.
-                await asyncio.shield(message._batch.report())
+                await asyncio.shield(message.batch.report())
         except BaseException:
-            message._abandon(None)
+            message.abandon()
             raise
         if self._worker.is_stopping:
-            message._abandon(None)
-        return not (message._is_lost or message._is_settled)
+            message.abandon()
+        return not (message.is_lost or message.is_settled)
 
     def _needs_order(self) -> bool:
         """Return whether the group's ordering header matters now, and must be looked up."""
@@ -404,23 +406,23 @@ class Consumer(WarnsIfUnused):
             self._ordered_by = group.ordered_by
         self._has_asked_for_order = True
 
-    def _would_overtake(self, message: ReceivedMessage) -> bool:
+    def _would_overtake(self, message: MessageState) -> bool:
         """Return whether a handler with the same ordering value still runs in this process."""
         # If the ordering header could not be looked up, it may be any of them.
-        names = message.headers if self._ordered_by is None else [self._ordered_by]
+        names = message.content.headers if self._ordered_by is None else [self._ordered_by]
         return any(
             value == headers.get(name)
             for headers in ISOLATION.overrun_headers(self)
             for name in names
-            if (value := message.headers.get(name))
+            if (value := message.content.headers.get(name))
         )
 
     def _return_unstarted(self, batch: ReceivedBatch | None = None) -> None:
         """Return the buffered messages to the group, without using a try; all, or a batch's."""
         buffered, self._ready = self._ready, deque()
         for message in buffered:
-            if batch is None or message._batch is batch:
-                message._abandon(None)
+            if batch is None or message.batch is batch:
+                message.abandon()
             else:
                 self._ready.append(message)
 
@@ -430,8 +432,8 @@ class Consumer(WarnsIfUnused):
             self._readers.remove(reader)
         elif self._readers:
             self._wake(1)
-        elif self._ready and self._ready[0]._is_begun:
-            self._ready.popleft()._abandon(None)
+        elif self._ready and self._ready[0].is_begun:
+            self._ready.popleft().abandon()
 
     async def __aenter__(self) -> Self:
         return await self.open()
@@ -462,7 +464,7 @@ class Consumer(WarnsIfUnused):
 
     async def _rejoin(self) -> None:
         """Attach to a new session, retrying however long the cluster is unreachable."""
-        attempt = 0
+        backoff = Backoff(self._link.policy)
         while self._session is None and not self._worker.is_stopping:
             try:
                 await self._join()
@@ -470,8 +472,7 @@ class Consumer(WarnsIfUnused):
                 if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     self._fail_readers(error)
                     break
-                attempt += 1
-                await asyncio.sleep(self._link.policy.pause(attempt, random.random))
+                await backoff.sleep()
         self._is_busy = False
         self._may_have_more = True
         self._advance()
@@ -547,7 +548,7 @@ class Consumer(WarnsIfUnused):
             elif isinstance(error, Exception) and not isinstance(error, OutcomeUnknown):
                 self._fail_readers(error)
         else:
-            self._backoffs = 0
+            self._overload.reset()
             taken = call.result()
             self._record_gaps(taken.gaps)
             self._may_have_more = self._may_have_more or taken.has_more
@@ -569,14 +570,12 @@ class Consumer(WarnsIfUnused):
 
     def _back_off(self, error: Exhausted) -> None:
         """Pause before the next fetch, because the cluster is overloaded."""
-        self._backoffs += 1
-        if self._backoffs == 1:
+        if not self._overload.failures:
             _log.warning(
                 "consumer group %r: cannot fetch messages at the moment: %s", self.group, error
             )
         self._is_busy = True
-        pause = self._link.policy.pause(self._backoffs, random.random)
-        self._link.loop.call_later(pause, self._end_backoff)
+        self._link.loop.call_later(self._overload.next_pause(), self._end_backoff)
 
     def _end_backoff(self) -> None:
         self._is_busy = False
@@ -607,11 +606,9 @@ class Consumer(WarnsIfUnused):
             elif is_excess or not waiting or waiting <= number < begun:
                 unwanted.append(GivenBack(number, is_unused=True))
             else:
-                message = ReceivedMessage(self, batch, delivery)
-                message._is_begun = number < begun
+                message = batch.messages[number] = MessageState(batch, delivery, number < begun)
                 if delivery.tries:
                     self._has_seen_retry = True
-                batch.messages[number] = message
                 self._ready.append(message)
         if batch.messages:
             self._batches[batch] = None
@@ -655,14 +652,12 @@ class Consumer(WarnsIfUnused):
             reader = self._readers.popleft()
             if not reader.done():
                 reader.set_exception(error)
-                note_failure(reader)  # Its task may be cancelled before it sees the error.
+                note_failure(reader)  # The reader may be cancelled before it sees the error.
 
     def _end(self, error: Exception) -> None:
         """Fail the waiting readers, and all later reads."""
         self._error = error
-        if isinstance(
-            error, NotFound
-        ):  # The group was removed, and its consumers' messages with it.
+        if isinstance(error, NotFound):  # The group was removed, and its messages with it.
             for batch in list(self._batches):
                 batch.lose(str(error))
         self._wake()
@@ -675,3 +670,10 @@ class Consumer(WarnsIfUnused):
 
     def __repr__(self) -> str:
         return f"<Consumer {self.group!r}>"
+
+
+async def leave_groups(consumers: Iterable[Consumer], within: float) -> None:
+    """Have the consumers of this event loop return their messages and report their outcomes."""
+    loop = asyncio.get_running_loop()
+    busy = [c for c in consumers if (c._batches or c._pending) and c._link.own_loop is loop]
+    await asyncio.gather(*(consumer._leave(within) for consumer in busy))

@@ -19,7 +19,7 @@ from .._workers.slot import enclosing_slots
 if TYPE_CHECKING:
     from .._workers.slot import Slot
     from ._consumer import Consumer
-    from ._message import ReceivedMessage
+    from ._message_state import MessageState
 
 POLL_SECONDS = 0.05
 """How often a paused reader checks whether it may continue."""
@@ -44,10 +44,10 @@ class Isolation:
     def reset(self) -> None:
         """Forget everything; the handlers of a parent process do not run in its child."""
         self.is_restricted = False
-        self.overruns: tuple[tuple[ReceivedMessage, Slot], ...] = ()
+        self.overruns: tuple[tuple[MessageState, Slot], ...] = ()
         self._lock = threading.RLock()
         self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
-        self._alone: ReceivedMessage | None = None
+        self._alone: MessageState | None = None
         self._reserved_by: weakref.ref[Consumer] | None = None
         self._reserved_at = 0.0
 
@@ -56,14 +56,14 @@ class Isolation:
         with self._lock:
             self._consumers.add(consumer)
 
-    def run_alone(self, message: ReceivedMessage) -> bool:
+    def run_alone(self, message: MessageState) -> bool:
         """Give a message the whole process; if others are running, reserve it and return False."""
         with self._lock:
             self.is_restricted = True
             if self._is_idle():
                 self._alone, self._reserved_by = message, None
                 return True
-            self._reserved_by, self._reserved_at = weakref.ref(message._consumer), now()
+            self._reserved_by, self._reserved_at = weakref.ref(message.batch.consumer), now()
             return False
 
     def must_pause(self, consumer: Consumer) -> bool:
@@ -83,13 +83,13 @@ class Isolation:
 
     def _is_idle(self) -> bool:
         return not any(
-            message._is_started and _is_held(message) and not _encloses_caller(message)
+            message.is_started and _is_held(message) and not _encloses_caller(message)
             for consumer in list(self._consumers)
             for batch in list(consumer._batches)
             for message in list(batch.messages.values())
         )
 
-    def add_overrun(self, message: ReceivedMessage, slot: Slot) -> None:
+    def add_overrun(self, message: MessageState, slot: Slot) -> None:
         """Note that a handler still runs although its message has returned to the group."""
         with self._lock:
             self.overruns = (*self._running_overruns(), (message, slot))
@@ -99,28 +99,28 @@ class Isolation:
         with self._lock:
             self.overruns = self._running_overruns()
             return [
-                message.headers
+                message.content.headers
                 for message, _ in self.overruns
-                if message._consumer.group == consumer.group
-                and message._consumer._namespace == consumer._namespace
+                if message.batch.consumer.group == consumer.group
+                and message.batch.consumer._namespace == consumer._namespace
             ]
 
-    def _running_overruns(self) -> tuple[tuple[ReceivedMessage, Slot], ...]:
+    def _running_overruns(self) -> tuple[tuple[MessageState, Slot], ...]:
         # Nothing frees the slots of an event loop that has been closed.
         return tuple(
             (message, slot)
             for message, slot in self.overruns
-            if not (slot.is_free or message._batch.loop.is_closed())
+            if not (slot.is_free or message.batch.loop.is_closed())
         )
 
 
-def _is_held(message: ReceivedMessage) -> bool:
-    return not (message._is_settled or message._is_lost or message._batch.loop.is_closed())
+def _is_held(message: MessageState) -> bool:
+    return not (message.is_settled or message.is_lost or message.batch.loop.is_closed())
 
 
-def _encloses_caller(message: ReceivedMessage) -> bool:
+def _encloses_caller(message: MessageState) -> bool:
     """Return whether the calling code is a message's handler, which must not wait for itself."""
-    return message._slot in enclosing_slots()
+    return message.slot in enclosing_slots()
 
 
 ISOLATION = Isolation()

@@ -1,54 +1,30 @@
-"""Messages that a consumer has received; each is *settled* (acknowledged or returned) or lost."""
+"""The program's handle on a message that a consumer has received."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import math
-import weakref
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Self
 
 from .._base.arguments import Bytes, Guarding, to_bytes, to_guard, to_milliseconds
 from .._base.publishing import to_draft
-from .._base.work import error_text
-from .._workers.reads import has_given_up, has_returned
-from ..errors import (
-    CoordinatorError,
-    Exhausted,
-    InvalidRequest,
-    MessageLost,
-    NotFound,
-    NotHeld,
-)
-from ..protocol.consumers import (
-    Delivery,
-    GivenBack,
-    MessageComplete,
-)
+from .._grants.cancel_on_loss import Body
+from ..errors import CoordinatorError, InvalidRequest, NotFound, NotHeld
+from ..protocol.consumers import GivenBack, MessageComplete
 from ..protocol.kv import Delete, Put
 from ..protocol.topics import TopicPublish
 from ._batch import TIMED_OUT
-from ._isolation import ISOLATION
+from ._message_state import REASON_BYTES_MAX, MessageState
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Awaitable, Mapping, Sequence
     from datetime import datetime
 
     from .._base.arguments import Duration
-    from .._workers.reads import Read, Taker
-    from .._workers.slot import Slot
     from ..protocol.kv import Guard
-    from ._batch import ReceivedBatch
-    from ._consumer import Consumer
 
-__all__ = ["ReceivedMessage"]
-
-NO_ROOM_DELAY_MS = 1000
-"""Redelivery delay of a message whose writes were refused for lack of room."""
 DELAY_MS_MAX = 31 * 86_400_000
-REASON_BYTES_MAX = 1024
-"""The cluster's limits. They are checked here as well, because a rejected request would also lose
-the outcomes of the other messages in it."""
+"""The cluster's limit, like `REASON_BYTES_MAX`. Both are checked here as well, because a rejected
+request would also lose the outcomes of the other messages in it."""
 
 
 def check_reason(reason: str) -> None:
@@ -82,48 +58,28 @@ class ReceivedMessage:
         lost: Set if this consumer loses it before it is settled.
     """
 
-    def __init__(self, consumer: Consumer, batch: ReceivedBatch, delivery: Delivery) -> None:
-        message = delivery.message
+    def __init__(self, state: MessageState) -> None:
+        message = state.content
         self.topic: str = message.topic
         self.sequence: int = message.sequence
         self.payload: bytes = message.payload
         self.headers: dict[str, str] = message.headers
         self.published_ms: int = message.timestamp_ms
-        self.tries: int = delivery.tries
-        self.token: int = batch.token
-        self._consumer = consumer
-        self._batch = batch
-        self._number = delivery.number
-        self._lost: asyncio.Event | None = None
-        self._is_lost = False
-        self._reason_lost = ""
-        self._is_begun = False  # Whether the cluster is told that work on it has started.
-        self._is_started = False  # Whether a reader has got it.
-        self._expires_at = self._limit_at = math.inf
-        """When its ``ack_within`` and its ``time_limit`` end, in the time of the event loop."""
-        self._slot: Slot | None = None
-        self._taken_by: tuple[Taker, Read] | None = None
-        self._taker_slot: Slot | None = None
-        """Makes a stop wait for it while it is outside ``async with``."""
-        self._is_settled = False
-        self._is_ack_awaited = True
-        """Whether the body's end waits for the acknowledgement even without attached writes."""
-        self._is_dead_letter = False
-        """Whether its body failed on the last allowed try."""
+        self.tries: int = state.tries
+        self.token: int = state.batch.token
+        self._state = state
         self._writes: dict[bytes, Put | Delete] = {}
         self._publishes: list[TopicPublish] = []
-        self._task: asyncio.Task[Any] | None = None
-        self._cancelling = 0
-        self._has_cancelled_body = False
 
     @property
     def lost(self) -> asyncio.Event:
         """Set if this consumer loses the message before it is settled."""
-        if self._lost is None:  # Created lazily, as few callers use it.
-            self._lost = asyncio.Event()
-            if self._is_lost:
-                self._lost.set()
-        return self._lost
+        state = self._state
+        if state.lost is None:  # Created lazily, as few callers use it.
+            state.lost = asyncio.Event()
+            if state.is_lost:
+                state.lost.set()
+        return state.lost
 
     # ------------------------------------------------------------- attached writes
 
@@ -158,7 +114,7 @@ class ReceivedMessage:
         draft = to_draft(topic, payload, headers, id, None, delay, at)
         self._publishes.append(
             TopicPublish(
-                self._consumer._namespace,
+                self._state.batch.consumer._namespace,
                 draft.topic,
                 draft.payload,
                 draft.headers,
@@ -179,48 +135,40 @@ class ReceivedMessage:
             MessageLost: It had already returned to the group; none of its writes were applied.
             GuardFailed: The guard of one of its writes is no longer held.
         """
-        self._check_unsettled()
-        if not (self._writes or self._publishes):
-            self._is_settled = True
-            await self._await_report(self._batch.report(done=[self._number]))
-            return
-        try:
-            await self._complete()
-        except (NotHeld, NotFound) as error:
-            self._lose(str(error))
-            raise self._lost_error() from error
-        finally:
-            if self._is_settled:
-                self._end_taker_slot()
+        state = self._unsettled()
+        if self._writes or self._publishes:
+            await self._await_answer(self._complete())
+        else:
+            state.is_settled = True
+            await self._await_answer(asyncio.shield(state.batch.report(done=[state.number])))
 
-    async def _complete(self) -> None:
+    async def _complete(self) -> Sequence[int]:
         """Acknowledge it with its writes; if they are refused, this consumer keeps the message."""
-        batch = self._batch
+        state, batch = self._state, self._state.batch
         body = MessageComplete(
-            self._consumer._namespace,
-            self._consumer.group,
+            batch.consumer._namespace,
+            batch.consumer.group,
             batch.session.id,
             batch.token,
-            self._number,
+            state.number,
             [write for write in self._writes.values() if isinstance(write, Put)],
             [write for write in self._writes.values() if isinstance(write, Delete)],
             self._publishes,
             extend=[],
         )
-        self._is_settled = True
+        state.is_settled = True
         try:
             await asyncio.shield(batch.complete(body))
         except asyncio.CancelledError:
             # If the request is refused, no caller is left to return the message.
-            back = GivenBack(self._number, is_unused=True)
-            batch.report(back=[back])
+            batch.report(back=[GivenBack(state.number, is_unused=True)])
             raise
-        except (NotHeld, NotFound):
+        except CoordinatorError as error:
+            if not isinstance(error, NotHeld | NotFound):
+                state.is_settled = False
+                batch.keep(state)
             raise
-        except CoordinatorError:
-            self._is_settled = False
-            batch.keep(self)
-            raise
+        return ()
 
     async def retry(self, *, delay: Duration | None = None, reason: str = "") -> None:
         """Return the message to the group for redelivery; this counts as a try.
@@ -237,7 +185,7 @@ class ReceivedMessage:
         if delay_ms > DELAY_MS_MAX:
             raise InvalidRequest("delay: must be at most 31 days", field="delay")
         at_once = delay is not None and not delay_ms
-        await self._give_back(GivenBack(self._number, reason, delay_ms), at_once=at_once)
+        await self._give_back(GivenBack(self._state.number, reason, delay_ms), at_once=at_once)
 
     async def reject(self, reason: str) -> None:
         """Make the message a dead letter; it is not tried again unless it is replayed.
@@ -249,7 +197,7 @@ class ReceivedMessage:
             MessageLost: It had already returned to the group.
             InvalidRequest: The reason is longer than 1,024 bytes.
         """
-        await self._give_back(GivenBack(self._number, reason, is_dead=True))
+        await self._give_back(GivenBack(self._state.number, reason, is_dead=True))
 
     async def extend(self) -> None:
         """Report that the message is still being handled, which restarts its ``ack_within``.
@@ -257,195 +205,86 @@ class ReceivedMessage:
         Raises:
             MessageLost: It had already returned to the group.
         """
-        self._check_unsettled()
-        await self._await_report(self._batch.extend(self))
+        state = self._unsettled()
+        await self._await_answer(asyncio.shield(state.batch.extend(state)))
 
     async def _give_back(self, back: GivenBack, *, at_once: bool = False) -> None:
-        self._check_unsettled()
+        state = self._unsettled()
         check_reason(back.reason)
-        self._is_settled = True
-        await self._await_report(self._batch.report(back=[back], at_once=at_once))
+        state.is_settled = True
+        await self._await_answer(asyncio.shield(state.batch.report(back=[back], at_once=at_once)))
 
-    async def _await_report(self, answer: asyncio.Future[Sequence[int]]) -> None:
-        """Wait for the answer to a report, which is sent even if the caller is cancelled."""
+    async def _await_answer(self, answer: Awaitable[Sequence[int]]) -> None:
+        """Wait for the numbers of the batch's lost messages, and raise if this one is lost."""
+        state = self._state
         try:
-            missing = await asyncio.shield(answer)
+            missing = await answer
         except (NotHeld, NotFound) as error:
-            self._lose(str(error))
-            raise self._lost_error() from error
+            state.lose(str(error))
+            raise state.lost_error() from error
         finally:
-            if self._is_settled:
-                self._end_taker_slot()
-        if self._number in missing:
-            self._lose(TIMED_OUT)
-            raise self._lost_error()
+            if state.is_settled:
+                state.end_taker_slot()
+        if state.number in missing:
+            state.lose(TIMED_OUT)
+            raise state.lost_error()
 
-    def _check_unsettled(self) -> None:
-        if self._is_lost:
-            raise self._lost_error()
-        if self._is_settled:
-            raise NotHeld(f"{self._title} is already settled", topic=self.topic)
-
-    # ------------------------------------------------------------- without a body
-
-    def _begin_taker_slot(self, opening: Read | None) -> None:
-        """Make the stop of its consumer wait for it, if the program has it outside a body.
-
-        Args:
-            opening: Identifies the task that opened the consumer. That is taken to have the
-                message if a helper task or a thread pool has returned it.
-        """
-        if self._taken_by is None or self._slot is not None:
-            return
-        taker, read = self._taken_by
-        self._taken_by = None  # The result of a task may refer to this message.
-        if has_given_up(taker):
-            return
-        if opening is not None and has_returned(taker, self):
-            read = opening
-        twin = self._leave_to_program()
-        self._taker_slot = self._consumer._worker.begin(twin._interrupt, is_here=False)
-        read.add_slot(self._taker_slot)
-        if isinstance(taker, asyncio.Task):
-            taker.add_done_callback(twin._on_taker_done)
-
-    def _leave_to_program(self) -> ReceivedMessage:
-        """Have it returned as soon as the program drops it, since nobody can settle it then.
-
-        Returns:
-            An object with the same state, which the SDK refers to instead from now on.
-        """
-        twin = object.__new__(ReceivedMessage)
-        twin.__dict__ = self.__dict__
-        self._batch.messages[self._number] = twin
-        weakref.finalize(self, twin._on_dropped).atexit = False
-        return twin
-
-    def _on_dropped(self) -> None:
-        """Return it to the group, unless it is settled or lost; any thread may call this."""
-        with contextlib.suppress(RuntimeError):  # The event loop is closed.
-            self._batch.loop.call_soon_threadsafe(self._abandon, None)
-
-    def _on_taker_done(self, taker: asyncio.Task[Any]) -> None:
-        if has_given_up(taker):
-            self._end_taker_slot()
-
-    def _end_taker_slot(self) -> None:
-        if self._taker_slot is not None:
-            self._taker_slot.end()
+    def _unsettled(self) -> MessageState:
+        """Return the state of the message, or raise if the message is lost or settled."""
+        state = self._state
+        if state.is_lost:
+            raise state.lost_error()
+        if state.is_settled:
+            raise NotHeld(f"{state.title} is already settled", topic=self.topic)
+        return state
 
     # ------------------------------------------------------------- the body
 
     async def __aenter__(self) -> Self:
-        self._check_unsettled()
-        if self._slot is None:
-            self._slot = self._consumer._worker.begin(self._interrupt)
-            self._task = self._slot.task
+        state = self._unsettled()
+        if state.slot is None:
+            state.slot = state.batch.consumer._worker.begin(state.interrupt)
+            task = state.slot.task
         else:
-            self._task = asyncio.current_task()
-        self._cancelling = 0 if self._task is None else self._task.cancelling()
-        if self._taker_slot is not None:
-            self._taker_slot.end()
+            task = asyncio.current_task()
+        state.body = None if task is None else Body(task)
+        if state.taker_slot is not None:
+            state.taker_slot.end()
         return self
 
     async def __aexit__(
         self, kind: object, error: BaseException | None, trace: object = None
     ) -> None:
-        task, self._task = self._task, None
-        was_cancelled_here, self._has_cancelled_body = self._has_cancelled_body, False
-        is_by_loss = was_cancelled_here and task is not None and task.uncancel() <= self._cancelling
+        state = self._state
+        body, state.body = state.body, None
+        is_by_loss = body is not None and body.end()
         try:
-            if self._is_lost:
+            if state.is_lost:
                 if error is None or (is_by_loss and isinstance(error, asyncio.CancelledError)):
-                    raise self._lost_error() from error
-            elif self._is_settled:
+                    raise state.lost_error() from error
+            elif state.is_settled:
                 pass
+            elif isinstance(error, asyncio.CancelledError):
+                # The body has failed if only something that it awaited was cancelled.
+                state.abandon(error if body and not body.is_cancelled_outside else None)
             elif error is not None:
-                self._abandon(error, has_failed=self._has_failed(error, task))
-            elif self._is_ack_awaited or self._writes or self._publishes:
-                await self._ack_or_abandon()
+                state.abandon(error if isinstance(error, Exception) else None)
+            elif state.is_ack_awaited or self._writes or self._publishes:
+                try:
+                    await self.ack()
+                except CoordinatorError as refusal:
+                    state.abandon(refusal)
+                    raise
             else:
-                self._is_settled = True
-                self._batch.report(done=(self._number,))
-                self._batch.unawaited.append(self)
+                state.is_settled = True
+                state.batch.report(done=(state.number,))
+                state.batch.unawaited.append(state)
         finally:
-            self._end_slot()
+            state.end_slot()
 
-    async def _ack_or_abandon(self) -> None:
-        try:
-            await self.ack()
-        except CoordinatorError as refusal:
-            self._abandon(refusal, has_failed=True)
-            raise
-
-    def _end_slot(self) -> None:
-        if self._slot is not None:
-            slot, self._slot = self._slot, None
-            slot.end()
-
-    def _has_failed(self, error: BaseException, task: asyncio.Task[Any] | None) -> bool:
-        """Return whether the body failed, as opposed to being stopped from outside."""
-        if isinstance(error, asyncio.CancelledError):  # Perhaps only something it awaited.
-            return task is not None and task.cancelling() <= self._cancelling
-        return isinstance(error, Exception)
-
-    def _abandon(self, error: BaseException | None, *, has_failed: bool = False) -> None:
-        """Return it to the group after its body failed or was stopped; does not wait."""
-        if self._slot is not None and self._slot.threads:
-            ISOLATION.add_overrun(self, self._slot)
-        self._end_slot()
-        self._end_taker_slot()
-        if self._is_settled or self._is_lost:
-            return
-        self._is_settled = True
-        back = GivenBack(self._number, is_unused=True)
-        if has_failed and isinstance(error, Exhausted):
-            # A transient error that is not the message's fault must not use up its tries.
-            back = GivenBack(self._number, delay_ms=NO_ROOM_DELAY_MS, is_unused=True)
-        elif has_failed and error is not None:
-            reason = error_text(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
-            back = GivenBack(self._number, reason)
-            self._is_dead_letter = 0 < self._consumer._tries <= self.tries + 1
-        self._batch.report(back=[back])
-
-    def _time_out(self, reason: str) -> None:
-        """Cancel its body, and return it to the group as a failed try."""
-        self._is_dead_letter = 0 < self._consumer._tries <= self.tries + 1
-        self._lose(reason)
-        self._batch.report(back=[GivenBack(self._number, reason)])
-
-    def _interrupt(self) -> None:
-        """Cancel its body, and return it without using a try, because its consumer is closed."""
-        if not (self._is_settled or self._is_lost):
-            self._lose("its consumer was closed")
-            self._batch.report(back=[GivenBack(self._number, is_unused=True)])
-        elif self._is_settled and not self._is_ack_awaited and self._task is not None:
-            self._task.cancel()  # A function of `Consumer.handle` has settled it, and still runs.
-
-    def _lose(self, reason: str) -> None:
-        if self._is_lost:
-            return
-        self._is_lost, self._reason_lost = True, reason
-        self._end_taker_slot()
-        if self._slot is not None:
-            ISOLATION.add_overrun(self, self._slot)
-        if self._lost is not None:
-            self._lost.set()
-        if self._task is not None and not self._is_settled:
-            self._has_cancelled_body = True
-            self._task.cancel(f"{self._title} was lost: {reason}")
-
-    @property
-    def _title(self) -> str:
-        return f"message {self.sequence} of topic {self.topic!r}"
-
-    def _lost_error(self) -> MessageLost:
-        return MessageLost(
-            f"{self._title} was returned to its consumer group: {self._reason_lost}",
-            topic=self.topic,
-            sequence=self.sequence,
-            reason=self._reason_lost,
-        )
+    def _abandon(self, error: None) -> None:
+        """Return the message without using a try, because its ``with`` was interrupted."""
+        self._state.abandon(error)
 
     def __repr__(self) -> str:
         return f"<ReceivedMessage {self.topic!r} sequence={self.sequence}>"

@@ -251,7 +251,7 @@ class Broker(AsyncBroker):
         workers = self._client._link.workers
         if workers.is_stopping:  # Taskiq's `run_receiver_task` would call again in a busy loop.
             await asyncio.Event().wait()
-        if _is_taskiq_worker():  # It handles SIGTERM itself, with its own time limit.
+        if _is_taskiq_worker():  # Taskiq handles SIGTERM itself, with its own time limit.
             workers.handles_sigterm = False
         if self._deliveries not in self.middlewares:
             self._deliveries.set_broker(self)
@@ -339,7 +339,7 @@ class ResultBackend(AsyncResultBackend[ResultT]):
 
     async def _store(self, key: str, value: str) -> None:
         if now() < self._lease_until:  # One lease serves all results of a period.
-            with contextlib.suppress(LeaseNotFound):  # It was revoked, or lost in a restore.
+            with contextlib.suppress(LeaseNotFound):  # The lease was revoked, or lost in a restore.
                 await self._client.kv.put(key, value, lease=self._lease)
                 return
         until = now() + self._keep

@@ -16,6 +16,7 @@ from .._base import work as _work
 from .._base.arguments import Duration, check_seconds, check_timeout, check_ttl, to_milliseconds
 from .._base.work import Work, enclosing_jobs, error_text
 from .._connection.calls import note_failure
+from .._grants.cancel_on_loss import Body
 from .._grants.grants import Held
 from .._parts.callback_stream import wait_for_item
 from .._parts.listing import Grants
@@ -91,13 +92,11 @@ class Run(Held):
         self._work = work
         self._timeout = timeout
         self._ttl = ttl
-        self._task: asyncio.Task[Any] | None = None
         self._finish_request: JobFinish | None = None
         self._outcome: bytes = b"null"
         self._time_limit: float | None = None
         self._expire_after_ms = 0
         self._slot: Slot | None = None
-        self._has_cancelled_work = False
         self._limit_timer: asyncio.TimerHandle | None = None
         self._stop_following: Callable[[], None] | None = None
         self._overrun: TimeoutError | None = None
@@ -182,7 +181,7 @@ class Run(Held):
         worker = Worker(self._link)
         reason = "the client was stopped, and the grace period has ended"
         self._slot = worker.begin(partial(self.session_lost, reason))
-        worker.close()  # It takes nothing further.
+        worker.close()  # The worker has no other item to take.
 
     async def _begin_for_thread(self, mark: CallerMark) -> None:
         """Like `_begin`, for work that runs in the marked thread, and so cannot be cancelled."""
@@ -389,10 +388,8 @@ class Run(Held):
             return
         self.reason_lost = reason
         self.lost.set()
-        # Work that notices the loss itself may end before a cancellation would reach it.
-        if self._task is not None and self._task is not asyncio.current_task():
-            self._has_cancelled_work = True
-            self._task.cancel(f"job {self.name!r} was lost: {reason}")
+        if self._body is not None:
+            self._body.cancel(f"{self._full_name} was lost: {reason}")
 
     def _lost_error(self) -> JobLost:
         return JobLost(
@@ -406,19 +403,18 @@ class Run(Held):
 
     async def _perform(self, work: Work) -> None:
         """Run the work in the caller's task, which holds the caller's locks; a loss cancels it."""
-        caller = self._task = asyncio.current_task()
+        caller = asyncio.current_task()
         assert caller is not None
-        cancelling = caller.cancelling()
+        body = self._body = Body(caller)
         try:
             try:
                 with enclosing_jobs.enter(self._namespace, self.name):
                     value = await run_limited(work.start(self), self._time_limit)
             finally:
-                self._task = None
-                if self._has_cancelled_work:
-                    caller.uncancel()
+                self._body = None
+                body.end()
         except asyncio.CancelledError:
-            if self.lost.is_set() and caller.cancelling() == cancelling:
+            if self.lost.is_set() and not body.is_cancelled_outside:
                 raise self._lost_error() from None
             raise
         except Exception as error:

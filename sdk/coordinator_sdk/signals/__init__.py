@@ -127,7 +127,7 @@ class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
 
     def request(self) -> BaseRequest[Any]:
         body = self._body
-        self.items.clear()  # Their callers know that the connection broke.
+        self.items.clear()  # The senders of these requests know that the connection broke.
         return TopicServe(body.namespace, body.pattern, self.room(), body.name)
 
     def deliver(self, raw: Raw) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
@@ -12,8 +11,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from .._base.arguments import check_ttl
 from .._base.work import check_function, check_workers
 from .._connection.failures import TRANSIENT_ERRORS
+from .._parts.backoff import Backoff
 from .._parts.part import WorkerPart
-from ..consumers._consumer import Consumer
+from ..consumers._consumer import Consumer, leave_groups
 from ..consumers._settings import (
     DEFAULT_PREFETCH,
     DEFAULT_PREFETCH_BYTES,
@@ -60,14 +60,8 @@ class HandlerCalls(WorkerPart):
     async def _stop_workers(self, within: float) -> None:
         """Report the last outcomes first: the end of a session uses up a try of its messages."""
         loop = asyncio.get_running_loop()
-        leaving = [
-            consumer._leave(within)
-            for consumer in self._consumers
-            if (consumer._batches or consumer._pending) and consumer._link.own_loop is loop
-        ]
         deadline = loop.time() + within
-        if leaving:
-            await asyncio.gather(*leaving)
+        await leave_groups(self._consumers, within)
         await super()._stop_workers(max(0.0, deadline - loop.time()))
 
     def handler(
@@ -166,11 +160,11 @@ class HandlerCalls(WorkerPart):
         options: ConsumerOptions,
     ) -> None:
         """Handle messages until the client stops, or the cluster refuses the consumer for good."""
-        link, attempt = self._link, 0
+        link, backoff = self._link, Backoff(self._link.policy)
         while not (link.closing or link.workers.is_stopping):
             try:
                 async with self._new_consumer(settings, ttl, options) as consumer:
-                    attempt = 0
+                    backoff.reset()
                     await consumer.handle(function, workers=workers)
             except CoordinatorError as error:
                 if link.workers.is_stopping:
@@ -179,5 +173,4 @@ class HandlerCalls(WorkerPart):
                     name = settings.name
                     _log.error("consumer group %r: its handler has stopped: %s", name, error)
                     return
-                attempt += 1
-                await asyncio.sleep(link.policy.pause(attempt, random.random))
+                await backoff.sleep()

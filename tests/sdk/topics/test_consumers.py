@@ -27,8 +27,7 @@ from coordinator_sdk import (
     consumers,
     sync,
 )
-from coordinator_sdk.consumers import Consumer, _consumer
-from coordinator_sdk.consumers import _message as _received
+from coordinator_sdk.consumers import Consumer, _consumer, _message, _message_state
 from coordinator_sdk.protocol.consumers import ConsumerGroupInfo, MessageSettle, MessageTake
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.sessions import SessionClose
@@ -250,7 +249,7 @@ async def test_a_refusal_for_lack_of_room_uses_up_no_try(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A refusal for lack of room uses up no try, whether it hit the body or the acknowledgement."""
-    monkeypatch.setattr(_received, "NO_ROOM_DELAY_MS", 1)
+    monkeypatch.setattr(_message_state, "NO_ROOM_DELAY_MS", 1)
     client = workers[0]
     await client.topics.create("billed", max_messages=1)
     await client.topics.publish("billed", "first")
@@ -540,8 +539,8 @@ async def test_wrong_settings_are_named(workers: list[Client]) -> None:
                 await workers[0].topics.consume(**usual | {field: value}).open()
     assert consumers.ACK_WITHIN_MS == (operations.ACK_WITHIN_MS_MIN, operations.ACK_WITHIN_MS_MAX)
     assert consumers.TRIES == (1, operations.TRIES_MAX)
-    assert _received.DELAY_MS_MAX == operations.DELAY_MS_MAX
-    assert _received.REASON_BYTES_MAX == operations.REASON_BYTES_MAX
+    assert _message.DELAY_MS_MAX == operations.DELAY_MS_MAX
+    assert _message_state.REASON_BYTES_MAX == operations.REASON_BYTES_MAX
 
 
 async def test_a_message_that_fails_harms_no_other(workers: list[Client]) -> None:
@@ -586,7 +585,7 @@ async def test_cancelling_during_an_acknowledgement_loses_no_message(
                     message.put("bill/cancelled", b"", guard=guard)
 
             task = asyncio.create_task(work(message, guard))
-            while not message._is_settled:  # noqa: ASYNC110
+            while not message._state.is_settled:  # noqa: ASYNC110
                 await asyncio.sleep(0)
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
@@ -787,4 +786,4 @@ async def test_all_members_adopt_a_changed_ack_within(workers: list[Client]) -> 
         async with second.topics.consume(**usual, ack_within=60):
             message = await anext(early)
             await message.extend()
-            assert message._batch.ack_within == 60
+            assert message._state.batch.ack_within == 60

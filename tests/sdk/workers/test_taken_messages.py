@@ -141,7 +141,7 @@ def test_a_thread_does_not_wait_for_itself(
         consumer = client.topics.consume("work", group="work").open()
         message = unwrap(next(consumer))
         (consumer if closed == "consumer" else client).close()
-        assert message._is_lost
+        assert message.lost.is_set()
 
 
 @pytest.mark.parametrize("form", ["break", "skip", "dropped meanwhile"])
