@@ -26,7 +26,7 @@ from ..protocol.services import (
     ServiceSummary,
 )
 from ..sessions import DEFAULT_TTL
-from ._registration import Registration, warn_of_wildcard
+from ._registration import Registration, register_request, warn_of_wildcard
 from ._watch_stream import InstancesStream
 
 if TYPE_CHECKING:
@@ -43,6 +43,14 @@ if TYPE_CHECKING:
 __all__ = ["STATUSES", "Registration", "ServiceWatch", "Services"]
 
 _SERVING = (PASSING, WARNING)
+
+
+def _set_health(body: ServiceRegister, status: str, probe: Http | Tcp | Grpc | None) -> None:
+    body.status = status
+    if probe is not None:
+        from ..probes import _options_of, request_of
+
+        body.probe, body.probe_options = request_of(probe), _options_of(probe)
 
 
 class ServiceWatch(Reader[list[Instance]]):
@@ -127,24 +135,10 @@ class Services(Listing[ServiceSummary]):
             InvalidRequest: An argument is invalid.
         """
         ttl = check_ttl(ttl)
-        body = ServiceRegister(
-            namespace=self._namespace,
-            service=service,
-            session=0,
-            instance=instance,
-            address=address,
-            port=port,
-            tags=to_str_list(tags, "tags"),
-            metadata=to_str_dict(metadata, "metadata"),
-            zone=zone,
-            version=version,
-            weight=weight,
-            status=status,
+        body = register_request(
+            self._namespace, service, instance, address, port, tags, metadata, zone, version, weight
         )
-        if probe is not None:
-            from ..probes import _options_of, request_of
-
-            body.probe, body.probe_options = request_of(probe), _options_of(probe)
+        _set_health(body, status, probe)
         health = health_check(check, every, failures, successes)
         return warn_if_unused(Registration(self._link, self._sessions, body, ttl, health))
 
@@ -182,25 +176,11 @@ class Services(Listing[ServiceSummary]):
             InvalidRequest: An argument is invalid.
             UpgradeNeeded: A member runs an older release.
         """
-        body = ServiceRegister(
-            namespace=self._namespace,
-            service=service,
-            session=0,
-            instance=instance,
-            address=address,
-            port=port,
-            tags=to_str_list(tags, "tags"),
-            metadata=to_str_dict(metadata, "metadata"),
-            zone=zone,
-            version=version,
-            weight=weight,
-            status=status,
-            permanent=True,
+        body = register_request(
+            self._namespace, service, instance, address, port, tags, metadata, zone, version, weight
         )
-        if probe is not None:
-            from ..probes import _options_of, request_of
-
-            body.probe, body.probe_options = request_of(probe), _options_of(probe)
+        _set_health(body, status, probe)
+        body.permanent = True
         warn_of_wildcard(service, address)
         try:
             return await self._link.call(body)

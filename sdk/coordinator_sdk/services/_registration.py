@@ -49,6 +49,7 @@ from ..protocol.services import (
     StatusReport,
     StatusSources,
 )
+from ._before_6 import SingleStatus
 from ._incarnation import listening_sockets
 
 if TYPE_CHECKING:
@@ -93,6 +94,25 @@ def check_service(service: Any) -> None:
     """Raise `InvalidRequest` unless ``service`` is a name."""
     if not service or not isinstance(service, str):
         raise InvalidRequest(f"service: expected a name, got {service!r}", field="service")
+
+
+def register_request(
+    namespace: str,
+    service: str,
+    instance: str,
+    address: str,
+    port: int,
+    tags: Sequence[str],
+    metadata: Mapping[str, str] | None,
+    zone: str,
+    version: str,
+    weight: int,
+) -> ServiceRegister:
+    """Build the request that registers a passing instance; its session is filled in later."""
+    labels = to_str_list(tags, "tags"), to_str_dict(metadata, "metadata")
+    return ServiceRegister(
+        namespace, service, 0, instance, address, port, *labels, zone, version, weight
+    )
 
 
 def _combined(report: StatusReport) -> tuple[str, str]:
@@ -160,9 +180,7 @@ class Registration(WarnsIfUnused):
         self._sent_revision = 0
         self._last_denial = ("", "")
         self._resend_task: asyncio.Task[None] | None = None
-        self._imposed: tuple[str, str] | None = None
-        """A drain that an operator set before format 6, and its reason. The cluster stores it as
-        the process's status, even after an upgrade, so this process has to repeat it."""
+        self._before_6 = SingleStatus()
 
     @property
     def service(self) -> str:
@@ -298,22 +316,11 @@ class Registration(WarnsIfUnused):
         )
         return StatusReport(self._body.status, self._status_reason, *check)
 
-    def _single_status(self, report: StatusReport) -> tuple[str, str]:
-        """Return the status and reason for a cluster before format 6, which ignores reports."""
-        return self._imposed or _combined(report)
-
-    def _with_imposed_drain(self, report: StatusReport) -> StatusReport:
-        """Return the report to send, which must not end a drain from before format 6."""
-        if self._imposed is None:
-            return report
-        return replace(report, status=self._imposed[0], reason=self._imposed[1])
-
     async def _send_report(self) -> ServiceResult:
         """Send the current report if the instance is registered; the caller holds `_sending`."""
         session, report = self._session, self._own_report()
         if self.state == REGISTERED and session is not None:
-            status, reason = self._single_status(report)
-            outgoing = self._with_imposed_drain(report)
+            status, reason, outgoing = self._before_6.to_send(report, _combined(report))
             self._sent = None
             try:
                 result = await self._link.call(
@@ -488,7 +495,7 @@ class Registration(WarnsIfUnused):
             return
         if self._session is not None:
             self._session.detach(self)
-        self.state = REGISTERED  # A worker that stands by has nobody to stand by for any more.
+        self.state = REGISTERED  # A worker on standby registers too: the new cluster has no owner.
         self.session_lost("the cluster was replaced")
 
     def _move_to_next_cluster(self) -> None:
@@ -535,19 +542,19 @@ class Registration(WarnsIfUnused):
         hello = self._link.hello
         needed = PROBE_OPTIONS if self._body.probe_options else PROBING
         if self._body.probe and hello is not None and needed not in hello.features:
-            raise UpgradeNeeded(  # It would ignore the probe.
+            raise UpgradeNeeded(  # An older member would ignore the probe.
                 f"member {hello.member_name} must be upgraded to probe {self.service}",
                 members=[hello.member_name],
             )
         renews = self._renews
         while True:
             body, report = self._body, self._own_report()
-            status, reason = self._single_status(report)
+            status, reason, outgoing = self._before_6.to_send(report, _combined(report))
             request = replace(
                 body,
                 status=CRITICAL if self._awaits_probe else status,
                 renews=renews,
-                report=replace(self._with_imposed_drain(report), awaits_probe=self._awaits_probe),
+                report=replace(outgoing, awaits_probe=self._awaits_probe),
                 incarnation=self._incarnation,
             )
             try:
@@ -575,7 +582,7 @@ class Registration(WarnsIfUnused):
                 await self._register()
             except BaseException as error:
                 self._stop_checking()
-                if not isinstance(error, NotApplied):  # it may have been registered
+                if not isinstance(error, NotApplied):  # The instance may have been registered.
                     for body in self._removals():
                         self._link.send_and_forget(body)
                     self._sessions_tried.clear()
@@ -623,28 +630,15 @@ class Registration(WarnsIfUnused):
     def _follow_status(self, instance: Instance) -> None:
         """Take note of what an operator has done to the status."""
         sources, report = instance.sources, self._own_report()
-        status, reason = instance.status, instance.status_reason
-        if sources is not None:
-            status, reason = sources.process, sources.process_reason
-        if self._imposed is not None and status == DRAINING and reason in ("", self._imposed[1]):
-            return  # Before format 6, a registration erases the reason until the next report.
-        self._imposed = None
-        if self._sent != report:  # The next report replaces what is listed.
-            return
-        own_reasons = "", report.reason
+        if self._before_6.keeps_drain(instance) or self._sent != report:
+            return  # An unsent report will replace what is listed.
         if sources is not None and sources.check:  # An operator may have overruled the process.
-            self._body.status, self._status_reason = status, reason
+            self._body.status, self._status_reason = sources.process, sources.process_reason
             self._sent = self._own_report()
-        elif status == DRAINING and (report.status != DRAINING or reason not in own_reasons):
-            self._imposed = status, reason
-        elif sources is not None:
-            # These sources stem from a status before format 6, which mixed process and checks.
-            if instance.status == PASSING:
-                self._body.status, self._status_reason = status, reason
+        elif self._before_6.needs_report(instance, report):
+            if sources is not None and instance.status == PASSING:
+                self._body.status, self._status_reason = sources.process, sources.process_reason
             self._sent = None
-            self._resend_soon()
-        elif status == PASSING and report.check != PASSING:
-            self._sent = None  # Before format 6, the end of maintenance erases the check's result.
             self._resend_soon()
 
     def _on_watch_error(self, error: BaseException) -> None:

@@ -339,7 +339,7 @@ class coordinated:
 
     def _channel_to_parent(self) -> RunChannel:
         options = self._options
-        given = {
+        explicit = {
             name: options[name]
             for name in _DESCRIPTION
             if (options[name] != _DEFAULTS[name] if name in _DEFAULTS else options[name])
@@ -347,7 +347,7 @@ class coordinated:
         health = health_check(
             *(options[name] for name in ("check", "every", "failures", "successes"))
         )
-        return RunChannel(self._service, given, health)
+        return RunChannel(self._service, explicit, health)
 
     async def _wait_at_startup(self, client: Client) -> None:
         """Wait until the cluster answers.

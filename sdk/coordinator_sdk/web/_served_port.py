@@ -13,19 +13,12 @@ from typing import TYPE_CHECKING, Any, Self
 
 from msgspec.structs import replace
 
-from .._base.arguments import Duration, check_ttl, to_str_dict, to_str_list
+from .._base.arguments import Duration, check_ttl
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from .._parts.backoff import Backoff, doubling
 from ..errors import CoordinatorError, InvalidRequest, PermissionDenied
-from ..protocol.services import (
-    CRITICAL,
-    DRAINING,
-    PASSING,
-    Instance,
-    ServiceRegister,
-    ServiceResult,
-)
-from ..services._registration import LOST, REPLACED, Registration
+from ..protocol.services import CRITICAL, DRAINING, PASSING, Instance, ServiceResult
+from ..services._registration import LOST, REPLACED, Registration, register_request
 from ..sessions import DEFAULT_TTL
 
 if TYPE_CHECKING:
@@ -203,18 +196,9 @@ class ServedPort:
         """Changed fields that the cluster does not have yet."""
         self._changed = asyncio.Event()
         self._is_registering = False
-        self._body = ServiceRegister(
-            namespace=client.namespace,
-            service=service,
-            session=0,
-            instance=instance,
-            address=address,
-            port=port,
-            tags=to_str_list(tags, "tags"),
-            metadata=to_str_dict(metadata, "metadata"),
-            zone=zone,
-            version=version,
-            weight=weight,
+        namespace = client.namespace
+        self._body = register_request(
+            namespace, service, instance, address, port, tags, metadata, zone, version, weight
         )
 
     async def drain(self, seconds: Duration) -> None:
