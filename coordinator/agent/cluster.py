@@ -8,7 +8,7 @@ import time
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from coordinator.agent.errors import Refusal, is_outage, refusal_of
-from coordinator_sdk import Client
+from coordinator_sdk import Client, _internal
 from coordinator_sdk.errors import AnswerTimeout, ClientClosed, ClusterMismatch, CoordinatorError
 from coordinator_sdk.protocol.services import ServiceDiscover
 
@@ -58,7 +58,7 @@ class Cluster:
 
     async def call(self, request: BaseRequest[T], seconds: float = CALL_SECONDS) -> T:
         """Send a request of the protocol, and return its result."""
-        return await self.client._link.call(request, seconds)
+        return await _internal.connection_of(self.client).call(request, seconds)
 
     async def require_catalog(self, *, consistent: bool) -> None:
         """Make sure that the catalog can answer; if ``consistent``, with every earlier change.
@@ -99,11 +99,11 @@ class Cluster:
             self._is_following = False
             await asyncio.sleep(RETRY_SECONDS)
             former, self.client = self.client, self._new_client()
-            await _disconnect(former)
+            await _internal.disconnect(former)
 
     async def close(self) -> None:
-        """Disconnect, and leave the session to its TTL."""
-        await _disconnect(self.client)
+        """Disconnect without ending the session, which would deregister the host's services."""
+        await _internal.disconnect(self.client)
 
     def _new_client(self) -> Client:
         return Client(
@@ -117,7 +117,7 @@ class Cluster:
         seen, cluster = 0, 0
         async with self.client.services.watch(statuses=["*"]) as watch:
             async for instances in watch:
-                current = self.client._link.conversation.cluster
+                current = _internal.connection_of(self.client).conversation.cluster
                 if watch.revision < seen or cluster not in (0, current):
                     raise ClusterMismatch("the cluster was emptied or restored")
                 # A consistent query may have brought the catalog ahead of this watch.
@@ -157,9 +157,3 @@ class Cluster:
         elif not self._has_warned:
             logger.warning("the catalog is not being updated: %s", problem)
         self.problem, self._has_warned = problem, problem is not None
-
-
-async def _disconnect(client: Client) -> None:
-    """Close a client without ending its session, which would deregister the host's services."""
-    await client._link.stop()
-    await client._journal.close()

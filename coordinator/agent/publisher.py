@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.agent.definitions import RESERVED_META, ServiceDefinition
 from coordinator.agent.errors import is_outage, refusal_of
+from coordinator_sdk import _internal
 from coordinator_sdk.errors import CoordinatorError, NotFound, NotHeld, SessionNotFound
 from coordinator_sdk.protocol.services import (
     ServiceDeregister,
@@ -188,7 +189,7 @@ class Publisher:
             await self._write(id)
         except SessionNotFound as error:
             if self._session is not None:
-                self._session._end(str(error))
+                _internal.mark_lost(self._session, str(error))
         except (NotFound, NotHeld) as error:
             logger.warning("registering %r again: %s", id, error)
             if id in self._written:
@@ -229,7 +230,7 @@ class Publisher:
         definition, namespace = service.definition, self._settings.namespace
         key = definition.name, self._instance(definition.id)
         written = self._written.setdefault(definition.id, _Written(definition.name, set()))
-        if key in self._catalog.listed:  # It may be attached to the session of the last run.
+        if key in self._catalog.listed:  # The instance may still have the last run's session.
             written.sessions.add(self._catalog.listed[key].session)
         session = await self._open_session()
         (status, reason), report = service.status(), service.report()

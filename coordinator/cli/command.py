@@ -15,7 +15,7 @@ from coordinator.cli import examples, prompt
 from coordinator.cli.errors import UNSUPPORTED, CommandError, UsageError
 from coordinator.cli.help import GLOBAL_FLAGS, HelpfulParser
 from coordinator.cli.values import seconds
-from coordinator_sdk import TLS, Client
+from coordinator_sdk import TLS, Client, _internal
 from coordinator_sdk._workers.registry import DEFAULT_GRACE
 from coordinator_sdk.credentials import Credential, Password
 
@@ -468,13 +468,13 @@ class Context:
             timeout=self.command_timeout,
             namespace=self.namespace,
         )
-        client._link.workers.handles_sigterm = False  # `Signals` does.
+        _internal.connection_of(client).workers.handles_sigterm = False  # `Signals` does.
         return client
 
     def worker_client(self) -> Client:
         """Create a client whose workers SIGTERM drains; the command needs `worker_flags`."""
         client = self.client()
-        workers = client._link.workers
+        workers = _internal.connection_of(client).workers
         workers.grace = self.flags.grace
         self.signals.drain_first(lambda: workers.drain_for_signal(is_held=True))
         return client

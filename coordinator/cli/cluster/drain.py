@@ -13,6 +13,7 @@ from coordinator.cli import output
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.values import seconds
 from coordinator.state.permissions.rights import Rights
+from coordinator_sdk import _internal
 from coordinator_sdk.errors import NotFound, NotHeld, PermissionDenied, UpgradeNeeded
 from coordinator_sdk.protocol.auth import ROOT
 from coordinator_sdk.protocol.schedules import RUNNING
@@ -248,7 +249,7 @@ class _Drain:
 
     async def _change_instance(self, instance: Instance, status: str, reason: str) -> bool:
         """Begin or end the drain of one instance; return whether it needed a change."""
-        link, sources = self._client._link, instance.sources
+        link, sources = _internal.connection_of(self._client), instance.sources
         names = instance.namespace, instance.service, instance.instance
         if _has_plain_drain(instance):
             if self._is_undoing:

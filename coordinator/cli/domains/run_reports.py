@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import msgspec
 
 from coordinator.cli import output
+from coordinator_sdk import _internal
 from coordinator_sdk.web._run_channel import SOCKET_VARIABLE, Report
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ class Reports:
         reports = [report for report in self._reports.values() if report is not None]
         if reports:
             failures = [report.failure for report in reports if report.is_ready] or [STARTING]
-            self._served._set_failure("application", next(filter(None, failures), ""))
+            _internal.set_failure(self._served, "application", next(filter(None, failures), ""))
 
     def _describe(self, options: dict[str, Any]) -> None:
         """Add the application's arguments to the flags, which take precedence."""
@@ -76,7 +77,8 @@ class Reports:
         for name, flag in FLAGS.items():
             if options.get(name, flags[name]) != flags[name]:
                 output.notify(f"the application's {name}= is ignored: pass {flag} to coordctl run")
-        self._served._describe(
+        _internal.describe(
+            self._served,
             tags=list(dict.fromkeys([*flags["tags"], *options.get("tags", ())])),
             metadata=options.get("metadata", {}) | flags["metadata"],
             zone=flags["zone"] or options.get("zone", ""),

@@ -1,0 +1,37 @@
+"""What the agent and the CLI may do beyond the public API; they are released with the SDK."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from ._connection.connection import ClusterConnection
+    from .client import Client
+    from .sessions import Session
+    from .web import ServedPort
+
+
+def connection_of(client: Client) -> ClusterConnection:
+    """Return the client's current connection, to send a request or to control its workers."""
+    return client._link
+
+
+async def disconnect(client: Client) -> None:
+    """Close a client, and leave its sessions to their TTL."""
+    await client._link.stop()
+    await client._journal.close()
+
+
+def mark_lost(session: Session, reason: str) -> None:
+    """End a session locally, because the cluster no longer has it."""
+    session._end(reason)
+
+
+def set_failure(served: ServedPort, check: str, reason: str) -> None:
+    """Record why a further check of a port fails; an empty reason means that it passes."""
+    served._set_failure(check, reason)
+
+
+def describe(served: ServedPort, **fields: Any) -> None:
+    """Change a port's tags, metadata, zone, version or weight."""
+    served._describe(**fields)
