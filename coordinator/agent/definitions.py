@@ -200,7 +200,7 @@ def split_target(kind: str, target: str) -> tuple[str, int]:
     try:
         url = urlsplit(target if kind == HTTP else f"//{target}")
         url.port  # noqa: B018 - raises if the port is malformed
-    except ValueError:  # Its message may quote a part of a password.
+    except ValueError:  # The error's message may quote a part of a password.
         raise ValueError("the host or the port is malformed") from None
     if kind == HTTP:
         if url.scheme not in ("http", "https") or not url.hostname:

@@ -86,7 +86,7 @@ class Latch:
         """
         hello = self._part._link.hello
         if self._expire_after_ms and hello is not None and EXPIRING_LATCHES not in hello.features:
-            raise UpgradeNeeded(  # It would keep the latch forever.
+            raise UpgradeNeeded(  # An older member would keep the latch forever.
                 f"expire_after: member {hello.member_name} must be upgraded first",
                 members=[hello.member_name],
             )

@@ -399,9 +399,9 @@ class Pick:
         """
         if not self._has_ended:
             self._has_ended = True
-            self._picker._record_end(self._load, is_error, self._note_response())
+            self._picker._record_end(self._load, is_error, self._record_response())
 
-    def _note_response(self) -> float:
+    def _record_response(self) -> float:
         """Note that a part of the response has arrived; return how long the first part took."""
         at = self._picker._now()
         if self._response_seconds is None:

@@ -222,7 +222,7 @@ class Worker:
                 self._is_defined, self._round_trip = True, now() - sent_at
             await self._take_run(life_cycle)
         except NotFound:
-            self._is_defined = False  # It was removed, or an older backup was restored.
+            self._is_defined = False  # The schedule was removed, or a backup was restored.
         except (InvalidRequest, PermissionDenied, Unauthenticated, UpgradeNeeded) as error:
             _log.error("schedule %r is not served by this process: %s", name, error)
             if not self.joined.done():
@@ -265,7 +265,7 @@ class Worker:
             self.joined.set_exception(ClientClosed("the client has been closed"))
             self.joined.exception()  # nobody need await it
 
-    end = _end  # Its name in earlier releases.
+    end = _end  # The name in earlier releases.
 
 
 class Schedules(WorkerPart, Grants[ScheduleInfo]):

@@ -170,7 +170,7 @@ class Session:
         if not (self._is_closed or self._link.closing or self._link.closed):
             self._report_loss([title for dependent in dependents if (title := dependent._title)])
         moves = [dependent.session_lost(renewal.reason) for dependent in dependents]
-        if not self.is_ended:  # it may still exist in the cluster: close it to free what it holds
+        if not self.is_ended:  # The cluster may still have the session; closing frees its grants.
             self._moving = [move for move in moves if move is not None]
             if self._moving:
                 self._link.renewals.migrating_ttls[self.id] = self.ttl
@@ -376,7 +376,7 @@ class Sessions:
 
     def _live(self, ttl: float) -> Session | None:
         """Return the shared session of a valid TTL if it is open and alive; see `_borrow`."""
-        self._link._here()  # Forgets the sessions of an event loop that has ended.
+        self._link.here()  # Forgets the sessions of an event loop that has ended.
         session = self._shared.get(ttl)
         return session if session is not None and session.alive else None
 

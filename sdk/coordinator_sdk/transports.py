@@ -98,7 +98,7 @@ class _ResponseBody(httpx.AsyncByteStream, httpx.SyncByteStream):
         try:
             async for part in self._stream:
                 yield part
-                self._pick._note_response()
+                self._pick._record_response()
         except httpx.TransportError:
             self._is_error = True
             raise
@@ -204,7 +204,7 @@ class _Attempts:
         if response.is_closed:
             self._pick.end(is_error=is_error)
         else:
-            self._pick._note_response()
+            self._pick._record_response()
             response.stream = _ResponseBody(response, self._pick, is_error)
         return response
 

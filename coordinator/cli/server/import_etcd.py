@@ -98,7 +98,7 @@ def _is_http_url(url: str) -> bool:
     try:
         parts = urlsplit(url)
         return parts.scheme in ("http", "https") and parts.port != 0
-    except ValueError:  # Its message may quote a part of a password.
+    except ValueError:  # The error's message may quote a part of a password.
         return False
 
 

@@ -65,16 +65,16 @@ def _is_in_api(frame: FrameType) -> bool:
     return parent in ("coordinator_sdk", "coordinator_sdk._base")
 
 
-def warn_if_unused(thing: UnusedT) -> UnusedT:
+def warn_if_unused(instance: UnusedT) -> UnusedT:
     """Record the user's line that created an object, for its warning, and return the object."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and _is_in_api(frame):
         frame = frame.f_back
-    return set_creation_site(thing, frame, is_sync=False)
+    return set_creation_site(instance, frame, is_sync=False)
 
 
-def set_creation_site(thing: UnusedT, frame: FrameType | None, *, is_sync: bool) -> UnusedT:
+def set_creation_site(instance: UnusedT, frame: FrameType | None, *, is_sync: bool) -> UnusedT:
     """Record the frame that created an object, and whether it uses the synchronous client."""
     if frame is not None:
-        thing._creation_site = frame.f_code, frame.f_lineno, frame.f_globals, is_sync
-    return thing
+        instance._creation_site = frame.f_code, frame.f_lineno, frame.f_globals, is_sync
+    return instance

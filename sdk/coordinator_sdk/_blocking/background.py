@@ -62,7 +62,7 @@ class Job(Generic[T]):
         self._is_abandoned = False
         self._is_begun = False
         self._is_answered = False
-        self._task: asyncio.Task[T] | None = None
+        self.task: asyncio.Task[T] | None = None
         # A bare lock for each job: an interrupted thread cannot keep the loop from releasing it.
         self._unanswered = threading.Lock()
         self._unanswered.acquire()
@@ -88,8 +88,8 @@ class Job(Generic[T]):
             return
         if asyncio.iscoroutine(outcome):
             background.jobs.add(self)
-            self._task = background.loop.create_task(outcome)
-            self._task.add_done_callback(lambda task: self._finish(background, task))
+            self.task = background.loop.create_task(outcome)
+            self.task.add_done_callback(lambda task: self._finish(background, task))
         else:
             self.value = outcome
             self._answer()
@@ -114,8 +114,8 @@ class Job(Generic[T]):
             if self._is_answered:
                 if self.error is None:
                     self._run_undo(background)
-            elif self._task is not None:
-                self._task.cancel()
+            elif self.task is not None:
+                self.task.cancel()
 
     def _finish(self, background: Background, task: asyncio.Task[T]) -> None:
         background.jobs.discard(self)

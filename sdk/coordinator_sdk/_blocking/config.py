@@ -142,7 +142,7 @@ class LiveConfig(OpenedWrapper[_config.LiveConfig[T]], Generic[T]):
             resumption = self._resumptions.get(PROCESS.generation)
             if resumption is not None and not resumption.stopped.is_set():
                 resumption.ended.wait()
-            if self._generation != PROCESS.generation:  # It was closed meanwhile.
+            if self._generation != PROCESS.generation:  # The document was closed meanwhile.
                 return
             own = self._wrapped
             seen = own._change_count

@@ -123,10 +123,10 @@ class Portal:
         """Connect the client, in this process and in its children."""
         background = self.background()
         background.run(self.client.connect)
-        self._note_connected()
+        self._on_connected()
         sigterm.update()
 
-    def _note_connected(self) -> None:
+    def _on_connected(self) -> None:
         self.is_connected = True
         reminder.forget(self)
 
@@ -148,7 +148,7 @@ class Portal:
         background = self.background()
         if not self.is_connected:
             background.run(self.client._reach)
-            self._note_connected()
+            self._on_connected()
         # Workers are created in the client's thread, which cannot install a signal handler.
         sigterm.update()
         return background.run(work, undo, must_finish=must_finish)

@@ -112,7 +112,7 @@ class ClusterConnection(LoopBound):
         self._ready: asyncio.Future[None] | None = None
         self._lost: asyncio.Future[Exception] | None = None
         self._request_bytes_max = 1_572_864  # the server's default, until a greeting says otherwise
-        self._heard_at = 0.0
+        self._received_at = 0.0
         self._pinged_at = 0.0
         self._members_version = 0
 
@@ -129,12 +129,12 @@ class ClusterConnection(LoopBound):
     @property
     def endpoints(self) -> list[Endpoint]:
         """The given endpoints, and those learned from the cluster."""
-        return self._here()._rotation.all
+        return self.here()._rotation.all
 
     @property
     def own_address(self) -> str:
         """The local address of the socket; empty without a connection."""
-        here = self._here()
+        here = self.here()
         return "" if here._socket is None else here._socket.own_address
 
     @property
@@ -152,7 +152,7 @@ class ClusterConnection(LoopBound):
         """Queue a request for this turn's frame, and return the future of its answer."""
         loop = self._loop
         if loop is None or self.closed or loop is not asyncio.get_running_loop():
-            return self._here().call(body, limit)
+            return self.here().call(body, limit)
         future: asyncio.Future[T] = loop.create_future()
         self.conversation.queue.append(
             PendingCall(body, body.decode_answer, body.is_change, future, None, limit)
@@ -181,7 +181,7 @@ class ClusterConnection(LoopBound):
 
     def submit(self, call: PendingCall) -> None:
         """Send a prepared call."""
-        here = self._here()
+        here = self.here()
         here.conversation.queue.append(call)
         here.wake()
 
@@ -193,7 +193,7 @@ class ClusterConnection(LoopBound):
 
     def open(self, stream: ClientStream[Any], limit: float | None = None) -> None:
         """Open a stream."""
-        here = self._here()
+        here = self.here()
         here.conversation.open(stream, limit)
         here.wake()
 
@@ -227,7 +227,7 @@ class ClusterConnection(LoopBound):
         at = now()
         batch = conversation.take(at)
         if batch is not None and socket is not None:
-            clock_ms = conversation.header.clock_after(int(1000 * (at - self._heard_at)))
+            clock_ms = conversation.header.clock_after(int(1000 * (at - self._received_at)))
             bytes_max = self._request_bytes_max
             if payload := frame(
                 *batch, clock_ms, bytes_max, conversation.refuse, conversation.put_back
@@ -237,18 +237,16 @@ class ClusterConnection(LoopBound):
                 self.wake()
 
     def _on_message(self, data: memoryview | bytes) -> None:
-        self._heard_at = at = now()
+        self._received_at = at = now()
         try:
             header, items = MSGPACK.decode_frame(data)
         except DECODE_ERRORS as error:
-            if self._socket is not None:
-                self._socket.abort(ConnectionLost(f"the server sent invalid data: {error}"))
+            self.abort(ConnectionLost(f"the server sent invalid data: {error}"))
             return
         try:
             self.conversation.receive(header, items, at)
         except ConnectionLost as error:
-            if self._socket is not None:
-                self._socket.abort(error)
+            self.abort(error)
             return
         if header.leaderless_ms or self._leader_search.since or self.conversation.is_forgotten:
             self._track_leader(header.leaderless_ms, at)
@@ -280,6 +278,11 @@ class ClusterConnection(LoopBound):
             self._leader_search.end()
             conversation.hold_changes(wanted=conversation.is_forgotten)
             self.renewals.resume(at)
+
+    def abort(self, error: Exception) -> None:
+        """Drop the socket, if there is one."""
+        if self._socket is not None:
+            self._socket.abort(error)
 
     def _reconnect_to(self, endpoint: Endpoint) -> None:
         """Drop the connection, and connect to ``endpoint``, which may be the current one."""
@@ -353,12 +356,12 @@ class ClusterConnection(LoopBound):
             self._pinged_at = 0.0
             return
         limit = min(SILENCE_SECONDS_MAX, (self.renewals.shortest_ttl() or 60.0) / 2)
-        if self._pinged_at <= self._heard_at:
-            if at - self._heard_at > limit / 2:
+        if self._pinged_at <= self._received_at:
+            if at - self._received_at > limit / 2:
                 self._pinged_at = at
                 conversation.submit(PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, limit))
-        elif at - self._pinged_at > limit / 2 and self._socket is not None:
-            self._socket.abort(ConnectionLost(f"{self.endpoint.url} has stopped responding"))
+        elif at - self._pinged_at > limit / 2:
+            self.abort(ConnectionLost(f"{self.endpoint.url} has stopped responding"))
 
     def _leave_if_stuck(self, at: float) -> None:
         """Move to another member, if there is one, when this one can't reach the cluster."""
@@ -367,10 +370,8 @@ class ClusterConnection(LoopBound):
         is_stuck = self.conversation.stuck(at) or self.renewals.is_failing
         if is_stuck and self.conversation.is_forgotten:
             self._reconnect_to(self.endpoint)
-            return
-        if is_stuck and len(self._rotation.all) > 1 and self._socket is not None:
-            url = self.endpoint.url
-            self._socket.abort(ConnectionLost(f"{url} cannot reach the rest of the cluster"))
+        elif is_stuck and len(self._rotation.all) > 1:
+            self.abort(ConnectionLost(f"{self.endpoint.url} cannot reach the rest of the cluster"))
 
     # ------------------------------------------------------------- connections
 
@@ -384,7 +385,7 @@ class ClusterConnection(LoopBound):
         if self.closed:
             raise self.not_connected()
         if self.is_elsewhere():
-            await self._here().start()
+            await self.here().start()
             return
         was_begun = self._ready is not None  # by another task, or by a call that keeps retrying
         try:
@@ -401,7 +402,7 @@ class ClusterConnection(LoopBound):
             ConnectFailed: No endpoint has answered yet.
             CoordinatorError: Every endpoint has refused this client.
         """
-        ready = self._ready or self._begin()
+        ready = self._ready or self.begin()
         if not self.waits_for_cluster or ready.done():
             return
         self._outage.is_awaited = True
@@ -417,9 +418,9 @@ class ClusterConnection(LoopBound):
         finally:
             self._outage.is_awaited = False
 
-    def _begin(self) -> asyncio.Future[None]:
+    def begin(self) -> asyncio.Future[None]:
         loop = asyncio.get_running_loop()
-        self._note_begun(loop)
+        self._bind_to(loop)
         self._ready = loop.create_future()
         self._task = loop.create_task(self._run(), name="coordinator-client")
         return self._ready
@@ -451,8 +452,7 @@ class ClusterConnection(LoopBound):
         if self._socket is not None and self._lost is not None:
             self._socket.close()
             await asyncio.wait([self._lost], timeout=0.25)
-            if self._socket is not None:
-                self._socket.abort(error)
+            self.abort(error)
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task], timeout=0.25)
@@ -462,7 +462,7 @@ class ClusterConnection(LoopBound):
         rounds, refusals = 0, list[CoordinatorError]()
         while not self.closed:
             try:
-                await self._attempt()
+                await self.attempt()
                 rounds, refusals = 0, []
                 assert self._lost is not None
                 error: Exception = await self._lost
@@ -518,13 +518,13 @@ class ClusterConnection(LoopBound):
             self._ready.set_exception(error)
             self._ready.exception()  # retrieved, so that asyncio does not log it if nobody waits
 
-    async def _attempt(self) -> None:
+    async def attempt(self) -> None:
         """Connect to the current endpoint and exchange greetings."""
         assert self._loop is not None
         endpoint = self.endpoint
         context, name = self.trust.context(endpoint), self.trust.name(endpoint)
         proof = await self.prover.proof(now())
-        count = len(self._rotation.all)  # They share the timeout, but each gets at least a second.
+        count = len(self._rotation.all)  # Endpoints share the timeout; each gets at least a second.
         limit = max(self._connect_timeout / count, min(1.0, self._connect_timeout))
         limit = min(limit, max(2 * self.renewals.longest_pause(now()), ATTEMPT_SECONDS_MIN))
         self._lost = lost = self._loop.create_future()
@@ -539,7 +539,7 @@ class ClusterConnection(LoopBound):
         try:
             async with self._timeouts.after(limit):
                 await socket.dial(context, name)
-                self._socket, self._heard_at = socket, now()
+                self._socket, self._received_at = socket, now()
                 result = await self._authentication.introduce(socket, proof, self._timeouts)
         except BaseException as error:
             socket.abort(ConnectionLost("the connection was not established"))
@@ -560,7 +560,7 @@ class ClusterConnection(LoopBound):
         self._request_bytes_max = result.max_request_bytes
         self._rotation.learn(result.endpoints)
         self.renewals.resume(at)
-        self._heard_at, self._pinged_at = at, 0.0
+        self._received_at, self._pinged_at = at, 0.0
         if self._ready is not None and not self._ready.done():
             self._ready.set_result(None)
         self.run_due()

@@ -123,7 +123,7 @@ class Conversation:
         """The next unused id, and the first new id of the last frame."""
         self._first_id = 0
         """The id of the last greeting; the member knows that lower ids may be retries."""
-        self._room = 1
+        self._batch_limit = 1
         """How many requests the next frame may have, while `is_batch_limited`."""
         self._calls: dict[int, PendingCall] = {}
         """Calls that were sent and are not answered yet, by id."""
@@ -340,18 +340,18 @@ class Conversation:
         floor = window[0] if window else self._next_id
         batch: list[tuple[int, Struct]] = []
         self._taken_from = self._next_id
-        room = BATCH_REQUESTS_MAX if not self.is_batch_limited else self._take_reads(batch, now)
+        capacity = BATCH_REQUESTS_MAX if not self.is_batch_limited else self._take_reads(batch, now)
         if self._to_resend:
-            self._take_to_resend(batch, room)
+            self._take_to_resend(batch, capacity)
         blocked = self._blocked
-        while blocked and len(window) < self.window_max and len(batch) < room:
+        while blocked and len(window) < self.window_max and len(batch) < capacity:
             self._send(blocked.popleft(), batch, now)
-        room -= len(batch)
-        if len(queue) <= room:
+        capacity -= len(batch)
+        if len(queue) <= capacity:
             waiting: Iterable[PendingCall] = list(queue)
             queue.clear()
         else:
-            waiting = [queue.popleft() for _ in range(room)]
+            waiting = [queue.popleft() for _ in range(capacity)]
         next_id, window_max = self._next_id, self.window_max
         for call in waiting:  # `_send`, inlined: this is the hot path.
             if call.sink.cancelled():
@@ -390,8 +390,8 @@ class Conversation:
 
     def _take_reads(self, batch: list[tuple[int, Struct]], now: float) -> int:
         """Let reads, beats and notices overtake large changes; return the batch's size limit."""
-        self._room = min(2 * self._room, BATCH_REQUESTS_MAX)
-        self.is_batch_limited = self._room < BATCH_REQUESTS_MAX
+        self._batch_limit = min(2 * self._batch_limit, BATCH_REQUESTS_MAX)
+        self.is_batch_limited = self._batch_limit < BATCH_REQUESTS_MAX
         waiting = list(self.queue)
         self.queue.clear()
         for call in waiting:
@@ -400,21 +400,21 @@ class Conversation:
                 self._blocked.append(call)
             else:
                 self._send(call, batch, now)
-        return len(batch) + self._room
+        return len(batch) + self._batch_limit
 
     def put_back(self, batch: list[tuple[int, Struct]], count: int) -> None:
         """Requeue all but the first ``count`` requests of a batch that is too large for a frame.
 
         The requeued requests have not been sent. The next frames carry about ``count`` requests.
         """
-        self._room, self.is_batch_limited = count, True
+        self._batch_limit, self.is_batch_limited = count, True
         to_resend: list[PendingCall] = []
         for id, body in reversed(batch[count:]):
             call = self._calls.get(id)
             if call is None:  # Notices are not tracked.
                 self.queue.appendleft(PendingCall(body, decode_nothing, NOTICE, NOBODY))
                 continue
-            if id < self._taken_from:  # It was sent on another connection, or refused for now.
+            if id < self._taken_from:  # The call was sent on another connection, or deferred.
                 to_resend.append(call)
                 continue
             self._untrack(call)
@@ -426,8 +426,8 @@ class Conversation:
                 self.queue.appendleft(call)
         self._to_resend[:0] = reversed(to_resend)
 
-    def _take_to_resend(self, batch: list[tuple[int, Struct]], room: int) -> None:
-        most = room - len(batch)
+    def _take_to_resend(self, batch: list[tuple[int, Struct]], capacity: int) -> None:
+        most = capacity - len(batch)
         due, self._to_resend = self._to_resend[:most], self._to_resend[most:]
         for call in due:
             if self._calls.get(call.id) is call:
@@ -437,7 +437,7 @@ class Conversation:
                     self._streams[call.id] = call.stream
                 batch.append((call.id, call.body))
         if self._to_resend and not self.is_batch_limited:
-            self._room, self.is_batch_limited = BATCH_REQUESTS_MAX // 2, True
+            self._batch_limit, self.is_batch_limited = BATCH_REQUESTS_MAX // 2, True
 
     def _attach_stream(self, call: PendingCall, stream: ClientStream[Any]) -> None:
         """Build the stream's request for its current resume point, and register its id."""

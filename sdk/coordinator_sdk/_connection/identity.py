@@ -133,7 +133,7 @@ class Prover:
                 # The issuer has not rotated it yet: a kubelet waits for 80 % of its lifetime.
                 pause = min((self._expires_at - at) / 4, RECHECK_SECONDS_MAX)
                 self._renew_at = at + max(pause, RECHECK_SECONDS_MIN)
-            return  # Its expiry is known already.
+            return  # The token's expiry is known already.
         self._token, lifetime = token, NEVER
         if result.expires_ms:
             lifetime = (result.expires_ms - (result.clock_ms or time.time() * 1000)) / 1000

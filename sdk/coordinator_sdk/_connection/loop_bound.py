@@ -53,7 +53,7 @@ class LoopBound:
         Raises:
             ClientClosed: The client is not connected, or belongs to another running loop.
         """
-        return self._here().own_loop
+        return self.here().own_loop
 
     def create_future(self) -> asyncio.Future[Any]:
         """Create a future in the running event loop; see `loop`."""
@@ -90,7 +90,7 @@ class LoopBound:
         """Whether it belongs to another event loop that is still running."""
         return self.is_elsewhere() and self.own_loop.is_running()
 
-    def _here(self) -> Self:
+    def here(self) -> Self:
         """Return the connection to use in the running event loop: this one, or its successor.
 
         Raises:
@@ -101,11 +101,11 @@ class LoopBound:
         if self._successor is None and self._loop is asyncio.get_running_loop():
             return self
         if self._successor is not None:
-            return self._successor._here()
+            return self._successor.here()
         if self._loop is None:
             if not self.connects_itself:
                 raise self.not_connected()
-            self._begin()
+            self.begin()
         elif self.runs_elsewhere():
             raise ClientClosed(
                 "the client belongs to another running event loop: create one client per event loop"
@@ -114,10 +114,10 @@ class LoopBound:
             assert self.make_successor is not None
             self._successor = self.make_successor()
             self._sever("the event loop that it was opened in has ended")
-            return self._successor._here()
+            return self._successor.here()
         return self
 
-    def _begin(self) -> asyncio.Future[None]:
+    def begin(self) -> asyncio.Future[None]:
         """Start connecting in the background; return a future for the first connection."""
         raise NotImplementedError
 
@@ -125,7 +125,7 @@ class LoopBound:
         """Abandon the socket, without writing to it or using its event loop."""
         raise NotImplementedError
 
-    def _note_begun(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _bind_to(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         _begun.add(self)
 

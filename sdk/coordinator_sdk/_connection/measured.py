@@ -35,7 +35,7 @@ class MeasuredConnection(ClusterConnection):
         ends = self._begin_operation(body)
         try:
             # The base class's method: a successor's own would measure it again.
-            answer = ClusterConnection.call(self._here(), body, limit)
+            answer = ClusterConnection.call(self.here(), body, limit)
         except BaseException as error:
             _end(ends, error)
             raise

@@ -85,11 +85,11 @@ class LeaseRenewals:
     def __init__(self) -> None:
         self.is_failing: bool = False
         self.migrating_ttls: dict[int, float] = {}
-        self._by_lease: dict[int, Renewal] = {}
+        self.by_lease: dict[int, Renewal] = {}
         self._connected = True
 
     def __len__(self) -> int:
-        return len(self._by_lease)
+        return len(self.by_lease)
 
     def add(
         self, lease: int, ttl: float, sent_at: float, on_change: Callable[[Renewal], None]
@@ -103,20 +103,20 @@ class LeaseRenewals:
             on_change: Called after every change of `Renewal.state`.
         """
         renewal = Renewal(lease, ttl, sent_at, on_change)
-        self._by_lease[lease] = renewal
+        self.by_lease[lease] = renewal
         if not self._connected:
             renewal.state = SUSPENDED
         return renewal
 
     def remove(self, lease: int) -> None:
         """Stop renewing a lease."""
-        self._by_lease.pop(lease, None)
+        self.by_lease.pop(lease, None)
 
     def due(self, now: float) -> list[int]:
         """Return the leases to renew now as one batch, including those that are due soon."""
         if not self._connected:
             return []
-        values = self._by_lease.values()
+        values = self.by_lease.values()
         if not any(renewal.next_at <= now for renewal in values):
             return []
         batch: list[int] = []
@@ -136,7 +136,7 @@ class LeaseRenewals:
         """
         self.is_failing = False
         for lease, ttl_ms in zip(leases, ttls_ms, strict=False):
-            renewal = self._by_lease.get(lease)
+            renewal = self.by_lease.get(lease)
             if renewal is None:
                 continue
             if ttl_ms <= 0:
@@ -153,7 +153,7 @@ class LeaseRenewals:
         """
         self.is_failing = not refusal
         for lease in leases:
-            renewal = self._by_lease.get(lease)
+            renewal = self.by_lease.get(lease)
             if renewal is not None:
                 renewal.refusal = refusal
                 renewal.next_at = now + min(renewal.ttl / 10, RETRY_SECONDS_MAX)
@@ -161,33 +161,33 @@ class LeaseRenewals:
     def suspend(self) -> None:
         """Mark all leases as suspended: the connection is gone."""
         self._connected = False
-        for renewal in list(self._by_lease.values()):
+        for renewal in list(self.by_lease.values()):
             renewal._set_state(SUSPENDED)
 
     def resume(self, now: float) -> None:
         """Mark all leases as connected, and due for renewal at once."""
         self._connected = True
         self.is_failing = False
-        for renewal in list(self._by_lease.values()):
+        for renewal in list(self.by_lease.values()):
             renewal.next_at = now
             renewal._set_state(CONNECTED)
 
     def expire(self, now: float) -> None:
         """Drop the leases whose deadline has passed."""
-        for renewal in list(self._by_lease.values()):
+        for renewal in list(self.by_lease.values()):
             if not renewal.trusted(now):
-                self._by_lease.pop(renewal.lease, None)
+                self.by_lease.pop(renewal.lease, None)
 
     def lose_all(self, reason: str) -> None:
         """Stop trusting every lease, as when the client is closed."""
-        for renewal in list(self._by_lease.values()):
+        for renewal in list(self.by_lease.values()):
             self._drop(renewal, reason)
 
     def next_at(self) -> float | None:
         """Return the time of the next renewal or deadline; None if there are no leases."""
         times = [
             min(renewal.deadline, renewal.next_at) if self._connected else renewal.deadline
-            for renewal in self._by_lease.values()
+            for renewal in self.by_lease.values()
         ]
         return min(times, default=None)
 
@@ -199,7 +199,7 @@ class LeaseRenewals:
         """
         # After an outage the new leader gives every lease its full TTL: half of it is soon enough.
         migrating_pause = min(self.migrating_ttls.values(), default=float("inf")) / 2
-        ends_at = min((renewal.deadline for renewal in self._by_lease.values()), default=None)
+        ends_at = min((renewal.deadline for renewal in self.by_lease.values()), default=None)
         if ends_at is None:
             return migrating_pause
         return min(
@@ -208,8 +208,8 @@ class LeaseRenewals:
 
     def shortest_ttl(self) -> float | None:
         """The shortest TTL under renewal, in seconds."""
-        return min((renewal.ttl for renewal in self._by_lease.values()), default=None)
+        return min((renewal.ttl for renewal in self.by_lease.values()), default=None)
 
     def _drop(self, renewal: Renewal, reason: str) -> None:
-        self._by_lease.pop(renewal.lease, None)
+        self.by_lease.pop(renewal.lease, None)
         renewal.lose(reason)

@@ -55,7 +55,7 @@ class Trust:
                 self._context, self._stamp = self._make_context(), stamp
         except InvalidRequest as error:
             if self._context is None:
-                # They may have been replaced after their times were read.
+                # The files may have been replaced after their times were read.
                 if stamp and _was_just_written(self._read_stamp()):
                     raise ConnectFailed(error.message, endpoints=[endpoint.url]) from error
                 raise

@@ -323,11 +323,11 @@ class GroupMember(Grant):
             self._stream_error = error
             self._wake()
 
-    async def _wait_for_answer(self, has_come: Callable[[], bool], deadline: float | None) -> None:
+    async def _wait_for_answer(self, is_met: Callable[[], bool], deadline: float | None) -> None:
         """Wait for the cluster's first answer even beyond the deadline, so that 0 tries once."""
         left = seconds_until(deadline)
         async with asyncio.timeout(None if left is None else left + GRACE_SECONDS):
-            await self._wait_until(has_come)
+            await self._wait_until(is_met)
 
     async def _wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until a condition holds, checking it after every update of the group.

@@ -472,7 +472,7 @@ class KeyWatch(Reader[Event]):
                 gone = KeyValue(key, mod_revision=result.revision)
                 self._synthetic.append(SyntheticEvent(EventType.DELETE, gone))
         for kv in sorted(result.kvs, key=lambda kv: kv.mod_revision):
-            if before.get(kv.key) != kv.mod_revision:  # It is lower if a failover lost a change.
+            if before.get(kv.key) != kv.mod_revision:  # A failover may have lowered the revision.
                 self._synthetic.append(SyntheticEvent(EventType.PUT, kv))
         self.resyncs += 1
         self._resumed_before += self._stream.resumes

@@ -263,7 +263,7 @@ class ServiceChannel(_BaseChannel["Cache"], grpc.aio.Channel):
             )
             with _waiting_for(pick):
                 if kind.startswith("unary") and await _was_never_sent(call):
-                    route.failed(pick)  # It has just gone away.
+                    route.failed(pick)  # The instance has just become unreachable.
                     continue
             self._spawn(_end_pick_after(call, pick))
             return call
@@ -356,7 +356,7 @@ async def _end_pick_after(call: grpc.aio.Call, pick: Pick) -> None:
     await call.initial_metadata()  # This also returns if the call ends without a response.
     is_waiting = call.done()
     if not is_waiting:
-        pick._note_response()
+        pick._record_response()
     _end_pick(pick, await call.code(), is_waiting=is_waiting)
 
 
@@ -578,7 +578,7 @@ class _Method:
                 break
             except grpc.RpcError as error:
                 if "stream" not in self._kind and (error.details() or "").startswith(NEVER_SENT):
-                    route.failed(pick)  # It has just gone away.
+                    route.failed(pick)  # The instance has just become unreachable.
                     continue
                 _end_pick(pick, error.code())
                 raise

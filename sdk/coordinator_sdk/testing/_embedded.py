@@ -322,7 +322,7 @@ class EmbeddedCoordinator:
     def _leader_view(self) -> tuple[int, int, int]:
         """Return its term, the leader that it knows, and its own id."""
         if not self._started.done() or self.is_paused:
-            return (0, 0, -1)  # It follows nobody, and can't be taken for the leader.
+            return (0, 0, -1)  # The member follows nobody, and can't be taken for the leader.
         node = self._member.node
         return node.term, node.replica.standing.lead, node.member_id
 

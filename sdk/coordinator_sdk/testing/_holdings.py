@@ -90,7 +90,7 @@ def _blocked_caller() -> FrameType | None:
         while waiting is not None:
             if waiting.f_code is Background.run.__code__:
                 job: Any = waiting.f_locals.get("job")
-                if job is not None and job._task is task:
+                if job is not None and job.task is task:
                     return waiting
                 break
             waiting = waiting.f_back

@@ -20,7 +20,7 @@ class LoopClient(Client):
     def _new_link(self) -> ClusterConnection:
         link = super()._new_link()
         link.connects_itself = True
-        begin = link._begin
+        begin = link.begin
 
         def begin_for_this_loop() -> asyncio.Future[None]:
             ready = begin()
@@ -29,7 +29,7 @@ class LoopClient(Client):
             self._cleanup_starter = link.own_loop.create_task(_start(self._cleanup))
             return ready
 
-        link._begin = begin_for_this_loop  # type: ignore[method-assign]
+        link.begin = begin_for_this_loop  # type: ignore[method-assign]
         return link
 
     async def _close_with_the_loop(self, link: ClusterConnection) -> AsyncGenerator[None, None]:
@@ -42,8 +42,7 @@ class LoopClient(Client):
                 try:
                     await self.sessions.close(CLOSE_SECONDS)
                 finally:
-                    if link._socket is not None:
-                        link._socket.abort(ConnectionLost("the event loop ends"))
+                    link.abort(ConnectionLost("the event loop ends"))
                     await asyncio.sleep(0)  # the transport closes its socket in the next turn
 
     def close_anywhere(self) -> None:

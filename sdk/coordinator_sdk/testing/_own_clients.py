@@ -44,14 +44,14 @@ def renewed_leases(urls: Collection[str]) -> list[int]:
         lease
         for link in connections_to(urls)
         if link not in _cut_off
-        for lease in list(link.renewals._by_lease)
+        for lease in list(link.renewals.by_lease)
     ]
 
 
 def end_leases(urls: Collection[str], leases: Sequence[int]) -> None:
     """Notify the clients that renew these leases that they have ended."""
     for link in connections_to(urls):
-        own = [lease for lease in leases if lease in link.renewals._by_lease]
+        own = [lease for lease in leases if lease in link.renewals.by_lease]
         if own and link not in _cut_off:
             _run_in_loop(link, partial(link.renewals.answered, own, [0] * len(own), now()))
 
@@ -60,7 +60,7 @@ def pass_time(urls: Collection[str], seconds: float) -> None:
     """Advance time for the clients that are cut off, by moving their lease deadlines closer."""
 
     def shorten(link: ClusterConnection) -> None:
-        for renewal in link.renewals._by_lease.values():
+        for renewal in link.renewals.by_lease.values():
             renewal.deadline -= seconds
         link.run_due()
 
@@ -75,24 +75,20 @@ def cut_off(client: Client | sync.Client) -> Iterator[None]:
     inner: Client = unwrap(client)
     link = inner._link
     healed = asyncio.Event()
-    attempt: Any = link._attempt
+    attempt: Any = link.attempt
 
     async def attempt_after_healing() -> None:
         await healed.wait()
         await attempt()
 
-    def cut() -> None:
-        if link._socket is not None:
-            link._socket.abort(ConnectionLost("no answer comes any more"))
-
-    link._attempt = attempt_after_healing  # type: ignore[method-assign]
+    link.attempt = attempt_after_healing  # type: ignore[method-assign]
     _cut_off.add(link)
-    _run_in_loop(link, cut)
+    _run_in_loop(link, partial(link.abort, ConnectionLost("no answer comes any more")))
     try:
         yield
     finally:
         _cut_off.discard(link)
-        del link._attempt
+        del link.attempt
         _run_in_loop(link, healed.set)
 
 
