@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, Generic, Protocol, TypeVar
 
 import msgspec
 from msgspec import Raw, Struct
@@ -17,7 +17,7 @@ from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk.protocol.codec import MSGPACK
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Hashable, Sequence
 
     from coordinator.api.reading import KeyRange
     from coordinator.state.keyspace import Keyspace
@@ -31,7 +31,10 @@ ANSWERS_MAX: Final = 16
 BYTES_MAX: Final = 1 << 20
 """The number of cached answers, and the size of one."""
 
-_encode = msgspec.msgpack.Encoder().encode
+ValueT = TypeVar("ValueT")
+
+key_of = msgspec.msgpack.Encoder().encode
+"""Returns the key under which the answer to a request is cached."""
 
 
 class AnswerStore(Protocol):
@@ -57,19 +60,84 @@ class AnswerStore(Protocol):
         """Cache a current answer whose list is in ``field``, and return the answer to send."""
 
 
+class SizedLru(Generic[ValueT]):
+    """An LRU cache that is bounded in size; a value above a quarter of the bound is not kept.
+
+    Attributes:
+        size: The sum of the sizes of all values.
+    """
+
+    def __init__(self, size_max: int) -> None:
+        self._size_max = size_max
+        self._entries: OrderedDict[Hashable, tuple[ValueT, int]] = OrderedDict()
+        self.size = 0
+
+    def get(self, key: Hashable) -> ValueT | None:
+        """Return the value of a key, or None."""
+        entry = self._entries.get(key)
+        if entry is None:
+            return None
+        self._entries.move_to_end(key)
+        return entry[0]
+
+    def put(self, key: Hashable, value: ValueT, size: int) -> None:
+        """Store a value of the given size, and evict the least recently used ones to make room."""
+        self.discard(key)
+        if size > self._size_max // 4:
+            return
+        self._entries[key] = value, size
+        self.size += size
+        while self.size > self._size_max:
+            self.discard(next(iter(self._entries)))
+
+    def discard(self, key: Hashable) -> None:
+        """Remove a key, if it is present."""
+        if (entry := self._entries.pop(key, None)) is not None:
+            self.size -= entry[1]
+
+    def clear(self) -> None:
+        """Remove all keys."""
+        self._entries.clear()
+        self.size = 0
+
+
 @dataclass(slots=True)
-class _Entry:
-    answer: Struct
+class _Entry(Generic[ValueT]):
+    answer: ValueT
     records: list[KeyValue]
     valid_at: int = -1
     """The last revision at which ``records`` were found to be the live ones."""
+
+
+class ValidAnswers(SizedLru[_Entry[ValueT]]):
+    """Answers in any encoding, each of which is served only while its records are the live ones."""
+
+    def find(
+        self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]
+    ) -> ValueT | None:
+        """Return the answer to a request, if the records in ``ranges`` have not changed since."""
+        found = self._entries.get(key := key_of(request))  # Inlines `get`: this path is hot.
+        if found is None:
+            return None
+        entry = found[0]
+        if entry.valid_at != keyspace.revision:
+            if entry.records != live_records(keyspace, ranges, len(entry.records)):
+                self.discard(key)
+                return None
+            entry.valid_at = keyspace.revision
+        self._entries.move_to_end(key)
+        return entry.answer
+
+    def keep(self, key: bytes, answer: ValueT, records: list[KeyValue], size: int) -> None:
+        """Store an answer under the `key_of` its request, with all records that it depends on."""
+        self.put(key, _Entry(answer, records), size)
 
 
 class AnswerCache:
     """An LRU cache of answers by request; their lists are stored as MessagePack."""
 
     def __init__(self) -> None:
-        self._answers: OrderedDict[bytes, _Entry] = OrderedDict()
+        self._answers: ValidAnswers[Struct] = ValidAnswers(ANSWERS_MAX)
 
     def clear(self) -> None:
         """Remove all answers; a state that replaces this one may have the same revision."""
@@ -77,16 +145,8 @@ class AnswerCache:
 
     def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
         """See `AnswerStore.get`."""
-        entry = self._answers.get(key := _encode(request))
-        if entry is None:
-            return None
-        if entry.valid_at != keyspace.revision:
-            if entry.records != live_records(keyspace, ranges):
-                return None
-            entry.valid_at = keyspace.revision
-        self._answers.move_to_end(key)
-        answer = entry.answer
-        if "revision" in answer.__struct_fields__:
+        answer = self._answers.find(keyspace, request, ranges)
+        if answer is not None and "revision" in answer.__struct_fields__:
             return msgspec.structs.replace(answer, revision=keyspace.revision)
         return answer
 
@@ -105,9 +165,7 @@ class AnswerCache:
         encoded = Raw(MSGPACK.encode_value(items))
         answer = msgspec.structs.replace(answer, **{field: encoded})
         if len(encoded) <= BYTES_MAX:
-            self._answers[_encode(request)] = _Entry(answer, records)
-            if len(self._answers) > ANSWERS_MAX:
-                self._answers.popitem(last=False)
+            self._answers.keep(key_of(request), answer, records, size=1)  # The bound is a count.
         return answer
 
 

@@ -109,7 +109,7 @@ class ListRead(Connection):
 
     def get(self, keyspace: Keyspace, request: Struct, ranges: Sequence[KeyRange]) -> Struct | None:
         """See `AnswerStore.get`."""
-        return self._cache.answer_of(keyspace, request, ranges)
+        return self._cache.answers.find(keyspace, request, ranges)
 
     def put(
         self,

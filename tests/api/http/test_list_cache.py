@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from coordinator.api.http.list_cache import (
-    ANSWER_BYTES,
-    REQUEST_BYTES,
-    JsonList,
-    ListCache,
-    SizedLru,
-)
+from coordinator.api.answer_cache import SizedLru
+from coordinator.api.http.list_cache import ANSWER_BYTES, REQUEST_BYTES, JsonList, ListCache
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.services import ServiceDiscover
 
