@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import ssl
-from contextlib import asynccontextmanager
 from functools import cache
 from http.client import responses
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
-import httptools
-
 from coordinator.agent.definitions import split_target
+from coordinator.net.probing import Output, connected, read_output, read_status, tls_context
 from coordinator_sdk.protocol.services import (
     CRITICAL,
     GRPC,
@@ -30,25 +27,25 @@ from coordinator_sdk.protocol.services import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
     from coordinator.agent.definitions import CheckDefinition
     from coordinator.domains.services.dialing import Dialer
 
-READ_BYTES: Final = 65_536
-"""Reading a response stops after this many bytes."""
 REDIRECTS_MAX: Final = 10
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _URL_CHARACTERS: Final = "%/:?=&@!$'()*+,;"
+
+_tls_context = cache(tls_context)
 
 
 async def probe(check: CheckDefinition) -> tuple[str, str]:
     """Run a check; return its status and its output."""
     title = f"{check.kind.upper()} {_without_password(check.target)}"
     try:
-        async with asyncio.timeout(check.timeout):
-            run = {HTTP: _probe_http, TCP: _probe_tcp, GRPC: _probe_grpc}[check.kind]
-            status, text = await run(check)
+        async with asyncio.timeout(check.timeout) as limit:
+            if check.kind == HTTP:
+                status, text = await _probe_http(check, limit)
+            else:
+                status, text = await {TCP: _probe_tcp, GRPC: _probe_grpc}[check.kind](check)
     except TimeoutError:
         status, text = CRITICAL, f"no answer within {check.timeout:g} s"
     except Exception as error:  # Whatever a target provokes, the check has to go on.
@@ -61,37 +58,14 @@ def _without_password(target: str) -> str:
     return target.replace(credentials + at, "", 1)
 
 
-@cache
-def _tls_context(verifies: bool) -> ssl.SSLContext:
-    context = ssl.create_default_context()
-    if not verifies:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
-
-
-@asynccontextmanager
-async def _connected(
-    host: str, port: int, tls: ssl.SSLContext | None = None, name: str = ""
-) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-    server_name = (name or host) if tls else None
-    reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=server_name)
-    try:
-        if writer.get_extra_info("sockname") == writer.get_extra_info("peername"):
-            # Dialling a closed local port can connect the socket to itself.
-            raise ConnectionRefusedError("Connection refused")
-        yield reader, writer
-    finally:
-        writer.transport.abort()
-
-
 async def _probe_tcp(check: CheckDefinition) -> tuple[str, str]:
-    async with _connected(*split_target(TCP, check.target)):
+    async with connected(*split_target(TCP, check.target)):
         return PASSING, "connected"
 
 
 @cache
 def _dialer() -> Dialer:
-    # Imported late, because it loads much of the server, and most agents have no gRPC check.
+    # The import is late, because the dialer loads much of the server and few agents need it.
     from coordinator.domains.services.dialing import Dialer
     from coordinator.domains.services.networks import networks_of
 
@@ -105,40 +79,16 @@ async def _probe_grpc(check: CheckDefinition) -> tuple[str, str]:
     return (CRITICAL, failure) if failure else (PASSING, "serving")
 
 
-class _Response:
-    """Collects the parts of an HTTP response that `httptools` parses."""
-
-    def __init__(self) -> None:
-        self.parser = httptools.HttpResponseParser(self)
-        self.status = 0
-        self.location = ""
-        self.body = b""
-        self.is_complete = False
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        if name.lower() == b"location":
-            self.location = value.decode(errors="replace")
-
-    def on_headers_complete(self) -> None:
-        self.status = self.parser.get_status_code()
-
-    def on_body(self, part: bytes) -> None:
-        self.body += part
-
-    def on_message_complete(self) -> None:
-        self.is_complete = self.status >= 200  # A 1xx response is not the final one.
-
-
-async def _probe_http(check: CheckDefinition) -> tuple[str, str]:
+async def _probe_http(check: CheckDefinition, limit: asyncio.Timeout) -> tuple[str, str]:
     url, method, body = check.target, check.method, check.body.encode()
     for _ in range(REDIRECTS_MAX + 1):
-        response = await _fetch(check, url, method, body)
-        code = response.status
-        if not (check.follows_redirects and code in _REDIRECTS and response.location):
+        code, output = await _fetch(check, url, method, body, limit)
+        location = output.headers.get("location")
+        if not (check.follows_redirects and code in _REDIRECTS and location):
             status = PASSING if 200 <= code < 300 else WARNING if code == 429 else CRITICAL
-            text = response.body.decode(errors="replace")
+            text = output.body.decode(errors="replace")
             return status, f"{code} {responses.get(code, '')} {text}".strip()
-        url = urljoin(url, response.location)
+        url = urljoin(url, location)
         if code < 307 and method != "HEAD":
             method, body = "GET", b""
     return CRITICAL, f"more than {REDIRECTS_MAX} redirects"
@@ -151,7 +101,7 @@ def _request_head(check: CheckDefinition, url: str, method: str, length: int) ->
     if parts.username is not None:
         pair = unquote(f"{parts.username}:{parts.password or ''}").encode()
         headers["authorization"] = [f"Basic {base64.b64encode(pair).decode()}"]
-    if parts.hostname == urlsplit(check.target).hostname:  # They may hold secrets of that host.
+    if parts.hostname == urlsplit(check.target).hostname:  # Keep secrets on their host.
         headers |= {name.lower(): values for name, values in check.headers.items()}
     headers["connection"] = ["close"]
     if length or method not in ("GET", "HEAD"):
@@ -163,19 +113,15 @@ def _request_head(check: CheckDefinition, url: str, method: str, length: int) ->
     ).encode()
 
 
-async def _fetch(check: CheckDefinition, url: str, method: str, body: bytes) -> _Response:
+async def _fetch(
+    check: CheckDefinition, url: str, method: str, body: bytes, limit: asyncio.Timeout
+) -> tuple[int, Output]:
     tls = _tls_context(check.verifies_tls) if urlsplit(url).scheme == "https" else None
-    response, read = _Response(), 0
-    async with _connected(*split_target(HTTP, url), tls, check.tls_server_name) as (reader, writer):
+    async with connected(*split_target(HTTP, url), tls, check.tls_server_name) as (reader, writer):
         writer.write(_request_head(check, url, method, len(body)) + body)
-        while not response.is_complete and read < READ_BYTES:
-            data = await reader.read(READ_BYTES - read)
-            if not data:
-                break
-            read += len(data)
-            response.parser.feed_data(data)
-            if method == "HEAD" and response.status >= 200:
-                break
-    if not response.status:
-        raise ConnectionError("the connection ended without an answer")
-    return response
+        status = await read_status(reader)
+        deadline = limit.when()
+        limit.reschedule(None)  # Output that is still incomplete at the deadline is no failure.
+        output = await read_output(reader, status, deadline, has_body=method != "HEAD")
+        limit.reschedule(deadline)
+        return status, output

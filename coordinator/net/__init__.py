@@ -1,1 +1,1 @@
-"""Network building blocks: links between members, TLS, and gRPC framing."""
+"""Network building blocks: links between members, TLS, gRPC framing, and health probes."""

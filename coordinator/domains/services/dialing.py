@@ -10,15 +10,14 @@ import asyncio
 import os
 import socket
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack
 from http.client import responses
 from ipaddress import ip_address
-from typing import Any, Final
+from typing import Final
 from urllib.parse import unquote_to_bytes
 
-import httptools
 from h2 import events
 from h2.config import H2Configuration
 from h2.connection import H2Connection
@@ -26,10 +25,20 @@ from h2.exceptions import ProtocolError
 
 from coordinator.domains.services.networks import Networks, host_and_port, unmapped
 from coordinator.domains.services.probing import REASON_CHARACTERS
+from coordinator.net.probing import (
+    NO_ANSWER,
+    Streams,
+    connected,
+    read_output,
+    read_status,
+    tls_context,
+)
 from coordinator_sdk.protocol.services import GRPC, HTTP, Instance, Probe, ProbeOptions
 
 READ_BYTES: Final = 4096
-"""Reading a response stops after this many bytes."""
+"""The most that is read of a gRPC response, or searched for a reason in an HTTP body."""
+OUTPUT_SECONDS: Final = 0.25
+"""How long a failed HTTP probe waits for the body; the shortest timeout is twice as long."""
 RESOLVER_THREADS: Final = 8
 """Threads that resolve names; a silent name server delays other names, and nothing else."""
 SERVING: Final = b"\x08\x01"
@@ -43,7 +52,7 @@ class Dialer:
     """Probes instances.
 
     Args:
-        networks: The networks that it may dial.
+        networks: The networks that probes may dial.
         resolve: Returns the addresses of a name; by default, the system's resolver.
     """
 
@@ -59,9 +68,10 @@ class Dialer:
         assert instance.probe is not None
         options = options or ProbeOptions()
         try:
-            async with self._connected(instance, options) as (reader, writer):
+            async with AsyncExitStack() as stack:
+                reader, writer = await self._connect(stack, instance, options)
                 return await _probe(instance, instance.probe, options, reader, writer)
-        except (ProtocolError, httptools.HttpParserError):
+        except ProtocolError:
             return f"the answer is not {instance.probe.kind}"
         except ssl.SSLCertVerificationError as error:
             return f"certificate verification failed: {error.verify_message}"[:REASON_CHARACTERS]
@@ -71,41 +81,24 @@ class Dialer:
             number = error.errno or 0  # Resolver errors have negative numbers.
             reason = os.strerror(number) if number > 0 else error.strerror or str(error)
             # A TLS handshake that is cut short raises an error without a text.
-            return reason or "the connection ended without an answer"
+            return reason or NO_ANSWER
 
-    async def _tls_arguments(self, instance: Instance, options: ProbeOptions) -> dict[str, Any]:
-        if not options.tls:
-            return {}
-        if options.verify not in self._contexts:
+    async def _connect(
+        self, stack: AsyncExitStack, instance: Instance, options: ProbeOptions
+    ) -> Streams:
+        if options.tls and options.verify not in self._contexts:
             # Loading the trust store reads files.
-            self._contexts[options.verify] = await asyncio.to_thread(_tls_context, options.verify)
+            self._contexts[options.verify] = await asyncio.to_thread(tls_context, options.verify)
+        tls = self._contexts[options.verify] if options.tls else None
         name = options.server_name or instance.address
-        return {"ssl": self._contexts[options.verify], "server_hostname": name}
-
-    @asynccontextmanager
-    async def _connected(
-        self, instance: Instance, options: ProbeOptions
-    ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter]]:
-        failure: OSError = OSError(f"{instance.address} has no address")
-        tls = await self._tls_arguments(instance, options)
-        for resolved in await self._addresses(instance):
-            address = unmapped(resolved)
-            if refusal := self._networks.refusal(address):
-                failure = PermissionError(refusal)
-                continue
+        failure = OSError(f"{instance.address} has no address")
+        for address in map(unmapped, await self._addresses(instance)):
             try:
-                reader, writer = await asyncio.open_connection(address, instance.port, **tls)
+                if refusal := self._networks.refusal(address):
+                    raise PermissionError(refusal)
+                return await stack.enter_async_context(connected(address, instance.port, tls, name))
             except OSError as error:
                 failure = error
-                continue
-            try:
-                if writer.get_extra_info("sockname") == writer.get_extra_info("peername"):
-                    # Dialling a closed local port can connect the socket to itself.
-                    raise ConnectionRefusedError("Connection refused")
-                yield reader, writer
-            finally:
-                writer.transport.abort()
-            return
         raise failure
 
     async def _addresses(self, instance: Instance) -> list[str]:
@@ -123,14 +116,6 @@ class Dialer:
         return [str(address[0]) for *_, address in infos]
 
 
-def _tls_context(verify: bool) -> ssl.SSLContext:
-    if verify:
-        return ssl.create_default_context()
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
-
-
 async def _probe(
     instance: Instance,
     probe: Probe,
@@ -146,31 +131,6 @@ async def _probe(
     return ""
 
 
-class _Response:
-    """Collects the parts of an HTTP response that `httptools` parses."""
-
-    def __init__(self) -> None:
-        self.parser = httptools.HttpResponseParser(self)
-        self.status = 0
-        self.text = b""
-        self.is_html = False
-        self.is_complete = False
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        if name.lower() == b"content-type":
-            self.is_html = value.lower().startswith(b"text/html")
-
-    def on_headers_complete(self) -> None:
-        self.status = self.parser.get_status_code()
-
-    def on_body(self, part: bytes) -> None:
-        if not self.is_html:  # The markup of an error page is no useful reason.
-            self.text += part
-
-    def on_message_complete(self) -> None:
-        self.is_complete = self.status >= 200  # A 1xx response is not the final one.
-
-
 async def _probe_http(
     authority: str,
     path: str,
@@ -183,20 +143,15 @@ async def _probe_http(
     sent |= {name.lower(): value for name, value in headers.items()}
     lines = f"GET {path} HTTP/1.1", *(f"{name}: {value}" for name, value in sent.items())
     writer.write("\r\n".join((*lines, "connection: close", "", "")).encode())
-    response, read = _Response(), 0
-    while not response.is_complete and read < READ_BYTES:
-        data = await reader.read(READ_BYTES - read)
-        if not data:
-            break
-        read += len(data)
-        response.parser.feed_data(data)
-        if 200 <= response.status < 300:
-            return ""
-    if not response.status:
-        return "the connection ended without an answer"
-    # The body may repeat a secret header, and every reader of the service sees the reason.
-    text = "" if headers else _printable(response.text)
-    title = f"{response.status} {responses.get(response.status, '')}".strip()
+    status = await read_status(reader)
+    if 200 <= status < 300:
+        return ""
+    output = await read_output(reader, status, asyncio.get_running_loop().time() + OUTPUT_SECONDS)
+    # The markup of an error page is no useful reason. The body may also repeat a secret header,
+    # and every reader of the service sees the reason.
+    is_html = output.headers.get("content-type", "").lower().startswith("text/html")
+    text = "" if is_html or headers else _printable(output.body[:READ_BYTES])
+    title = f"{status} {responses.get(status, '')}".strip()
     return f"{title}: {text}" if text else title
 
 
@@ -239,7 +194,7 @@ async def _probe_grpc(
     if status == "0" and body[5:].startswith(SERVING):  # After gRPC's 5-byte message prefix.
         return ""
     if status in ("", "0"):
-        return "it is not serving" if status else "the connection ended without an answer"
+        return "it is not serving" if status else NO_ANSWER
     text = _printable(unquote_to_bytes(answer.get("grpc-message", "")))
     return f"gRPC status {status}" + (f": {text}" if text else "")
 

@@ -64,24 +64,10 @@ async def ask(
     return await Dialer(Networks([ALLOWED]), resolve).ask(instance)
 
 
-@pytest.mark.parametrize(
-    ("answer", "reason"),
-    [
-        (b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok", ""),
-        (b"HTTP/1.0 204 No Content\r\n\r\n", ""),
-        (b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\n\r\n", ""),
-        (b"HTTP/1.1 500 Oops\r\n\r\nno\x07 disk\n", "500 Internal Server Error: no? disk"),
-        (b"HTTP/1.1 404 \r\ncontent-length: 0\r\n\r\n", "404 Not Found"),
-        (b"HTTP/1.1 502 X\r\nContent-Type: text/html\r\n\r\n<html>", "502 Bad Gateway"),
-        (b"HTTP/1.1 500 X\r\n\r\n" + b"a" * 9000, "500 Internal Server Error: " + "a" * 200),
-        (b"220 mail.example.org ESMTP\r\n", "the answer is not http"),
-        (b"HTTP/1.1 200", "the connection ended without an answer"),
-    ],
-)
-async def test_an_http_probe_passes_on_a_2xx_status(answer: bytes, reason: str) -> None:
-    """A status from 200 to 299 passes; for any other the start of the response is the reason."""
-    async with site(answer) as legacy:
-        assert await ask(legacy.port, "http", "/healthz?deep=1") == reason
+async def test_an_http_probe_requests_its_path() -> None:
+    """The request has the probe's path and query, and names the instance as its host."""
+    async with site(b"HTTP/1.1 200 OK\r\n\r\n") as legacy:
+        assert await ask(legacy.port, "http", "/healthz?deep=1") == ""
         assert legacy.heard[0].startswith(b"GET /healthz?deep=1 HTTP/1.1\r\nhost: 127.0.0.1:")
 
 
