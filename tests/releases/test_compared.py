@@ -61,9 +61,9 @@ def test_sdk_calls_flags_and_errors_stay_compatible(tmp_path: Path) -> None:
     """SDK calls accept the arguments of the last release and require no more; structs grow only at
     their ends; flags, settings and errors mean the same."""
     release = unpack(max(FORMATS), tmp_path / "last")
-    told = [release.run(SURFACE), run(SURFACE)]
-    assert [one.stderr for one in told if one.returncode] == []
-    before, after = (json.loads(one.stdout) for one in told)
+    runs = [release.run(SURFACE), run(SURFACE)]
+    assert [one.stderr for one in runs if one.returncode] == []
+    before, after = (json.loads(one.stdout) for one in runs)
     assert len(before) > 1000
     assert before.keys() - after.keys() == set()
     changed = [

@@ -53,25 +53,25 @@ class Running:
         return self.err.decode()
 
     def shows(self, text: str) -> None:
-        """Wait until it has printed something."""
+        """Wait until the process has printed a text."""
         block_until(
             f"{text!r} in {self.stdout!r} {self.stderr!r}",
             lambda: text in self.stdout or text in self.stderr,
         )
 
     def send(self, number: int) -> None:
-        """Send it a signal."""
+        """Send the process a signal."""
         self.process.send_signal(number)
 
     def ends(self) -> int:
-        """Wait for its end; return its status."""
+        """Wait until the process exits; return its status."""
         code = self.process.wait()
         for thread in self._threads:
             thread.join(PATIENCE_SECONDS)
         return code
 
     def interrupt(self, number: int = signal.SIGINT) -> int:
-        """Send it a signal and wait for its end."""
+        """Send the process a signal, and wait until it exits."""
         self.send(number)
         return self.ends()
 
@@ -90,7 +90,7 @@ class Ctl:
     def run(
         self, *args: str, stdin: str | bytes = b"", more: Mapping[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """Run it to its end, with more variables in its environment."""
+        """Run coordctl until it exits, with more variables in its environment."""
         running = Running(args, {**environment(self.endpoint), **(more or {})})
         with contextlib.suppress(BrokenPipeError), running.process.stdin as pipe:
             pipe.write(stdin.encode() if isinstance(stdin, str) else stdin)
@@ -99,13 +99,13 @@ class Ctl:
         return subprocess.CompletedProcess(args, code, out, err)
 
     def ok(self, *args: str, stdin: str | bytes = b"") -> str:
-        """Run it; it must succeed and complain about nothing. Returns its output."""
+        """Run coordctl, which must succeed without a warning; return its output."""
         done = self.run(*args, stdin=stdin)
         assert (done.returncode, done.stderr) == (0, ""), (args, done)
         return done.stdout
 
     def start(self, *args: str) -> Running:
-        """Run it in the background; `end` ends it."""
+        """Run coordctl in the background; `end` stops the process."""
         running = Running(args, environment(self.endpoint))
         self.started.append(running)
         return running

@@ -22,7 +22,7 @@ def mount(folder: Path) -> None:
 
 
 def unmount(folder: Path) -> None:
-    """Take it off."""
+    """Unmount the file system at a folder."""
     subprocess.run(["umount", "-l", str(folder)], check=False)
 
 

@@ -1,8 +1,8 @@
 """Processes of coordctl and of the server at little cost: one that has loaded them forks for each.
 
 A separate process forks, ``python -m tests.support.forked PROGRAM``, because the test process has
-threads. It gets a socket as its standard input, over which five files come for each run: the
-standard input, output and error of the run, its arguments, and where its id and its exit code go.
+threads. That process gets a socket as its standard input, over which five files come for each run:
+the standard input, output and error of the run, its arguments, and where its id and exit code go.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Forked:
     """A process that runs, with as much of `subprocess.Popen` as tests use.
 
     Attributes:
-        pid: Its process id.
+        pid: The process id.
     """
 
     def __init__(
@@ -111,13 +111,13 @@ class Forked:
             self.kill()
 
     def send_signal(self, number: int) -> None:
-        """Send it a signal; one that has ended gets none."""
+        """Send the process a signal, unless it has exited."""
         if self._status is None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, number)
 
     def kill(self) -> None:
-        """End it without warning."""
+        """Kill the process with SIGKILL."""
         self.send_signal(signal.SIGKILL)
 
 
@@ -315,5 +315,5 @@ if __name__ == "__main__":
 
         main = coordctl.main
         _serve(socket.socket(fileno=os.dup(0)))
-        __file__ = coordctl.__file__  # The SDK names a client after it.
+        __file__ = coordctl.__file__  # The SDK names a client after the main file.
     _end(main())

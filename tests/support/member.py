@@ -31,8 +31,8 @@ class Running:
     """A member that serves.
 
     Attributes:
-        port: Its first client port on 127.0.0.1.
-        ports: All of them.
+        port: The member's first client port on 127.0.0.1.
+        ports: All its client ports.
         node: The member.
         serving: What its connections share.
         server: What accepts connections.
@@ -55,7 +55,7 @@ class Running:
 
     @property
     def url(self) -> str:
-        """Its first client URL."""
+        """The member's first client URL."""
         return production.url(self.port)
 
     async def prepare(self) -> None:

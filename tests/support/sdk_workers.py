@@ -21,7 +21,7 @@ class Worker:
     """A running worker.
 
     Attributes:
-        process: Its process.
+        process: The worker's process.
     """
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:

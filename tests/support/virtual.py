@@ -23,7 +23,7 @@ class VirtualCluster:
     """Some members that run, and have a leader.
 
     Attributes:
-        cluster: Their machines, and what lies between them.
+        cluster: The members' machines, and the network between them.
     """
 
     def __init__(self, cluster: Cluster) -> None:

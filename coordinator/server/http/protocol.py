@@ -116,7 +116,7 @@ class HttpProtocol(HttpAdapter):
         self._slot = None
         self.app_state["path"] = self.url.partition(b"?")[0].decode("latin-1")
         super().handle_websocket_upgrade()
-        self.parser = None  # type: ignore[assignment]  # It refers back to this object.
+        self.parser = None  # type: ignore[assignment]  # The parser refers to this object.
 
     def _handle_http2(self, data: bytes) -> None:
         """Hand the connection and its slot over to HTTP/2."""
