@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
+from typing import Any
 
 import pytest
 
@@ -76,7 +77,7 @@ async def callers(urls: list[str], timeout: float) -> AsyncIterator[dict[tuple, 
         key, token = await issuer.auth.create_key(USER), await issuer.auth.token()
     # The port requires a certificate. One that names no user leaves the work to the credential.
     stranger = tls_of(production.STRANGER)
-    arguments = {
+    arguments: dict[str, dict[str, Any]] = {
         "password": {"tls": stranger, "auth": Password(USER, PASSWORD)},
         "API key": {"tls": stranger, "auth": ApiKey(key.secret)},
         "token function": {"tls": stranger, "auth": Token(lambda: token)},
@@ -87,7 +88,7 @@ async def callers(urls: list[str], timeout: float) -> AsyncIterator[dict[tuple, 
         made, watches = {}, []
         for case in CASES:
             credential, activity, kind = case
-            make = Client if kind == "asynchronous" else sync.Client
+            make: Any = Client if kind == "asynchronous" else sync.Client
             client = make(*urls, timeout=timeout, connect_timeout=30, **arguments[credential])
             caller = made[case] = Caller(client, threads)
             await caller.call(client.connect)
