@@ -13,14 +13,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from coordinator.wire import features
 from coordinator.wire.etcd_texts import NO_SPACE
 from coordinator_sdk.errors import NoSpace
 
 if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn
 
-FORMAT: Final = 6
-"""The cluster format from which these bounds apply."""
 RESERVE_QUOTA_SHARE: Final = 2
 """The reserve is the quota divided by this."""
 RESERVE_BYTES_MIN: Final = 2 << 20
@@ -43,18 +42,18 @@ def session_bytes(quota_bytes: int, *, is_root: bool) -> int:
 def is_reserve_used(txn: DomainTxn) -> bool:
     """Return whether live records have used up both the quota and the reserve."""
     end = txn.reserve_start_bytes + reserve_bytes(txn.quota_bytes)
-    return txn.format >= FORMAT and txn.live_bytes >= end
+    return txn.format >= features.GROWTH_BOUNDS and txn.live_bytes >= end
 
 
 def has_room_to_reserve(txn: DomainTxn, reserved_bytes: int) -> bool:
     """Return whether the quota and the reserve have room beyond the bytes reserved so far."""
     end = txn.quota_bytes + reserve_bytes(txn.quota_bytes)
-    return txn.format < FORMAT or txn.live_bytes + reserved_bytes < end
+    return txn.format < features.GROWTH_BOUNDS or txn.live_bytes + reserved_bytes < end
 
 
 def is_quota_used(txn: DomainTxn) -> bool:
     """Return whether new data is refused."""
-    return txn.format >= FORMAT and txn.refuses_growth
+    return txn.format >= features.GROWTH_BOUNDS and txn.refuses_growth
 
 
 def require_space(txn: DomainTxn) -> None:

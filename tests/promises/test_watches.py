@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coordinator.domains import apis
-from coordinator.domains.topics.commands import AGE_TICK_MIN_MS, AGE_TICKS
+from coordinator.domains.topics.retention import AGE_TICK_MIN_MS, AGE_TICKS
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator_sdk import Client, RetryPolicy, ops
 from coordinator_sdk.errors import Compacted, ConnectionLost, TopicTruncated

@@ -15,7 +15,6 @@ from typing import Any
 
 import msgspec
 
-from coordinator.domains.schedules.model import ACCOUNTING_FORMAT
 from coordinator.engines.raft.order import RaftOrder
 from coordinator.node import node as node_module
 from coordinator.node.peers.outbox import Outbox
@@ -24,6 +23,7 @@ from coordinator.replica.effects import Append, Effects
 from coordinator.replica.replica import Replica
 from coordinator.state.keyspace.records import Events
 from coordinator.state.machine.applied import Applied, AppliedBatch
+from coordinator.wire import features
 from coordinator.wire.raft import Entry, Message, MessageType
 from coordinator_sdk.protocol.kv import PutResult
 from coordinator_sdk.protocol.locks import LockAcquire
@@ -132,7 +132,7 @@ class Record:
         self.consensus.applied(replica, entry)
         if replica.machine.format < CIRCLES_REFUSED_SINCE:
             self.last_unjudged = max(self.last_unjudged, number)
-        if replica.machine.format < ACCOUNTING_FORMAT:
+        if replica.machine.format < features.SCHEDULE_ACCOUNTING:
             self.last_unaccounted = max(self.last_unaccounted, number)
         if replica.standing.id not in replica.machine.removed:
             # With the removal of the last older member the others go over to the next format.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.api.login.periodic import PeriodicTask
 from coordinator.state.machine.clock import STEP_MS
 from coordinator.state.permissions import api_key_limits
+from coordinator.wire import features
 from coordinator.wire.command import ApiKeysExpire
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ class ApiKeyExpiry(PeriodicTask):
 
     def _is_needed(self) -> bool:
         machine = self._node.machine
-        has_keys = bool(machine.auth.api_keys) and machine.format >= api_key_limits.FORMAT
+        has_keys = bool(machine.auth.api_keys) and machine.format >= features.API_KEY_LIMITS
         return has_keys and self._node.replica.standing.is_leader
 
     def _run(self) -> None:

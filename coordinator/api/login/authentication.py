@@ -33,8 +33,8 @@ from coordinator.api.reading import fresh
 from coordinator.config import ConfigError
 from coordinator.metrics import by_label
 from coordinator.net.tls.names import certificate_names
-from coordinator.state.permissions.logouts import LOGOUTS_FORMAT
-from coordinator.state.permissions.role_rules import RULES_FORMAT, mapped_roles, token_scope
+from coordinator.state.permissions.role_rules import mapped_roles, token_scope
+from coordinator.wire import features
 from coordinator.wire.command import TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import (
     Conflict,
@@ -149,9 +149,10 @@ class Authenticator:
             # This member may not have applied a logout yet. With the digest, a read is checked
             # again after catching up, and a change when it is applied.
             scope = token_scope(proof.token, proof.issuer)
-        if proof.issuer not in ("", DEFAULT_ISSUER) and self._node.machine.format < RULES_FORMAT:
+        needed = features.ROLE_RULES
+        if proof.issuer not in ("", DEFAULT_ISSUER) and self._node.machine.format < needed:
             # Older members would take the caller for a local user.
-            raise Unauthenticated(INVALID_TOKEN, reason=f"needs cluster format {RULES_FORMAT}")
+            raise Unauthenticated(INVALID_TOKEN, reason=f"needs cluster format {needed}")
         return Caller(
             proof.user,
             origin,
@@ -285,7 +286,7 @@ class Authenticator:
 
     @property
     def _replicates_logouts(self) -> bool:
-        return self._node.machine.format >= LOGOUTS_FORMAT
+        return self._node.machine.format >= features.LOGOUTS
 
     async def _replicate_logout(self, proof: Proof) -> bool:
         """Revoke a token on all members; return False if the cluster has no place to record it."""

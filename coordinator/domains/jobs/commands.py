@@ -13,7 +13,7 @@ from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import allowed, listing, or_own_grant
 from coordinator.state.quotas.kinds import Accounting, objects, size_with
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import Conflict, NoSpace, NotFound
 from coordinator_sdk.protocol.jobs import (
     DONE,
@@ -118,7 +118,7 @@ def apply_finish(txn: DomainTxn, command: JobFinish) -> JobResult:
 
 def _stored_error(txn: DomainTxn, error: str) -> str:
     """Cut an error to the size that was reserved for the outcome."""
-    if txn.format < growth.FORMAT:
+    if txn.format < features.GROWTH_BOUNDS:
         return error
     return error.encode()[:OUTCOME_BYTES_MAX].decode(errors="ignore")
 

@@ -36,7 +36,7 @@ from coordinator.state.grants.grant_records import (
 )
 from coordinator.state.grants.permits import PermitQueue
 from coordinator.state.grants.requests import GrantRequest
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.errors import LimitDiffers
 from coordinator_sdk.protocol.limits import (
@@ -58,8 +58,6 @@ if TYPE_CHECKING:
 
 BURST_PARTS = 4
 """A refill is due once 1 / `BURST_PARTS` of the burst is used; sooner if somebody waits."""
-CATCH_UP_FORMAT = 6
-"""The format from which small bursts catch up, and ``try_once`` has an effect."""
 CATCH_UP_MS = 500
 """The refill time that may accumulate beyond a small burst while clients keep waiting."""
 SMALL_BURST_MS = 2000
@@ -186,7 +184,7 @@ class BudgetQueue(PermitQueue):
             claim = LimitSettle(*scope, ended.owner, ended.token, ended.used)
             if is_held_by(held := txn.get(self.grant_key(claim)), claim):
                 self._end_batch(txn, request.namespace, request.name, held, ended.used)
-        if request.try_once and txn.format >= CATCH_UP_FORMAT:
+        if request.try_once and txn.format >= features.LIMIT_TRY_ONCE:
             if retry_after_ms := self._refuse_try(txn, request):
                 return TicketState(request.ticket, EXPIRED, reason=_refusal_reason(retry_after_ms))
         return self._acquire_permits(txn, request, self._require_limit)
@@ -264,7 +262,7 @@ class BudgetQueue(PermitQueue):
         budget = self._limit(txn, request.namespace, request.name)
         if budget is not None and request.term == txn.meta.term:
             budget.refill(request.term, request.clock_ms)
-            if txn.format >= CATCH_UP_FORMAT:
+            if txn.format >= features.LIMIT_CATCH_UP:
                 budget.wall_ms = txn.meta.clock_ms
                 budget.is_contended = not self._is_queue_empty(txn, request.namespace, request.name)
                 if not budget.is_contended:
@@ -322,7 +320,7 @@ class BudgetQueue(PermitQueue):
         """Return the limit that a request names, or a new one; refuse another rate."""
         name, pace = request.name, (request.rate, request.per_ms, request.burst)
         budget = self._limit(txn, request.namespace, name)
-        if txn.format >= CATCH_UP_FORMAT and (budget is None or budget.named):
+        if txn.format >= features.LIMIT_CATCH_UP and (budget is None or budget.named):
             check_rate(*pace, request.units)  # Only a resize can allow more than the named burst.
         if budget is None:
             return LimitRecord(_BY_CLIENTS, request.burst, 0, *pace)

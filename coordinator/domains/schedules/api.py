@@ -25,6 +25,7 @@ from coordinator.domains.schedules.due_runs import DueRuns
 from coordinator.domains.schedules.findings import EVENTS
 from coordinator.domains.schedules.timetable import timetable_of
 from coordinator.domains.schedules.totals import ScheduleTally
+from coordinator.wire import features
 from coordinator_sdk import errors
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.schedules import (
@@ -51,7 +52,6 @@ KEEP_MAX = 100
 LATE_MS_MIN = 1000
 LATE_MS_MAX = 31 * 86_400_000
 TEXT_BYTES_MAX = 4096
-EXTENDED_SYNTAX_FORMAT = 6
 
 WORKERS = GrantApi(model.WORKERS_VIEW)
 
@@ -66,12 +66,12 @@ def _check_set(request: ScheduleSet) -> None:
 
 def _admit_set(connection: Connection, id: int, request: ScheduleSet) -> None:
     """Refuse an expression that an older member could not plan if it became the leader."""
-    format = connection.node.machine.format
-    if format < EXTENDED_SYNTAX_FORMAT and timetable_of(request.every, request.zone).is_extended:
+    format, needed = connection.node.machine.format, features.EXTENDED_TIMETABLES
+    if format < needed and timetable_of(request.every, request.zone).is_extended:
         raise errors.UpgradeNeeded(
-            f"every: {request.every!r} needs format {EXTENDED_SYNTAX_FORMAT}, the cluster has "
+            f"every: {request.every!r} needs format {needed}, the cluster has "
             f"format {format}: upgrade the other members first",
-            format=EXTENDED_SYNTAX_FORMAT,
+            format=needed,
         )
 
 

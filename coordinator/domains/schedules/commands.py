@@ -12,13 +12,13 @@ from typing import ClassVar, Final
 from msgspec import Struct
 
 from coordinator.domains.schedules import model
-from coordinator.domains.schedules.model import ACCOUNTING_FORMAT, CONFIRMS, WORKERS, ScheduleRecord
+from coordinator.domains.schedules.model import CONFIRMS, WORKERS, ScheduleRecord
 from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.grant_records import decode_holder
 from coordinator.state.permissions.rules import Requester, allowed, listing, or_own, or_own_ticket
 from coordinator.state.quotas.kinds import Accounting, objects, overhead, size_with
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.requests import OVERLOOKED
@@ -184,7 +184,7 @@ class OpenSchedule:
 
     def _skip_waiting(self) -> bool:
         record = self.record
-        if not record.is_paused or self.txn.format < ACCOUNTING_FORMAT:
+        if not record.is_paused or self.txn.format < features.SCHEDULE_ACCOUNTING:
             return False
         # Manual runs have odd times, and also run during a pause.
         skipped = [planned_ms for planned_ms in record.not_begun if planned_ms % 2 == 0]
@@ -217,7 +217,7 @@ class OpenSchedule:
         self._count_missed(count)
 
     def _count_missed(self, count: int) -> None:
-        if self.txn.format >= ACCOUNTING_FORMAT:
+        if self.txn.format >= features.SCHEDULE_ACCOUNTING:
             self.record.missed += count
 
     # ------------------------------------------------------------- offers
@@ -458,7 +458,7 @@ def apply_join(txn: DomainTxn, command: ScheduleJoin) -> TicketState:
 
 def _worker_value(txn: DomainTxn, command: ScheduleJoin) -> bytes:
     """Return the value of a worker's record; see `CONFIRMS`."""
-    if not command.confirms or txn.format < ACCOUNTING_FORMAT:
+    if not command.confirms or txn.format < features.SCHEDULE_ACCOUNTING:
         return b""
     if command.offer_ms <= OFFER_MS:
         return CONFIRMS
@@ -560,7 +560,7 @@ def _handle_due(schedule: OpenSchedule, command: ScheduleDue) -> None:
     record, run_ms = schedule.record, command.run_ms
     if run_ms != command.planned_ms:
         record.begins_span = True  # The planned times in between were not handled.
-    if command.passed and schedule.txn.format >= ACCOUNTING_FORMAT:
+    if command.passed and schedule.txn.format >= features.SCHEDULE_ACCOUNTING:
         schedule.record_passed(command.passed, command.passed_ms)
     if run_ms and not record.handled_until(run_ms):
         record.mark_handled(run_ms)
@@ -615,7 +615,7 @@ DOMAIN = Domain(
             apply_set, allowed("schedule:serve"), is_consuming=True, since=2
         ),
         ScheduleJoin: DomainCommand(apply_join, _SERVE, since=2, is_session_bound=True),
-        ScheduleBegin: DomainCommand(apply_begin, _SERVE, since=ACCOUNTING_FORMAT),
+        ScheduleBegin: DomainCommand(apply_begin, _SERVE, since=features.SCHEDULE_ACCOUNTING),
         ScheduleFinish: DomainCommand(
             apply_finish, or_own(_SERVE, _running_sessions, "ownership of the started run"), since=2
         ),

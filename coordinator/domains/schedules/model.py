@@ -42,9 +42,6 @@ from coordinator_sdk.protocol.schedules import (
 from coordinator_sdk.protocol.tickets import RELEASED
 
 DOMAIN: Final = "schedules"
-ACCOUNTING_FORMAT: Final = 6
-"""The format from which starts are confirmed, missed times are counted, and a pause skips waiting
-runs."""
 CONFIRMS: Final = b"confirms"
 """The value in the waiter and holder records of a worker that confirms its runs. If the worker
 needs more time than usual for that, the milliseconds follow in decimal."""

@@ -6,7 +6,8 @@ from typing import Any
 
 from msgspec import Struct, msgpack, structs
 
-from coordinator.domains.services import model, status
+from coordinator.domains.services import before_6, model, status
+from coordinator.domains.services.status import InstanceCommand
 from coordinator.state import growth
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn, session_record
 from coordinator.state.permissions.rules import (
@@ -18,13 +19,10 @@ from coordinator.state.permissions.rules import (
     or_own,
 )
 from coordinator.state.quotas.kinds import Accounting, objects, overhead, parts, size_with
-from coordinator.wire import systemkey
-from coordinator_sdk.errors import NotFound, NotHeld
+from coordinator.wire import features, systemkey
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.services import (
-    CRITICAL,
     MAINTENANCE,
-    PASSING,
     DepartedServiceList,
     Instance,
     ServiceDeregister,
@@ -43,9 +41,6 @@ _REGISTERED = {*ServiceRegister.__struct_fields__} & {*Instance.__struct_fields_
 USAGE_KIND = "instances"
 SHORT_REASON_LENGTH = 80
 """How much of the reason for a status is kept once the namespace has no room for overhead."""
-_OWNERSHIP_FORMAT = 2
-"""From this format on, a request's session must own the instance, and maintenance set by an
-operator (a request without a session) outlasts the registration."""
 
 
 class ServiceProbed(Struct, array_like=True, tag="services.probed"):
@@ -79,8 +74,8 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
         session_record(txn, command.session)
     key = model.instance_key(command.namespace, command.service, command.instance)
     old = txn.get(key)
-    if txn.format >= _OWNERSHIP_FORMAT and command.renews and old is not None:
-        _check_owner(old, command, command.renews, command.session)
+    if txn.format >= features.INSTANCE_OWNERSHIP and command.renews and old is not None:
+        status.check_owner(old, command, command.renews, command.session)
     fields = {name: getattr(command, name) for name in _REGISTERED}
     instance = Instance(session=0, registered_ms=txn.meta.clock_ms, **fields)
     earlier = None
@@ -88,12 +83,12 @@ def apply_register(txn: DomainTxn, command: ServiceRegister) -> ServiceRegisterR
         earlier = model.decode_instance(old.value)
         earlier.session = old.lease
         instance.registered_ms = earlier.registered_ms
-    if txn.format >= status.FORMAT:
+    if txn.format >= features.STATUS_SOURCES:
         sources = status.registered_sources(txn, command, earlier)
         model.derive_status(instance, sources)
         status.store_overrides(txn, _names(command), sources)
     else:
-        _inherit_single_status(txn, command, instance, earlier)
+        before_6.inherit_status(txn, command, instance, earlier)
     value = model.encode_instance(instance)
     probe_key = model.probe_key(command.namespace, command.service, command.instance)
     options, indexed = model.encode_probe_options(command.probe_options), txn.get(probe_key)
@@ -114,26 +109,6 @@ def _permanent_bytes(*records: KeyValue | None) -> int:
     return sum(len(record.value) for record in records if record is not None and not record.lease)
 
 
-def _inherit_single_status(
-    txn: DomainTxn, command: ServiceRegister, instance: Instance, earlier: Instance | None
-) -> None:
-    """Set the status of a newly registered instance as formats before 6 do."""
-    if earlier is not None and earlier.status == MAINTENANCE:
-        instance.status, instance.status_reason = earlier.status, earlier.status_reason
-    maintenance_reason = _maintenance_reason(txn, command)
-    if maintenance_reason is not None:
-        instance.status, instance.status_reason = MAINTENANCE, maintenance_reason
-    if command.probe is not None:
-        if instance.status == CRITICAL:
-            instance.status_after_probe = PASSING
-        elif earlier and earlier.status_after_probe and _has_same_probe(earlier, instance):
-            model.apply_probe_result(instance, earlier.status_reason)
-
-
-def _has_same_probe(before: Instance, now: Instance) -> bool:
-    return (before.address, before.port, before.probe) == (now.address, now.port, now.probe)
-
-
 def apply_deregister(txn: DomainTxn, command: ServiceDeregister) -> ServiceResult:
     """Remove an instance, if there is one.
 
@@ -141,10 +116,10 @@ def apply_deregister(txn: DomainTxn, command: ServiceDeregister) -> ServiceResul
         NotHeld: It belongs to another session than the one in the request.
     """
     key = model.instance_key(command.namespace, command.service, command.instance)
-    if txn.format >= _OWNERSHIP_FORMAT and command.session:
+    if txn.format >= features.INSTANCE_OWNERSHIP and command.session:
         record = txn.get(key)
         if record is not None:
-            _check_owner(record, command, command.session)
+            status.check_owner(record, command, command.session)
     if txn.delete(key) is None:
         return ServiceResult(txn.revision - 1, changed=False)
     txn.delete(model.probe_key(command.namespace, command.service, command.instance))
@@ -158,17 +133,17 @@ def apply_set_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult
         NotFound: There is no such instance.
         NotHeld: It belongs to another session than the one in the request.
     """
-    if txn.format < status.FORMAT:
-        return _set_single_status(txn, command)
+    if txn.format < features.STATUS_SOURCES:
+        return before_6.set_status(txn, command)
     names = _names(command)
     record = txn.get(model.instance_key(*names))
     if record is not None and command.session:
-        _check_owner(record, command, command.session)
+        status.check_owner(record, command, command.session)
     instance = None if record is None else model.decode_instance(record.value)
     sources = status.stored_sources(txn, names, instance)
     # An operator can end the maintenance of an absent instance.
     if record is None and (command.session or sources.operator != MAINTENANCE):
-        raise _not_found(command)
+        raise status.not_found(command)
     if txn.quota_refusal(command.namespace, USAGE_KIND):  # A status is never refused.
         command = _with_short_reasons(command)
     status.apply_status(sources, command)
@@ -190,41 +165,6 @@ def _with_short_reasons(command: ServiceSetStatus) -> ServiceSetStatus:
             check_reason=report.check_reason[:SHORT_REASON_LENGTH],
         )
     return structs.replace(command, reason=command.reason[:SHORT_REASON_LENGTH], report=report)
-
-
-def _not_found(command: ServiceSetStatus) -> NotFound:
-    return NotFound(
-        f"service {command.service!r} has no instance {command.instance!r}",
-        service=command.service,
-        instance=command.instance,
-    )
-
-
-def _set_single_status(txn: DomainTxn, command: ServiceSetStatus) -> ServiceResult:
-    """Set a status as formats before 6 do, in which the last one wins."""
-    key = model.instance_key(command.namespace, command.service, command.instance)
-    record = txn.get(key)
-    has_maintenance_changed = False
-    if txn.format >= _OWNERSHIP_FORMAT and not command.session:
-        has_maintenance_changed = _update_maintenance(txn, command, record is not None)
-        if has_maintenance_changed and record is None:
-            return ServiceResult(txn.revision)
-    if record is None:
-        raise _not_found(command)
-    instance = model.decode_instance(record.value)
-    is_unchanged = (instance.status, instance.status_reason) == (command.status, command.reason)
-    if txn.format >= _OWNERSHIP_FORMAT and command.session:
-        _check_owner(record, command, command.session)
-        is_unchanged = is_unchanged or _maintenance_reason(txn, command) is not None
-    if is_unchanged:
-        return ServiceResult(
-            txn.revision if has_maintenance_changed else txn.revision - 1,
-            changed=has_maintenance_changed,
-        )
-    instance.status, instance.status_reason = command.status, command.reason
-    instance.status_after_probe = ""
-    txn.put(key, model.encode_instance(instance), record.lease)
-    return ServiceResult(txn.revision)
 
 
 def apply_probed(txn: DomainTxn, command: ServiceProbed) -> None:
@@ -251,43 +191,8 @@ def on_removal(txn: DomainTxn, record: KeyValue) -> None:
         txn.delete(model.probe_key(namespace, *names))
 
 
-InstanceCommand = ServiceRegister | ServiceDeregister | ServiceSetStatus
-
-
 def _names(command: InstanceCommand | ServiceWatch) -> status.Names:
     return command.namespace, command.service, command.instance
-
-
-def _check_owner(record: KeyValue, command: InstanceCommand, *sessions: int) -> None:
-    if record.lease not in sessions:
-        raise NotHeld(
-            f"instance {command.instance!r} of service {command.service!r} has been registered by "
-            "another process since",
-            service=command.service,
-            instance=command.instance,
-            session=f"{record.lease:016x}",
-        )
-
-
-def _maintenance_reason(txn: DomainTxn, command: InstanceCommand) -> str | None:
-    """Return the reason of an operator's maintenance of an instance; None if there is none."""
-    if txn.format < _OWNERSHIP_FORMAT:
-        return None
-    key = model.maintenance_key(command.namespace, command.service, command.instance)
-    stored = txn.get(key)
-    return None if stored is None else stored.value.decode()
-
-
-def _update_maintenance(txn: DomainTxn, command: ServiceSetStatus, is_registered: bool) -> bool:
-    """Store or delete an operator's maintenance record; return whether it has changed."""
-    key = model.maintenance_key(command.namespace, command.service, command.instance)
-    if command.status != MAINTENANCE:
-        return txn.delete(key) is not None
-    reason, stored = command.reason.encode(), txn.get(key)
-    if not is_registered or (stored is not None and stored.value == reason):
-        return False
-    txn.put(key, reason)
-    return True
 
 
 def _owners(requester: Requester, request: Any) -> list[int]:
@@ -318,7 +223,9 @@ def _or_operator(rule: Rule, needs: str) -> Rule:
 
     def allows(requester: Requester, request: InstanceCommand) -> bool:
         assert rule.allows is not None
-        if requester.format < status.FORMAT or not _needs_operator(requester, request):
+        if requester.format < features.OPERATOR_PERMISSION or not _needs_operator(
+            requester, request
+        ):
             return rule.allows(requester, request)
         if isinstance(request, ServiceRegister) and not requester.owns(request.session):
             return False

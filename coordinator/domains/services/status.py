@@ -1,4 +1,4 @@
-"""How commands change the sources of an instance's status, from format 6 on. Pure.
+"""Who may change an instance, and how commands change the sources of its status. Pure.
 
 Each command changes only its own source. `StatusSources.effective` derives the status.
 """
@@ -13,11 +13,13 @@ from msgspec import Struct
 from coordinator.domains.services import model
 from coordinator.domains.services.model import StoredInstance, StoredSources
 from coordinator.wire import systemkey
+from coordinator_sdk.errors import NotFound, NotHeld
 from coordinator_sdk.protocol.services import (
     CRITICAL,
     MAINTENANCE,
     PASSING,
     WARNING,
+    ServiceDeregister,
     ServiceRegister,
     ServiceSetStatus,
     StatusReport,
@@ -28,13 +30,12 @@ if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn
     from coordinator_sdk.protocol.kv import KeyValue
 
-FORMAT = 6
-"""The format from which the sources are kept apart."""
 OVERRIDE_SWEEP_MS = 86_400_000
 """The interval at which an override is removed if its instance is not registered."""
 
 Names = tuple[str, str, str]
 """The namespace, service and id of an instance."""
+InstanceCommand = ServiceRegister | ServiceDeregister | ServiceSetStatus
 
 
 class Override(Struct, array_like=True):
@@ -48,6 +49,27 @@ class Override(Struct, array_like=True):
 
 
 _decode_override = msgspec.msgpack.Decoder(Override).decode
+
+
+def check_owner(record: KeyValue, command: InstanceCommand, *sessions: int) -> None:
+    """Raise `NotHeld` unless one of the sessions owns an instance."""
+    if record.lease not in sessions:
+        raise NotHeld(
+            f"instance {command.instance!r} of service {command.service!r} has been registered by "
+            "another process since",
+            service=command.service,
+            instance=command.instance,
+            session=f"{record.lease:016x}",
+        )
+
+
+def not_found(command: ServiceSetStatus) -> NotFound:
+    """Return the error for an instance that is not registered."""
+    return NotFound(
+        f"service {command.service!r} has no instance {command.instance!r}",
+        service=command.service,
+        instance=command.instance,
+    )
 
 
 def stored_sources(txn: DomainTxn, names: Names, instance: StoredInstance | None) -> StoredSources:

@@ -1,41 +1,28 @@
-"""The commands that change topics, as the state machine applies them. Pure.
-
-Retention deletes in bounded slices. A publish deletes a few messages that exceed the limits, which
-normally keeps the topic within them. Any backlog, and the messages of a deleted topic, are deleted
-slice by slice on the timer ``trim``.
-
-Age is measured without a clock. While a topic has messages, the timer ``age`` ticks `AGE_TICKS`
-times per maximum age, and each tick records the last sequence. Messages up to the sequence recorded
-that many ticks ago are older than the maximum age, whatever clocks say. They are at most one tick
-older, plus one tick for each change of leader, which restarts the running tick.
-
-From format 6 the newest message outlives the maximum age. Once it is expired and alone, the timer
-stops, so a quiet topic costs no entries. The next publish deletes it and restarts the timer.
-"""
+"""The commands that change topics, as the state machine applies them. Pure."""
 
 from __future__ import annotations
 
-from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from coordinator.domains.topics import batches, leftovers, message_ids, model
+from coordinator.domains.topics import batches, before_6, leftovers, message_ids, model, retention
 from coordinator.domains.topics.accounting import ACCOUNTING
 from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
-from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups, skip_removed
+from coordinator.domains.topics.consumers.holding import skip_removed
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, MessageRecord, TopicRecord, read_topic
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.domains.topics.plain_publishes import plain_publishes
 from coordinator.domains.topics.planned import commands as planned
+from coordinator.domains.topics.planned import records as planned_records
 from coordinator.domains.topics.removal import on_removal
 from coordinator.domains.topics.signals import commands as signals
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
 from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.permissions.rules import Requester, all_if_empty, allowed, listing
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import SequenceDiffers
 from coordinator_sdk.protocol.topics import (
     Retention,
@@ -55,12 +42,6 @@ from coordinator_sdk.protocol.topics import (
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
-AGE_TICKS = 8
-AGE_TICK_MIN_MS = 1000
-SLICE_MAX = 250
-"""Most messages that an entry other than a publish deletes; enough to outrun any publisher."""
-SLICE_MAX_BEFORE_4 = 100
-"""The same before format 4; every member must delete the same number."""
 DELETED_KEPT_MS = 86_400_000
 """How long a deleted topic's last sequence is remembered."""
 
@@ -71,19 +52,19 @@ def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
     record = read_topic(txn, namespace, topic)
     if record is None or record.is_deleted:
         record = _new_topic(txn, namespace, topic, record, command.retention or Retention())
-        _write_topic(txn, namespace, topic, record)
+        model.write_topic(txn, namespace, topic, record)
         return TopicResult(txn.revision)
     old, new = record.retention, command.retention or record.retention
-    if txn.format >= 6:
+    if txn.format >= features.KEPT_LIMITS:
         new = msgspec.structs.replace(new, **{name: getattr(old, name) for name in command.keep})
     if new == old:
         return TopicResult(txn.revision - 1, changed=False)
     record.retention = new
     if old.max_age_ms != record.retention.max_age_ms:
         record.marks, record.aged = [], 0
-        _start_aging(txn, namespace, topic, record)
-    _trim(txn, namespace, topic, record)
-    _write_topic(txn, namespace, topic, record)
+        retention.start_aging(txn, namespace, topic, record)
+    retention.trim(txn, namespace, topic, record)
+    model.write_topic(txn, namespace, topic, record)
     return TopicResult(txn.revision)
 
 
@@ -97,9 +78,9 @@ def apply_delete(txn: DomainTxn, command: TopicDelete) -> TopicResult:
     record.marks = []
     message_ids.stop_aging(txn, namespace, topic)
     leftovers.remove(txn, namespace, topic, LEFTOVERS)
-    _drop_up_to(txn, namespace, topic, record, sequence=None)
+    retention.drop_up_to(txn, namespace, topic, record, sequence=None)
     txn.cancel_timer(model.timer_key("age", namespace, topic))
-    _write_topic(txn, namespace, topic, record)
+    model.write_topic(txn, namespace, topic, record)
     txn.set_timer(model.timer_key("forget", namespace, topic), DELETED_KEPT_MS)
     return TopicResult(txn.revision)
 
@@ -123,7 +104,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         _check_expected(txn, command, record)
     if record is None or record.is_deleted:
         record = _new_topic(txn, namespace, topic, record, Retention())
-        _write_topic(txn, namespace, topic, record)
+        model.write_topic(txn, namespace, topic, record)
     if (command.delay_ms or command.at_ms) and (later := planned.plan(txn, command)) is not None:
         return later
     last = model.last_message(txn, namespace, topic, record.first_sequence)
@@ -139,14 +120,18 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         record.leaps = [*leaps, (sequence - 1, txn.life)]
         sequence = txn.life
     cumulative = bytes_before + model.message_bytes(command.payload, command.headers)
-    pushed_out = [] if last is None else _pushed_out(txn, command, record, sequence, cumulative)
+    pushed_out = (
+        []
+        if last is None
+        else retention.find_pushed_out(txn, command, record, sequence, cumulative)
+    )
     if has_leapt:
-        _write_topic(txn, namespace, topic, record)
+        model.write_topic(txn, namespace, topic, record)
     message = MessageRecord(
         txn.meta.clock_ms, cumulative, bytes_before, revision, command.payload, command.headers
     )
     position, removal = 0, None
-    if txn.format >= 6:
+    if txn.format >= features.MESSAGE_POSITIONS:
         position, removal = txn.writes, model.removal_in(last)
         deleted = pushed_out[: model.PUBLISH_TRIM_MAX]
         if deleted and model.sequence_of(deleted[-1].key) >= record.first_sequence:
@@ -155,17 +140,19 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     stored = txn.put(model.message_key(namespace, topic, sequence), value)
     deferred.on_publish(txn, namespace, topic, stored, command.headers)
     if last is None:
-        _start_aging(txn, namespace, topic, record)
-    elif txn.format >= 6 and record.is_dormant(model.sequence_of(last.key)):
-        _start_aging(txn, namespace, topic, record)
-        _trim(txn, namespace, topic, record)
-        _write_topic(txn, namespace, topic, record)
+        retention.start_aging(txn, namespace, topic, record)
+    elif txn.format >= features.LAST_MESSAGE_KEPT and record.is_dormant(
+        model.sequence_of(last.key)
+    ):
+        retention.start_aging(txn, namespace, topic, record)
+        retention.trim(txn, namespace, topic, record)
+        model.write_topic(txn, namespace, topic, record)
     elif pushed_out:
         skip_removed(txn, namespace, topic, record, pushed_out[: model.PUBLISH_TRIM_MAX])
         for old in pushed_out[: model.PUBLISH_TRIM_MAX]:
             txn.delete(old.key)
         if len(pushed_out) > model.PUBLISH_TRIM_MAX:
-            _start_trimming(txn, namespace, topic, record)
+            retention.start_trimming(txn, namespace, topic, record)
     if command.id:
         message_ids.remember(txn, command, sequence)
     return TopicPublishResult(txn.revision, sequence, command.id)
@@ -216,13 +203,13 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     record = read_topic(txn, namespace, topic)
     if record is None:
         return
-    if kind == "age" and txn.format < 6:
-        _age_tick_before_6(txn, namespace, topic, record)
+    if kind == "age" and txn.format < features.LAST_MESSAGE_KEPT:
+        before_6.age_tick(txn, namespace, topic, record)
     elif kind == "age":
-        _age_tick(txn, namespace, topic, record)
+        retention.age_tick(txn, namespace, topic, record)
     elif kind == "trim":
-        _trim(txn, namespace, topic, record)
-        _write_topic(txn, namespace, topic, record)
+        retention.trim(txn, namespace, topic, record)
+        model.write_topic(txn, namespace, topic, record)
     elif kind == "forget" and record.is_deleted:
         if record.is_trimming:
             txn.set_timer(key, DELETED_KEPT_MS)
@@ -246,25 +233,18 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
     if kind != "topic":
         return
     [topic], stored = names, model.decode_topic(record.value)
-    _start_aging(txn, namespace, topic, stored)
+    retention.start_aging(txn, namespace, topic, stored)
     if stored.is_trimming:
         txn.set_timer(model.timer_key("trim", namespace, topic), SLICE_PAUSE_MS)
     if stored.is_deleted:
         txn.set_timer(model.timer_key("forget", namespace, topic), DELETED_KEPT_MS)
 
 
-def _write_topic(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    key, value = model.topic_key(namespace, topic), model.encode_topic(record)
-    old = txn.get(key)
-    if old is None or old.value != value:
-        txn.put(key, value)
-
-
 def _new_topic(
-    txn: DomainTxn, namespace: str, topic: str, old: TopicRecord | None, retention: Retention
+    txn: DomainTxn, namespace: str, topic: str, old: TopicRecord | None, limits: Retention
 ) -> TopicRecord:
     """Return the record of a new topic; a deleted one continues with its next sequence."""
-    record = TopicRecord(retention, txn.meta.clock_ms)
+    record = TopicRecord(limits, txn.meta.clock_ms)
     if old is not None:
         record.first_sequence, record.last_revision = old.first_sequence, old.last_revision
         record.is_trimming, record.leaps, record.removal = old.is_trimming, old.leaps, old.removal
@@ -275,7 +255,7 @@ def _new_topic(
         record.first_sequence = model.decode_floor(floor.value) + 1
     if old is None:
         record.first_sequence = max(record.first_sequence, txn.life)
-    if txn.format >= 6:
+    if txn.format >= features.TOPIC_ORIGINS:
         record.origin = record.first_sequence if old is None else old.origin
     return record
 
@@ -290,182 +270,7 @@ def _forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> 
         txn.put(key, model.encode(used))
 
 
-def _drop_up_to(
-    txn: DomainTxn, namespace: str, topic: str, record: TopicRecord, sequence: int | None
-) -> None:
-    """Mark the messages up to a sequence as gone (None: all), and delete a slice."""
-    last = model.last_message(txn, namespace, topic, record.first_sequence)
-    if last is not None:
-        end = model.sequence_of(last.key)
-        following = (end if sequence is None else min(sequence, end)) + 1
-        start, _ = model.messages(namespace, topic, record.first_sequence)
-        stop = model.message_key(namespace, topic, following)
-        if txn.format >= 6 and (dropped := txn.scan(start, stop, limit=1, reverse=True)):
-            record.removal = model.removal_up_to(dropped[0], txn.revision)
-        record.first_sequence = following
-        if record.first_sequence > end:
-            record.last_revision = last.mod_revision
-    _trim(txn, namespace, topic, record)
-
-
-# ---------------------------------------------------------------- age
-
-
-def _tick_ms(retention: Retention) -> int:
-    return max(retention.max_age_ms // AGE_TICKS, AGE_TICK_MIN_MS)
-
-
-def _start_aging(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Start the age timer, after a topic's first message or a change of its maximum age."""
-    key = model.timer_key("age", namespace, topic)
-    if record.retention.max_age_ms <= 0:
-        txn.cancel_timer(key)
-    elif model.first_message(txn, namespace, topic, record.first_sequence) is not None:
-        txn.set_timer(key, _tick_ms(record.retention))
-
-
-def _age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Delete the expired messages except the newest one, and tick again if any can still expire."""
-    first, last = model.bounds(txn, namespace, topic, record)
-    tick_ms = _tick_ms(record.retention)
-    record.marks.append(last)
-    if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):  # Rounded up.
-        record.aged = record.marks.pop(0)
-    expired = min(record.aged, last - 1)
-    if expired >= first:
-        if holding_groups(txn, namespace, topic, record.first_sequence):
-            _trim(txn, namespace, topic, record)
-        else:
-            _drop_up_to(txn, namespace, topic, record, expired)
-        first, _ = model.bounds(txn, namespace, topic, record)
-    if first > last or (first == last and record.aged >= last):
-        record.marks = []
-    else:
-        txn.set_timer(model.timer_key("age", namespace, topic), tick_ms)
-    _write_topic(txn, namespace, topic, record)
-
-
-def _age_tick_before_6(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Delete the expired messages, including the newest one, as members before format 6 do."""
-    _, last = model.bounds(txn, namespace, topic, record)
-    tick_ms = _tick_ms(record.retention)
-    record.marks.append(last)
-    if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):  # Rounded up.
-        aged = record.marks.pop(0)
-        if aged >= record.first_sequence:
-            if holding_groups(txn, namespace, topic, record.first_sequence):
-                record.aged = aged
-                _trim(txn, namespace, topic, record)
-            else:
-                _drop_up_to(txn, namespace, topic, record, aged)
-    if last < record.first_sequence:
-        record.marks = []
-    else:
-        txn.set_timer(model.timer_key("age", namespace, topic), tick_ms)
-    _write_topic(txn, namespace, topic, record)
-
-
-# ---------------------------------------------------------------- slices
-
-
-def _pushed_out(
-    txn: DomainTxn, command: TopicPublish, record: TopicRecord, sequence: int, cumulative: int
-) -> list[KeyValue]:
-    """Return the messages that a new one pushes out, at most `PUBLISH_TRIM_MAX` + 1.
-
-    Raises:
-        TopicFull: A consumer group holds one of them. Nothing has been changed yet.
-    """
-    namespace, topic, retention = command.namespace, command.topic, record.retention
-    if not (record.is_trimming or retention.max_bytes):
-        limit = retention.max_messages
-        if not limit or record.distance(record.first_sequence, sequence) < limit:
-            return []
-
-    def is_over(message: KeyValue) -> bool:
-        return _is_over(record, message.key, message.value, sequence, cumulative)
-
-    oldest = model.first_message(txn, namespace, topic, 0)
-    if oldest is None or not is_over(oldest):
-        return []
-    pushed_out = txn.scan(*model.messages(namespace, topic), limit=2)
-    if is_over(pushed_out[-1]):  # Rare: more than one.
-        pushed_out = txn.scan(*model.messages(namespace, topic), limit=model.PUBLISH_TRIM_MAX + 1)
-    # Decode no further than the fast path does, or a damaged message would fail only this one.
-    pushed_out = list(takewhile(is_over, pushed_out))
-    if groups := holding_groups(txn, namespace, topic, record.first_sequence):
-        for message in pushed_out:
-            if model.sequence_of(message.key) >= record.first_sequence:
-                check_unheld(groups, topic, message)
-    return pushed_out
-
-
-def _start_trimming(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    if not record.is_trimming:
-        record.is_trimming = True
-        txn.set_timer(model.timer_key("trim", namespace, topic), SLICE_PAUSE_MS)
-        _write_topic(txn, namespace, topic, record)
-
-
-def _is_over(record: TopicRecord, key: bytes, value: bytes, last: int, cumulative: int) -> bool:
-    """Return whether to delete a message: it is marked as gone, or exceeds a limit.
-
-    The newest message never exceeds a limit.
-    """
-    sequence, retention = model.sequence_of(key), record.retention
-    if sequence < record.first_sequence:
-        return True
-    if sequence == last:
-        return False
-    if retention.max_messages and record.distance(sequence, last) >= retention.max_messages:
-        return True
-    if not retention.max_bytes:
-        return False
-    return cumulative - model.decode_head(value).bytes_before > retention.max_bytes
-
-
-def _trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
-    """Delete a slice of the excess messages, and set the timer if there are more.
-
-    Changes ``first_sequence`` and ``is_trimming`` of the record; the caller writes it.
-    """
-    newest = model.last_message(txn, namespace, topic, record.first_sequence)
-    last = record.first_sequence - 1 if newest is None else model.sequence_of(newest.key)
-    cumulative = 0 if newest is None else model.decode_head(newest.value).cumulative
-    slice_max = SLICE_MAX if txn.format >= 4 else SLICE_MAX_BEFORE_4
-    oldest = txn.scan(*model.messages(namespace, topic), limit=slice_max + 1)
-    over, groups = 0, holding_groups(txn, namespace, topic, record.first_sequence)
-    for message in oldest:
-        sequence = model.sequence_of(message.key)
-        is_over = _is_over(record, message.key, message.value, last, cumulative)
-        is_expired = sequence <= record.aged and (sequence != last or txn.format < 6)
-        if not is_over and not is_expired:
-            break
-        is_retained = sequence >= record.first_sequence
-        if is_retained and any(group.holds(message) for group in groups):
-            break
-        over += 1
-    if groups:
-        skip_removed(txn, namespace, topic, record, oldest[:slice_max][:over])
-    for message in oldest[:slice_max][:over]:
-        txn.delete(message.key)
-    if over:
-        last_deleted = oldest[min(over, slice_max) - 1]
-        gone = model.sequence_of(last_deleted.key)
-        if txn.format >= 6 and gone >= record.first_sequence:
-            record.removal = model.removal_up_to(last_deleted, txn.revision)
-        record.first_sequence = max(record.first_sequence, gone + 1)
-        if newest is not None and gone == last:
-            record.last_revision = newest.mod_revision
-    record.is_trimming = over > slice_max
-    key = model.timer_key("trim", namespace, topic)
-    if record.is_trimming:
-        txn.set_timer(key, SLICE_PAUSE_MS)
-    else:
-        txn.cancel_timer(key)
-
-
-LEFTOVERS: Final = {"planned": planned.remove, "recent": message_ids.forget}
+LEFTOVERS: Final = {"planned": planned_records.remove, "recent": message_ids.forget}
 """The function that deletes each kind of record that a deleted topic leaves behind."""
 
 
@@ -508,8 +313,8 @@ DOMAIN = Domain(
     on_removal=on_removal,
     on_return=on_return,
     timer_work={
-        "trim": SLICE_MAX,
-        "age": SLICE_MAX,
+        "trim": retention.SLICE_MAX,
+        "age": retention.SLICE_MAX,
         "remove": consumers.REMOVED_PER_ENTRY,
         "tidy": 2 * backlog.TOPICS_PER_SURVEY,
         deferred.KIND: deferred.WRITES_PER_ENTRY,

@@ -8,9 +8,10 @@ from coordinator.api.field_rules import check_choice, invalid
 from coordinator.api.http.params import omitted_limits
 from coordinator.api.http.routes import answer_json, call
 from coordinator.api.reading import NowView, fresh
-from coordinator.domains.topics.commands import AGE_TICK_MIN_MS
 from coordinator.domains.topics.model import read_topic
 from coordinator.domains.topics.patterns import check_topic
+from coordinator.domains.topics.retention import AGE_TICK_MIN_MS
+from coordinator.wire import features
 from coordinator_sdk.protocol.frames import SUBPROTOCOL_NAMED
 from coordinator_sdk.protocol.topics import Retention
 
@@ -39,7 +40,7 @@ async def serve_create(request: Request, body: TopicCreate) -> Response:
     node = request.app.state.node
     if body.retention is not None:
         body.keep = [*body.keep, *omitted_limits((await request.json())["retention"])]
-    if body.keep and node.machine.format < 6:
+    if body.keep and node.machine.format < features.KEPT_LIMITS:
         check_create(body)
         await _replace_keep(node, body)
     revision, result = await call(request, body)
@@ -52,7 +53,8 @@ def fill_in_kept_limits(connection: Connection, body: TopicCreate) -> Awaitable[
     The Python SDK does that itself, so that its retries are always the same command.
     """
     node = connection.node
-    if body.keep and node.machine.format < 6 and connection.codec.name == SUBPROTOCOL_NAMED:
+    is_named = connection.codec.name == SUBPROTOCOL_NAMED
+    if body.keep and is_named and node.machine.format < features.KEPT_LIMITS:
         return _replace_keep(node, body)
     return None
 

@@ -37,7 +37,7 @@ import msgspec
 from msgspec import Struct
 
 from coordinator.domains.topics.patterns import pattern_prefix
-from coordinator.state.domain import ListableRecords
+from coordinator.state.domain import DomainTxn, ListableRecords
 from coordinator.wire import systemkey
 from coordinator.wire.records import record_encoder
 from coordinator_sdk.protocol.kv import KeyValue
@@ -311,6 +311,14 @@ def matches(pattern: str, topic: str) -> bool:
 
 
 # ---------------------------------------------------------------- views
+
+
+def write_topic(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
+    """Store the record of a topic, if it has changed."""
+    key, value = topic_key(namespace, topic), encode_topic(record)
+    old = txn.get(key)
+    if old is None or old.value != value:
+        txn.put(key, value)
 
 
 def read_topic(records: TopicRecords, namespace: str, topic: str) -> TopicRecord | None:

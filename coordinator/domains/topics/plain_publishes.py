@@ -13,7 +13,7 @@ from coordinator.domains.topics.consumers.backlog import caught_up_groups, chang
 from coordinator.domains.topics.consumers.deferred import must_defer
 from coordinator.domains.topics.consumers.holding import is_anything_held
 from coordinator.domains.topics.model import MessageRecord, TopicRecord
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.protocol.topics import TopicPublish, TopicPublishResult
 
 if TYPE_CHECKING:
@@ -122,7 +122,7 @@ def plain_publishes(view: PlainView) -> PlainWriter:
             if surplus is None:
                 return None
             pushed_out = [old.key for old in surplus]
-            if view.format >= 6:
+            if view.format >= features.MESSAGE_POSITIONS:
                 end.removal = model.removal_up_to(surplus[-1], revision)
         message = MessageRecord(clock_ms, cumulative, before, end.revision, payload, headers)
         end.sequence, end.cumulative, end.revision = sequence, cumulative, revision

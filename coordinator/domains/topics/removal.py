@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.planned import commands as planned
+from coordinator.domains.topics.planned import records as planned_records
 from coordinator.domains.topics.planned.records import KIND as PLANNED
 from coordinator.wire import systemkey
 
@@ -22,7 +22,7 @@ def on_removal(txn: DomainTxn, record: KeyValue) -> None:
     """Unindex a planned message, stop a topic's timers, and remember the used sequences."""
     namespace, _, kind, *names = map(str, systemkey.unpack(record.key))
     if kind == PLANNED:
-        planned.remove(txn, record)
+        planned_records.remove(txn, record)
     elif kind == "floor":
         _raise_floor(txn, namespace, model.decode_floor(record.value))
     elif kind == "message":

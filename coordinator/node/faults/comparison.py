@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.replica.chains import ChainTable, Difference, Verdict
 from coordinator.state.machine import membership
+from coordinator.wire import features
 from coordinator.wire.command import AlarmSet, MemberPublish
 from coordinator.wire.peer import ChainAt
 from coordinator_sdk.errors import Unavailable
@@ -41,8 +42,6 @@ IDLE_MS: Final = 10_000
 """Pause between two comparisons while no entries are applied."""
 REPLY_TIMEOUT_MS: Final = 5000
 """How long to wait for the chains of reachable members before declaring a tie."""
-COMPARES_SINCE: Final = 2
-"""Format of the first release whose members compare."""
 CORRUPT: Final = "CORRUPT"
 _ALLOWED_IN_TIE: Final[frozenset[type[Any]]] = frozenset(
     (*membership.CHANGES, AlarmSet, ClientRegister, MemberPublish, MemberUpdate)
@@ -252,7 +251,8 @@ class Comparison:
         if awaited and now_ms < self._split[1] + REPLY_TIMEOUT_MS:
             return
         all_compare = all(
-            voter in members and members[voter].format >= COMPARES_SINCE for voter in voters
+            voter in members and members[voter].format >= features.CHAIN_COMPARISON
+            for voter in voters
         )
         if not all_compare or difference is None:
             return
@@ -295,7 +295,7 @@ class Comparison:
     def _set_alarms(self) -> None:
         """On the leader, raise and clear CORRUPT alarms to match the members that differ."""
         machine, propose = self._machine, self._replica.propose_internal
-        if machine.format < COMPARES_SINCE or machine.differs_from:
+        if machine.format < features.CHAIN_COMPARISON or machine.differs_from:
             return  # An older release would report not ready on another member's alarm.
         raised = [member for member, alarm in machine.alarms if alarm == CORRUPT]
         for member, difference in self.wrong.items():

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.state.grants.grant_records import (
-    SHARING_FORMAT,
     holder_key,
     is_held_by,
     is_shared_marker,
     permit_key,
 )
+from coordinator.wire import features
 from coordinator_sdk.errors import GuardFailed
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def check_fencing_token(txn: DomainTxn, guard: Guard) -> None:
         # It may have co-holders, each with its own record. Only such session ids fit in a key.
         held = txn.get(permit_key(guard.kind, guard)) or held
     # A shared lock's marker has session 0; a guard with session 0 must not match it.
-    has_no_session = txn.format >= SHARING_FORMAT and not guard.session
+    has_no_session = txn.format >= features.SHARED_LOCKS and not guard.session
     if has_no_session or not is_held_by(held, guard):
         raise GuardFailed(
             f"the fencing token {guard.token} of {guard.kind}/{guard.namespace}/{guard.name} "

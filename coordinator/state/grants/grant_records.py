@@ -10,7 +10,7 @@ owner's session, and end with it:
 ``(ns, domain, owner, name, s, owner)`` marks that an owner of session ``s`` is waiting
 =====================================  =====================================================
 
-From `SHORT_QUEUE_FORMAT` on, a waiter that joins among the first `HEAD_WAITERS` of its queue has no
+From format 6 on, a waiter that joins among the first `HEAD_WAITERS` of its queue has no
 owner record, unless it holds other grants meanwhile: reading the head of the queue finds it.
 
 A grant with several holders differs in these records:
@@ -43,10 +43,6 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
 
-SHARING_FORMAT = 3
-"""The format that brought shared locks, lock sets, deadlock detection and explained timeouts."""
-SHORT_QUEUE_FORMAT = 6
-"""The format from which the waiters at the head of a queue need no owner record."""
 HEAD_WAITERS = 32
 """How many waiters the head of a queue has. Replicated state: changing it needs a new format."""
 

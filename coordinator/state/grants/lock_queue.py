@@ -26,7 +26,6 @@ from coordinator.state.grants.deadlocks import Wait, keep_holds, note_holds
 from coordinator.state.grants.grant_records import (
     LOCK_SET_HEADER,
     NOBODY,
-    SHARING_FORMAT,
     Holder,
     PermitWaiter,
     SetWaiter,
@@ -47,7 +46,7 @@ from coordinator.state.grants.grant_records import (
 )
 from coordinator.state.grants.permits import SERVED_PER_ENTRY
 from coordinator.state.grants.queue import GrantQueue, not_held, waits_for_itself
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import AlreadyExists, NotFound, NotHeld, WouldDeadlock
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.tickets import EXPIRED, GRANTED, QUEUED, RELEASED, TicketState
@@ -499,7 +498,7 @@ class LockQueue(GrantQueue):
     def _grant_if_available(self, txn: DomainTxn, namespace: str, name: str) -> None:
         """Grant the leading waiters if the lock is free, or if it is shared and they share too."""
         held = txn.get(self.holder_key(namespace, name))
-        if held is None and txn.format >= SHARING_FORMAT:
+        if held is None and txn.format >= features.SHARED_LOCKS:
             self._grant_next_waiter(txn, namespace, name)
         elif held is not None and is_shared_marker(held):
             self._grant_readers_and_sets(txn, namespace, name)

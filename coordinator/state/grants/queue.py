@@ -44,8 +44,6 @@ from coordinator.state.grants.grant_records import (
     COUNTED_MAX,
     HEAD_WAITERS,
     NOBODY,
-    SHARING_FORMAT,
-    SHORT_QUEUE_FORMAT,
     Holder,
     PermitTicket,
     SetWaiter,
@@ -66,7 +64,7 @@ from coordinator.state.grants.grant_records import (
     order_of,
     waiter_fields,
 )
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import (
     AlreadyExists,
     NotFound,
@@ -271,11 +269,11 @@ class GrantQueue:
         txn.put(waiter_key, encode(waiter), session)
         txn.put(ticket_key, encode(self._ticket_record(QUEUED, order, "")), session)
         already_held = b""
-        if holds and txn.format >= SHARING_FORMAT:
+        if holds and txn.format >= features.SHARED_LOCKS:
             wait = Wait(self.domain, request.namespace, request.name, waiter.ticket)
             already_held = note_holds(txn, wait, request, holds)
         position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
-        if already_held or position > HEAD_WAITERS or txn.format < SHORT_QUEUE_FORMAT:
+        if already_held or position > HEAD_WAITERS or txn.format < features.SHORT_QUEUES:
             owner_key = self.owner_key(request.namespace, request.name, session, request.owner)
             txn.put(owner_key, already_held, session)
         if waiter.timeout_ms is not None:
@@ -454,7 +452,7 @@ class GrantQueue:
 
         ``waiter_key`` is its place in the queue; by default it is behind the last waiter.
         """
-        if txn.format < SHARING_FORMAT:
+        if txn.format < features.SHARED_LOCKS:
             return ""
         holders = self.holders(namespace, name)
         # A shared lock's own record has no session; its holders' records follow it.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.state import growth
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
+from coordinator.wire import features
 from coordinator_sdk.errors import Exhausted
 from coordinator_sdk.protocol import auth
 
@@ -76,7 +77,7 @@ def _check_share(txn: EntryTxn, session: int, *, is_finishing: bool, weight: int
     machine = txn.machine
     leases = machine.keyspace.leases
     lease = leases.by_id.get(session)
-    if txn.format < growth.FORMAT or (lease is None and not is_finishing):
+    if txn.format < features.GROWTH_BOUNDS or (lease is None and not is_finishing):
         return
     # A cancellation names no session, but leaves its reason in one.
     owner = leases.owned_by(txn.meta.actor) if lease is None else lease.owner

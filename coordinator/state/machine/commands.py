@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any, cast
 
-from coordinator.state import growth
 from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.keyspace import execute
 from coordinator.state.keyspace.check import check_id
@@ -15,11 +14,11 @@ from coordinator.state.machine import bounds, membership, restore
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.members import Member
 from coordinator.state.machine.namespaces import teams
-from coordinator.state.machine.skipping import SKIP_FORMAT
 from coordinator.state.permissions import commands as access_commands
 from coordinator.state.quotas import commands as quota_commands
 from coordinator.state.quotas.records import range_of
 from coordinator.state.sessions.commands import apply_close, apply_open
+from coordinator.wire import features
 from coordinator.wire.command import (
     AlarmSet,
     ClientsSeen,
@@ -58,7 +57,6 @@ from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 if TYPE_CHECKING:
     from coordinator.state.machine.machine import Machine
 
-_SCAN_LIMIT_FORMAT = 6
 LARGE = 1000
 """An entry that touches at least this many keys is applied in slices."""
 
@@ -85,7 +83,7 @@ def apply_txn(txn: EntryTxn, command: Txn) -> TxnResult:
 
 def _check_txn(txn: EntryTxn, command: Txn) -> None:
     """Check what the keyspace does not: guards, quota and cost, whichever branch runs."""
-    if txn.format >= _SCAN_LIMIT_FORMAT:
+    if txn.format >= features.TXN_SCAN_LIMIT:
         check_scan_limit(txn.machine.keyspace, command, with_history=False)
     for op in execute.walk(command):
         if not isinstance(op, Range) and op.guard is not None:
@@ -136,7 +134,7 @@ def apply_lease_continue(txn: EntryTxn, command: LeaseContinue) -> None:
     try:
         machine.end_lease_hooks(txn, (record for record in batch if record.key not in skip))
     except Exception:
-        if txn.format >= SKIP_FORMAT:  # The queue is no part of the transaction, so restore it.
+        if txn.format >= features.SKIPPED_RECORDS:  # The rollback does not restore the queue.
             while len(hooks) > queued:
                 hooks.pop()
             hooks.extendleft(reversed(batch))
@@ -232,7 +230,7 @@ def apply_timeline_begin(txn: EntryTxn, command: TimelineBegin) -> None:
 def apply_quota_set(txn: EntryTxn, command: QuotaSet) -> None:
     """Set the quota for all members."""
     machine = txn.machine
-    if txn.format >= growth.FORMAT and command.quota_bytes < machine.quota_bytes:
+    if txn.format >= features.GROWTH_BOUNDS and command.quota_bytes < machine.quota_bytes:
         machine.inherited_bytes = txn.live_bytes
     machine.quota_bytes = command.quota_bytes
     machine.note_effect(command)

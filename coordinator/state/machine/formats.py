@@ -2,8 +2,8 @@
 
 Each member publishes the newest format that it reads. The cluster's format is the lowest of these,
 and never falls. It is derived from the log alone, so all members switch at the same entry. `apply`
-chooses its behaviour by ``txn.format``. A command or field that came after format 1 is refused
-before it reaches the log while any member would not understand it.
+compares ``txn.format`` with `coordinator.wire.features`. A command or field added after format 1
+is refused before it reaches the log while any member would not understand it.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import Struct
 
 from coordinator.state.permissions.records import allows_backups
+from coordinator.wire import features
 from coordinator.wire.command import (
     OLDEST,
     ApiKeysExpire,
@@ -51,7 +52,6 @@ CORE: Final[dict[Since, int]] = {
 Domains declare it per command (`DomainCommand.since`), and commands declare it for their later
 fields (`BaseRequest.fields_since`). Anything not listed is part of the first format.
 """
-_BACKUP_PERMISSION_FORMAT: Final = 6
 
 
 def fields_since(kinds: Iterable[type[Any]]) -> dict[Since, int]:
@@ -126,7 +126,7 @@ def _uses(since: Mapping[Since, int], part: Struct) -> Iterator[tuple[int, str]]
     if kind in since:
         yield since[kind], tag
     if isinstance(part, DomainPermission) and allows_backups(part):
-        yield _BACKUP_PERMISSION_FORMAT, part.action
+        yield features.BACKUP_PERMISSION, part.action
     fields = kind.__struct_fields__
     defaults = kind.__struct_defaults__
     for name, default in zip(fields[len(fields) - len(defaults) :], defaults, strict=True):

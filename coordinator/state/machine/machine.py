@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from coordinator.state import growth
 from coordinator.state.domain import Domain, Meta
 from coordinator.state.keyspace.keyspace import Keyspace
 from coordinator.state.keyspace.records import SYSTEM, USER, Commit, Row, row_of, rows_of
@@ -33,7 +32,7 @@ from coordinator.state.machine.namespaces import removal
 from coordinator.state.machine.namespaces.commands import NAMESPACES
 from coordinator.state.machine.requests import Outcome, RequestTable, StoredOutcome
 from coordinator.state.machine.runs import plain_puts
-from coordinator.state.machine.skipping import CULPRIT, SKIP_FORMAT
+from coordinator.state.machine.skipping import CULPRIT
 from coordinator.state.machine.timers import LeaseListener, TimerRecord, TimerTable
 from coordinator.state.permissions.audit_log import AuditLog
 from coordinator.state.permissions.authorize import authorize_command
@@ -41,7 +40,7 @@ from coordinator.state.permissions.core_rules import CORE_RULES, MEMBERS_ONLY
 from coordinator.state.permissions.store import AuthStore
 from coordinator.state.quotas.rules import RULES as QUOTA_RULES
 from coordinator.state.quotas.usage import UsageTable
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator.wire.command import FIRST_TIMELINE, OLDEST, CommandCodec, Envelope
 from coordinator.wire.culprit import culprit_of, mark_culprit
 from coordinator.wire.etcd_texts import NO_SPACE
@@ -64,13 +63,6 @@ NOSPACE: Final = "NOSPACE"
 """The alarm that the quota is used up."""
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
 
-# The cluster formats that introduced a behaviour; see `coordinator.state.machine.formats`.
-_CLOCK_FORMAT: Final = 2  # The clock can go back, to correct a jump.
-_FULL_CHAIN_FORMAT: Final = 2  # The hash chain covers the state outside the keyspace, too.
-_ANONYMOUS_RETRY_FORMAT: Final = 2  # A retry without a user gets "outcome unknown", not a refusal.
-_NOSPACE_FORMAT: Final = 5  # The alarm NOSPACE blocks the commands that use space.
-_SORTED_AUTH_FORMAT: Final = 6  # Changes of users, roles and API keys are hashed in sorted order.
-_LIVE_QUOTA_FORMAT: Final = 6  # History at the quota is compacted, instead of refusing writes.
 
 _encode = msgspec.msgpack.Encoder().encode
 _digest_bytes = struct.Struct(">Q").pack
@@ -210,7 +202,7 @@ class Machine:
     @property
     def is_full(self) -> bool:
         """Whether the quota is used up: by live records, or before format 6 by history too."""
-        if self.format >= _LIVE_QUOTA_FORMAT:
+        if self.format >= features.LIVE_QUOTA:
             return self.keyspace.live_bytes >= self.quota_bytes
         return self.is_at_quota
 
@@ -223,7 +215,11 @@ class Machine:
     def refuses_growth(self) -> bool:
         """Whether commands that use space are refused: the quota is used up, or NOSPACE is set."""
         alarms = self.alarms
-        if alarms and self.format >= _NOSPACE_FORMAT and any(name == NOSPACE for _, name in alarms):
+        if (
+            alarms
+            and self.format >= features.NOSPACE_ALARM
+            and any(name == NOSPACE for _, name in alarms)
+        ):
             return True
         return self.is_full
 
@@ -358,7 +354,7 @@ class Machine:
         commit = txn.commit()
         if (
             bytes_before >= self.quota_bytes
-            and self.format >= _LIVE_QUOTA_FORMAT
+            and self.format >= features.LIVE_QUOTA
             and (is_piling_up or commands.needs_space(self, body))
         ):
             self.changes.dropped += self.keyspace.shrink_to(bytes_before, SWEEP_PER_ENTRY)
@@ -366,7 +362,7 @@ class Machine:
 
     def timestamp_for(self, wall_ms: int) -> int:
         """Return the timestamp for a new command. In format 1 it never goes backwards."""
-        return wall_ms if self.format >= _CLOCK_FORMAT else max(wall_ms, self.clock_ms)
+        return wall_ms if self.format >= features.CLOCK_CORRECTION else max(wall_ms, self.clock_ms)
 
     def clock_at(self, wall_ms: int) -> int:
         """Return the time that the cluster's clock would show after an entry stamped ``wall_ms``.
@@ -381,7 +377,7 @@ class Machine:
     def advance_clock(self, stamp_ms: int) -> None:
         """Move the cluster's clock to an entry's timestamp; backwards only to correct a jump."""
         clock_ms = self.clock_ms
-        if self.format < _CLOCK_FORMAT:
+        if self.format < features.CLOCK_CORRECTION:
             self.clock_ms = max(clock_ms, stamp_ms)
             return
         self.clock_ms = self.clock_jump.follow(clock_ms, stamp_ms)
@@ -419,7 +415,7 @@ class Machine:
             self.on_fault(envelope.body, error)
         if not isinstance(error, NotApplied):
             error = Internal("applying the command failed by a mistake of ours; nothing changed")
-        if key and self.format >= SKIP_FORMAT and hasattr(envelope.body, "skip"):
+        if key and self.format >= features.SKIPPED_RECORDS and hasattr(envelope.body, "skip"):
             error.details[CULPRIT] = key
         return self.refusal(error)
 
@@ -427,7 +423,7 @@ class Machine:
         """Return the outcome of an earlier try, or a refusal; None for a first try."""
         if self.auth.enabled and not envelope.actor:
             client, sequence = envelope.client, envelope.sequence
-            if self.format >= _ANONYMOUS_RETRY_FORMAT and self.requests.has(client, sequence):
+            if self.format >= features.ANONYMOUS_RETRIES and self.requests.has(client, sequence):
                 return self.refusal(OutcomeUnknown("only its user is told what became of a change"))
             return self.authorize(envelope)
         try:
@@ -516,7 +512,7 @@ class Machine:
         parts += (encoded,) if encoded else map(_digest_bytes, digests)
         if outcome is not None and outcome.error is not None:
             parts.append(outcome.error[0].encode())
-        if self.format >= _FULL_CHAIN_FORMAT:
+        if self.format >= features.FULL_HASH_CHAIN:
             parts.append(self.counts())
             if self.effects:
                 parts += self.effects
@@ -525,14 +521,14 @@ class Machine:
 
     def counts(self) -> bytes:
         """Return the clock and the numbers of leases, timers and clients, for the hash chain."""
-        if self.format < _FULL_CHAIN_FORMAT:
+        if self.format < features.FULL_HASH_CHAIN:
             return b""
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
 
     def note_effect(self, *facts: object) -> None:
         """Include a change outside the keyspace in the hash chain."""
-        if self.format >= _FULL_CHAIN_FORMAT:
+        if self.format >= features.FULL_HASH_CHAIN:
             self.effects.append(_encode(facts))
 
     def mark_damaged(self) -> None:
@@ -557,7 +553,7 @@ class Machine:
 
     def extend_chain_with_auth(self) -> None:
         """Include a change of users, roles or API keys in the hash chain."""
-        effects = self.auth.take_effects(is_sorted=self.format >= _SORTED_AUTH_FORMAT)
+        effects = self.auth.take_effects(is_sorted=self.format >= features.SORTED_AUTH_HASH)
         self.hash_chain.mix(effects)
 
     def apply_conf_change(self, entry: Entry, decision: Decision, conf_state: ConfState) -> Applied:
@@ -585,9 +581,9 @@ class Machine:
     def raise_format(self) -> None:
         """Raise the cluster's format to the newest that all members know now."""
         former, self.format = self.format, formats.raised(self)
-        if former < growth.FORMAT <= self.format:
+        if former < features.GROWTH_BOUNDS <= self.format:
             self.inherited_bytes = self.keyspace.live_bytes
-        if former < _NOSPACE_FORMAT <= self.format:
+        if former < features.NOSPACE_ALARM <= self.format:
             # NOSPACE takes effect now: a forgotten alarm must not suddenly block all writes.
             for alarm in [alarm for alarm in self.alarms if alarm[1] == NOSPACE]:
                 del self.alarms[alarm]
@@ -619,7 +615,7 @@ class Machine:
 
     def fire_timer(self, txn: EntryTxn, key: bytes, record: TimerRecord) -> None:
         """Run a timer that is due."""
-        if self.format >= SKIP_FORMAT:
+        if self.format >= features.SKIPPED_RECORDS:
             txn.cancel_timer(key)  # A rollback restores the timer, so that the leader retries it.
         else:
             self.timers.cancel(key)

@@ -22,6 +22,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from coordinator.state.machine.shares import Shares
+from coordinator.wire import features
 from coordinator_sdk.errors import NotApplied, OutcomeUnknown, RequestReused
 from coordinator_sdk.protocol.kv import PutResult
 
@@ -34,23 +35,17 @@ RECORDS_PER_CLIENT = 256
 CLIENTS_MAX = 100_000
 """A client may be evicted when this many others have registered since it was last seen."""
 SPARED_SHARE = 10
-"""From `_FAIR_FORMAT` on, `CLIENTS_MAX` divided by this many of those clients are still kept."""
+"""From format 6 on, `CLIENTS_MAX` divided by this many of those clients are still kept."""
 _EVICTION_ROUNDS = 100
 """They are evicted this many times in `CLIENTS_MAX` registrations, as choosing them takes time."""
 RECORDS_MAX = 250_000
-"""From `_FAIR_FORMAT` on, the limit on the outcomes of all clients together."""
-_TRACKING_FORMAT = 2
-"""From this cluster format on, clients are evicted by when they were last seen, not by their count,
-and a result is kept up to `LARGE_RESULT_BYTES_MAX` instead of `RESULT_BYTES_MAX`."""
+"""From format 6 on, the limit on the outcomes of all clients together."""
 RESULT_BYTES_MAX = 4096
 LARGE_RESULT_BYTES_MAX = 2 << 20
 CLIENT_BYTES_MAX = 8 << 20
 """Limit on the kept results of one client; the oldest are dropped first."""
 TABLE_BYTES_MAX = 64 << 20
 """The same for all clients together."""
-_FAIR_FORMAT = 6
-"""From this cluster format on, a full table drops from the users that have the most, and errors
-count against the size limits as results do."""
 _FREED_SHARE = 8
 """It then frees its limit divided by this, because batches need room."""
 DROPPED_CLIENTS_MAX = 500
@@ -204,17 +199,17 @@ class RequestTable:
         outcomes = self._clients.get(client)
         if outcomes is not None:
             if not actor or outcomes.actor in ("", actor):
-                if format >= _TRACKING_FORMAT:
+                if format >= features.CLIENT_TRACKING:
                     self.see([client], index)
                 return False
             self.forget(client)
         outcomes = self._clients[client] = ClientOutcomes(0, index, actor)
         self._newest = client
         self._changed[client] = None
-        if format >= _TRACKING_FORMAT:
+        if format >= features.CLIENT_TRACKING:
             self.registered += 1
             outcomes.seen = self.registered
-            if format >= _FAIR_FORMAT:
+            if format >= features.FAIR_REQUEST_TABLE:
                 self._evict_unseen_of_largest_users()
             else:
                 self._evict_unseen()
@@ -388,14 +383,14 @@ class RequestTable:
         error = outcome.error
         if truncated:
             result = None
-        elif error is not None and format >= _FAIR_FORMAT:
+        elif error is not None and format >= features.FAIR_REQUEST_TABLE:
             error, raw = (error[0], _ERROR_NOT_KEPT, {}), _encode(error)
             if len(raw) > LARGE_RESULT_BYTES_MAX:
                 raw = b""
         elif not _is_plain(result):
             result, raw = None, _encode(result)
-            size_max = LARGE_RESULT_BYTES_MAX if format >= _TRACKING_FORMAT else RESULT_BYTES_MAX
-            if len(raw) > size_max:
+            may_be_large = format >= features.LARGE_RESULTS
+            if len(raw) > (LARGE_RESULT_BYTES_MAX if may_be_large else RESULT_BYTES_MAX):
                 raw, truncated = b"", True
         self._counts.add(outcomes.actor, client, sequence not in outcomes.records)
         outcomes.records[sequence] = StoredOutcome(
@@ -403,9 +398,9 @@ class RequestTable:
         )
         if raw:
             self._hold(client, outcomes, len(raw))
-            if format >= _TRACKING_FORMAT:
+            if format >= features.CLIENT_TRACKING:
                 self._make_room(client, outcomes, format)
-        if self._counts.total > RECORDS_MAX and format >= _FAIR_FORMAT:
+        if self._counts.total > RECORDS_MAX and format >= features.FAIR_REQUEST_TABLE:
             for other in _clients_to_drop(self._counts, RECORDS_MAX):
                 self._drop_outcomes(other)
 
@@ -481,7 +476,7 @@ class RequestTable:
         self._counts.add(outcomes.actor, client, len(stored))
         if size:
             self._hold(client, outcomes, size)
-            if format >= _TRACKING_FORMAT:
+            if format >= features.CLIENT_TRACKING:
                 self._make_room(client, outcomes, format)
 
     def raise_floor(self, client: int, outcomes: ClientOutcomes, floor: int) -> None:
@@ -500,7 +495,7 @@ class RequestTable:
         """Drop the oldest results until the client, and then the table, is within its limit."""
         if outcomes.bytes > CLIENT_BYTES_MAX:
             self._truncate(client, outcomes, CLIENT_BYTES_MAX)
-        if self._bytes.total > TABLE_BYTES_MAX and format >= _FAIR_FORMAT:
+        if self._bytes.total > TABLE_BYTES_MAX and format >= features.FAIR_REQUEST_TABLE:
             for other in _clients_to_drop(self._bytes, TABLE_BYTES_MAX):
                 self._truncate(other, self._clients[other], 0)
         while self._bytes.total > TABLE_BYTES_MAX:

@@ -13,8 +13,6 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from coordinator.state.machine.requests import Outcome
 
-SKIP_FORMAT: Final = 6
-"""The format from which commands have the field ``skip``."""
 CULPRIT: Final = "record"
 """The detail of a failed outcome that holds the key of the record."""
 SKIPPED_MAX: Final = 1000

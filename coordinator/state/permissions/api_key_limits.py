@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
     from coordinator.state.permissions.records import ApiKeyRecord
 
-FORMAT: Final = 6
-"""The cluster format from which these limits apply, and expired keys are removed."""
 PER_USER_MAX: Final = 1000
 """Most keys of one user; root may create more."""
 ROOT_RESERVE: Final = 1000

@@ -5,12 +5,13 @@ Call these functions only while authentication is enabled.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from coordinator.state.permissions.core_rules import INTERNAL_COMMANDS
 from coordinator.state.permissions.refusals import refusal_of, refusal_of_unknown
 from coordinator.state.permissions.rights import Rights, restriction_of, rights_of
 from coordinator.state.permissions.rules import Requester
+from coordinator.wire import features
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 
@@ -20,9 +21,6 @@ if TYPE_CHECKING:
     from coordinator.state.keyspace.keyspace import Keyspace
     from coordinator.state.permissions.rules import Rule
     from coordinator.state.permissions.store import AuthStore
-
-_NAMING_FORMAT: Final = 6
-"""The refusal of a command is stored for retries, so its text changes only with a format."""
 
 
 class State(Protocol):
@@ -76,7 +74,7 @@ def authorize_command(state: State, command: Command) -> None:
     """
     if command.cause or (type(command.body) in INTERNAL_COMMANDS and not command.origin):
         return  # Proposed by a member itself.
-    is_named = state.format >= _NAMING_FORMAT
+    is_named = state.format >= features.DETAILED_REFUSALS
     authorize(state, command, command.body, state.clock_ms, names_permission=is_named)
 
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, get_args
 
 from coordinator.state.keyspace.check import check_id
-from coordinator.state.permissions import api_key_limits, role_rules
+from coordinator.state.permissions import role_rules
 from coordinator.state.permissions.records import ApiKeyRecord
+from coordinator.wire import features
 from coordinator.wire.command import OLDEST, ApiKeysExpire, LogoutsExpire, TokenKeyAdd, TokenRevoke
 from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol import auth
@@ -75,7 +76,7 @@ def apply(
     if isinstance(command, _CREATING):
         check_names(command)
     if isinstance(command, auth.ApiKeyCreate):
-        _create_key(store, command, clock_ms, actor if format >= api_key_limits.FORMAT else None)
+        _create_key(store, command, clock_ms, actor if format >= features.API_KEY_LIMITS else None)
         return ApiKeyCreateResult(command.key, "", store.revision)
     _apply(store, command, clock_ms)
     return AuthResult(store.revision)

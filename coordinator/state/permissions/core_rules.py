@@ -16,7 +16,6 @@ from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.permissions.records import KEY_SCOPE, allows_backups
 from coordinator.state.permissions.rights import KeyIntervals, rights_of_user
 from coordinator.state.permissions.rules import (
-    ISOLATION_FORMAT,
     KNOWN,
     OPEN,
     Requester,
@@ -26,6 +25,7 @@ from coordinator.state.permissions.rules import (
     may_use_guard,
 )
 from coordinator.wire import command as internal
+from coordinator.wire import features
 from coordinator_sdk.protocol import (
     audit,
     auth,
@@ -123,7 +123,7 @@ def _may_attach(requester: Requester, op: kv.Put) -> bool:
     lease = requester.keyspace.leases.get(op.lease)
     if lease is None:
         return True
-    is_foreign = requester.format >= ISOLATION_FORMAT and _is_foreign(requester, lease)
+    is_foreign = requester.format >= features.USER_ISOLATION and _is_foreign(requester, lease)
     if is_foreign and not _attachable(requester, lease).covers(op.key):
         return False
     return _may_control_lease(requester, lease)
@@ -142,7 +142,7 @@ def _may_revoke(requester: Requester, op: kv.LeaseRevoke) -> bool:
     lease = requester.keyspace.leases.get(op.lease)
     if lease is None or not _may_use_leases(requester, op):
         return _may_use_leases(requester, op)
-    if requester.format >= ISOLATION_FORMAT and not _shares_lease(requester, lease):
+    if requester.format >= features.USER_ISOLATION and not _shares_lease(requester, lease):
         return False
     return _may_control_lease(requester, lease)
 
@@ -240,7 +240,7 @@ def _may_close_session(requester: Requester, op: sessions.SessionClose) -> bool:
     if record is None:
         # From format 6 on, an operator is told "not found" too.
         return rights.may_some("session:open") or (
-            requester.format >= 6 and rights.may_some("session:operate")
+            requester.format >= features.OPERATOR_NOT_FOUND and rights.may_some("session:operate")
         )
     return requester.is_own(record.actor) or rights.may("session:operate", "", record.application)
 
@@ -277,7 +277,7 @@ def _may_change_user(requester: Requester, op: Any) -> bool:
     A certificate name that equals such a user's name would take that user's certificate away.
     """
     store, users = requester.auth, [op.user]
-    if requester.format >= ISOLATION_FORMAT:
+    if requester.format >= features.USER_ISOLATION:
         users += getattr(op, "certificate_names", ())
     is_reserved = is_reserved_role(store, getattr(op, "role", "")) or any(
         _is_reserved_user(store, name) for name in users

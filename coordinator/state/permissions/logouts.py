@@ -20,8 +20,6 @@ if TYPE_CHECKING:
 
     from coordinator.state.permissions.records import UserRecord
 
-LOGOUTS_FORMAT: Final = 6
-"""The cluster format from which logouts are replicated."""
 LOGOUTS_MAX: Final = 256
 """How many logouts are kept for one user."""
 

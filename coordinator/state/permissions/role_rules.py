@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from coordinator.wire.command import TokenRevoke
     from coordinator_sdk.protocol.auth import RoleRuleAdd, RoleRuleDelete
 
-RULES_FORMAT: Final = 6
-"""The cluster format from which there are role rules, and scopes that name an issuer."""
 RULES_MAX: Final = 10_000
 USER_LOGOUTS_MAX: Final = 32
 """How many unexpired tokens a user without a record can have logged out."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.sessions import records
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 
 if TYPE_CHECKING:
     from coordinator.state.keyspace.keyspace import Keyspace
@@ -21,10 +21,6 @@ if TYPE_CHECKING:
     from coordinator.state.sessions.records import SessionRecord
     from coordinator_sdk.protocol.kv import Guard, KeyValue
 
-ISOLATION_FORMAT: Final = 6
-"""The format from which guards, leases and consumer groups reveal nothing to other users."""
-GIVING_UP_FORMAT: Final = 6
-"""The format from which giving up an own grant or ticket needs no permission."""
 _GRANT_ACTIONS: Final = {
     **dict.fromkeys(("locks", "semaphores", "groups"), ("lock:read", "lock:acquire")),
     "elections": ("election:read", "election:campaign"),
@@ -178,7 +174,7 @@ def or_own(rule: Rule, sessions: Callable[[Requester, Any], list[int]], needs: s
     def allows(requester: Requester, request: Any) -> bool:
         if rule.allows is None or rule.allows(requester, request):
             return True
-        if requester.format < GIVING_UP_FORMAT:
+        if requester.format < features.RELEASE_WITHOUT_PERMISSION:
             return False
         found = [requester.session(session) for session in sessions(requester, request)]
         return bool(found) and all(each and requester.is_own(each.actor) for each in found)
@@ -221,7 +217,7 @@ def may_use_guard(requester: Requester, guard: Guard | None) -> bool:
         return True
     may, kind = requester.rights.may, guard.kind.removesuffix("s")
     is_own = requester.owns(guard.session)
-    if requester.format < ISOLATION_FORMAT:
+    if requester.format < features.USER_ISOLATION:
         is_live = requester.session(guard.session) is not None
         return (is_own and is_live) or may(f"{kind}:read", guard.namespace, guard.name)
     read, take = _GRANT_ACTIONS.get(guard.kind, (f"{kind}:read", f"{kind}:acquire"))

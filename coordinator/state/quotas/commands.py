@@ -15,7 +15,6 @@ from coordinator_sdk.protocol.quotas import QuotaPut, QuotaRemove, QuotaResult
 if TYPE_CHECKING:
     from coordinator_sdk.protocol.kv import KeyValue
 
-FORMAT: Final = 6
 QUOTAS_MAX: Final = 4096
 """The most quotas of namespaces, and the most of prefixes."""
 

@@ -10,14 +10,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from coordinator.domains.topics import commands, model
-from coordinator.domains.topics.commands import (
-    AGE_TICKS,
-    DELETED_KEPT_MS,
-    DOMAIN,
-    SLICE_MAX,
-    SLICE_MAX_BEFORE_4,
-)
+from coordinator.domains.topics.commands import DELETED_KEPT_MS, DOMAIN
 from coordinator.domains.topics.model import HEADER_BYTES, PUBLISH_TRIM_MAX
+from coordinator.domains.topics.retention import AGE_TICKS, SLICE_MAX, SLICE_MAX_BEFORE_4
 from coordinator_sdk.errors import GuardFailed
 from coordinator_sdk.protocol.kv import Guard
 from coordinator_sdk.protocol.topics import (

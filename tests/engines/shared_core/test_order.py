@@ -23,6 +23,7 @@ from coordinator.engines.shared.core.ports import (
 from coordinator.replica.effects import VALID_MS, Proposal
 from coordinator.state.keyspace.records import USER
 from coordinator.state.machine.entry import granted_at
+from coordinator.wire import features
 from coordinator.wire.command import LeaseExpire, MemberPublish
 from coordinator.wire.limits import BATCH_BYTES_MAX, COMMAND_BYTES_MAX
 from coordinator_sdk.errors import (
@@ -364,7 +365,7 @@ def test_the_cluster_knows_its_replicas(monkeypatch: pytest.MonkeyPatch):
 def test_the_format_is_that_of_the_oldest_replica():
     """A release's new format is used once every replica knows it, or the older replicas have
     left."""
-    first = order.FIRST_FORMAT
+    first = features.SHARED_LOGS
     cluster = Cluster(3, format=first)
     cluster.advance(3000)
     one, two, three = cluster.replicas

@@ -2,10 +2,10 @@
 
 import pytest
 
-from coordinator.engines.shared.core.order import FIRST_FORMAT
 from coordinator.state.machine import restore
 from coordinator.state.machine.machine import Machine
 from coordinator.state.machine.restore import LIVES_BEGIN
+from coordinator.wire import features
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
 from tests.engines.shared_core.replicas import WALL_MS, Cluster
@@ -16,7 +16,7 @@ PUT = Put(b"key", b"value")
 
 def cluster_of(*formats: int) -> Cluster:
     """Run replicas that have published their formats."""
-    cluster = Cluster(len(formats), format=FIRST_FORMAT)
+    cluster = Cluster(len(formats), format=features.SHARED_LOGS)
     for replica, format in zip(cluster.replicas, formats, strict=True):
         replica.execute(MemberPublish(replica.member, "", [], replica.member, format))
     cluster.advance(3000)
@@ -49,7 +49,7 @@ def test_no_command_precedes_the_raise() -> None:
 
 def test_a_new_cluster_waits_for_the_format_of_the_raise() -> None:
     """If the failover lost even the rise of the format, writes and reads wait until it is back."""
-    cluster = Cluster(1, format=FIRST_FORMAT)
+    cluster = Cluster(1, format=features.SHARED_LOGS)
     (replica,) = cluster.replicas
     assert replica.machine.format < FORMAT
     cluster.system.timeline = 2

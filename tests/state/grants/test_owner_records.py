@@ -10,8 +10,8 @@ import pytest
 from coordinator.domains.elections.commands import DOMAIN as ELECTIONS
 from coordinator.domains.locks.commands import DOMAIN as LOCKS
 from coordinator.domains.semaphores.commands import DOMAIN as SEMAPHORES
-from coordinator.state.grants.grant_records import HEAD_WAITERS, SHORT_QUEUE_FORMAT
-from coordinator.wire import systemkey
+from coordinator.state.grants.grant_records import HEAD_WAITERS
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import WouldDeadlock
 from coordinator_sdk.protocol.elections import ElectionCampaign
 from coordinator_sdk.protocol.locks import LockAcquire, LockCancel, LockHandOver
@@ -34,7 +34,7 @@ OWNERS = [f"o{number}" for number in reversed(range(HEAD_WAITERS + BEYOND))]
 """The waiters; some names are a prefix of earlier ones."""
 
 
-def queued(request: Request, format: int = SHORT_QUEUE_FORMAT) -> FakeMachine:
+def queued(request: Request, format: int = features.SHORT_QUEUES) -> FakeMachine:
     """Return a machine in which `OWNERS` wait behind a holder, all in session 1."""
     machine = FakeMachine(LOCKS, SEMAPHORES, ELECTIONS, sessions=2)
     machine.format = format
@@ -55,13 +55,14 @@ def assert_refused(machine: FakeMachine, request: Request, owners: list[str]) ->
 
 @pytest.mark.parametrize("kind", ["lock", "permit", "leadership"])
 @pytest.mark.parametrize(
-    ("format", "records"), [(SHORT_QUEUE_FORMAT - 1, len(OWNERS)), (SHORT_QUEUE_FORMAT, BEYOND)]
+    ("format", "records"),
+    [(features.SHORT_QUEUES - 1, len(OWNERS)), (features.SHORT_QUEUES, BEYOND)],
 )
 def test_a_waiter_is_refused_at_every_position(kind: str, format: int, records: int) -> None:
     """Only waiters behind the head have an owner record; in older formats, all do."""
     machine = queued(REQUESTS[kind], format)
     assert owner_records(machine) == records
-    machine.format = SHORT_QUEUE_FORMAT
+    machine.format = features.SHORT_QUEUES
     assert_refused(machine, REQUESTS[kind], OWNERS)
     assert machine.apply(REQUESTS[kind](2, OWNERS[0], "other")).state == "queued"
     machine.end_session(1)

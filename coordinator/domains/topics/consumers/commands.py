@@ -11,25 +11,25 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import (
     backlog,
+    before_6,
     former_messages,
     group_patterns,
     holding,
     records,
     rules,
 )
-from coordinator.domains.topics.consumers.open_batch import OpenBatch
+from coordinator.domains.topics.consumers.open_batch import OpenBatch, start_batch
 from coordinator.domains.topics.consumers.open_group import OpenGroup
-from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, Item
+from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
 from coordinator.domains.topics.consumers.taking import Selection
 from coordinator.state import growth
 from coordinator.state.domain import DomainCommand, DomainTxn, session_record
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import Conflict, NotHeld
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
@@ -40,7 +40,6 @@ from coordinator_sdk.protocol.consumers import (
     DeadLetterDrop,
     DeadLetterReplay,
     DeadLetterResult,
-    Delivery,
     MessageComplete,
     MessageSettle,
     MessagesSettled,
@@ -48,7 +47,7 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.kv import KeyValue
-from coordinator_sdk.protocol.topics import LATEST, TopicGap, TopicMessage
+from coordinator_sdk.protocol.topics import LATEST, TopicGap
 
 REMOVED_PER_ENTRY: Final = 250
 """Most records of a removed group that one entry deletes."""
@@ -58,7 +57,11 @@ LETTERS_MAX: Final = 100
 """Most dead letters that one request replays or drops."""
 
 
-# ---------------------------------------------------------------- commands
+def _open(txn: DomainTxn, namespace: str, name: str) -> OpenGroup:
+    """Open an existing group, with the behavior of the cluster's format."""
+    if txn.format < features.ORDERED_CONSUMERS:
+        return before_6.OpenGroupBefore6(txn, namespace, name)
+    return OpenGroup(txn, namespace, name)
 
 
 def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResult:
@@ -77,9 +80,9 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
     requested = {field: getattr(command, field) for field in records.SETTINGS}
     settings = {field: value for field, value in requested.items() if value is not None}
     if old is not None:
-        group = replace(old, pattern=pattern, **settings)
+        new = replace(old, pattern=pattern, **settings)
     else:
-        group = ConsumerGroupRecord(
+        new = ConsumerGroupRecord(
             pattern,
             _start_of(txn, command),
             created_ms=txn.meta.clock_ms,
@@ -87,28 +90,10 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
             since_ms=command.since_ms,
             **(records.SETTINGS | settings),
         )
-    if old is None or records.filter_bytes(group.headers) > records.filter_bytes(old.headers):
+    if old is None or records.filter_bytes(new.headers) > records.filter_bytes(old.headers):
         growth.require_space(txn)
-    if txn.format >= records.ORDERED_FORMAT:
-        return _set_with_patterns(txn, command, old, group, settings)
-    if group == old:
-        return ConsumerGroupSetResult(
-            txn.revision - 1, False, group.ack_within_ms, tries=group.tries
-        )
-    holding.update_index(txn, namespace, name, group)
-    txn.put(records.key("group", namespace, name), records.encode_group(group))
-    differences = [] if old is None else _differences(old, group)
-    return ConsumerGroupSetResult(txn.revision, True, group.ack_within_ms, differences, group.tries)
-
-
-def _set_with_patterns(
-    txn: DomainTxn,
-    command: ConsumerGroupSet,
-    old: ConsumerGroupRecord | None,
-    new: ConsumerGroupRecord,
-    settings: dict[str, Any],
-) -> ConsumerGroupSetResult:
-    """Apply `ConsumerGroupSet` from format 6 on."""
+    if txn.format < features.CONSUMER_PATTERNS:
+        return before_6.set_group(txn, command, old, new)
     group = OpenGroup(txn, command.namespace, command.name, new if old is None else None)
     record = group.record = replace(group.record, **settings)
     if old is None:
@@ -130,7 +115,7 @@ def _set_with_patterns(
         group_patterns.apply_changes(group)
         group.bury_overflow()
     is_changed = group.save()
-    differences = [] if old is None else _differences(old, record)
+    differences = [] if old is None else records.differences(old, record)
     if old is not None and command.joins and old.pattern != record.pattern:
         differences[0] = f"pattern is {record.pattern!r}"
         if former_messages.is_allowed(group, old.pattern, "topic:subscribe"):
@@ -174,7 +159,7 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
         PermissionDenied: It has former patterns that the sender may not operate.
         Conflict: It has dead letters, which would be lost.
     """
-    group = OpenGroup(txn, command.namespace, command.name)
+    group = _open(txn, command.namespace, command.name)
     former = group.record.created_revision
     former_messages.require_right_to_delete(group, "topic:operate")
     if group.record.dead:
@@ -186,7 +171,7 @@ def apply_rewind(txn: DomainTxn, command: ConsumerGroupRewind) -> ConsumerGroupR
     start = _start_of(txn, command)
     _stop_timers(group)
     group.record = rewound_group(group.record, txn.revision - 1, start, command.since_ms)
-    if group.is_current:
+    if txn.format >= features.CONSUMER_PATTERNS:
         group_patterns.restart(group)
         if not group.record.patterns:
             group_patterns.start(group)
@@ -201,14 +186,6 @@ def _stop_timers(group: OpenGroup) -> None:
         group.txn.cancel_timer(group.key(kind))
 
 
-def _differences(old: ConsumerGroupRecord, new: ConsumerGroupRecord) -> list[str]:
-    return [
-        f"{name} is {getattr(new, name)!r} and was {getattr(old, name)!r}"
-        for name in ("pattern", *records.SETTINGS)
-        if getattr(new, name) != getattr(old, name)
-    ]
-
-
 def apply_remove(txn: DomainTxn, command: ConsumerGroupRemove) -> ConsumerGroupResult:
     """Remove a group; its records are deleted in slices.
 
@@ -216,7 +193,7 @@ def apply_remove(txn: DomainTxn, command: ConsumerGroupRemove) -> ConsumerGroupR
         NotFound: There is no such group.
         PermissionDenied: It has former patterns whose messages the sender may not delete.
     """
-    group = OpenGroup(txn, command.namespace, command.name)
+    group = _open(txn, command.namespace, command.name)
     as_creator = ["topic:subscribe"] if rules.is_own(group.record, txn.meta.actor) else []
     former_messages.require_right_to_delete(group, "topic:operate", *as_creator)
     txn.delete(records.key("group", command.namespace, command.name))
@@ -246,7 +223,7 @@ def _clear(txn: DomainTxn, namespace: str, name: str, created: int) -> None:
             return
 
 
-def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | TakenBefore6:
+def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | before_6.Taken:
     """Hand the next messages to a consumer, as a new batch.
 
     Raises:
@@ -254,83 +231,27 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | TakenBef
         SessionNotFound: The session has ended.
         NoSpace: The reserve above the quota is used up.
     """
-    group = OpenGroup(txn, command.namespace, command.name)
+    group = _open(txn, command.namespace, command.name)
     session_record(txn, command.session)
     if growth.is_reserve_used(txn):
         raise growth.no_space()  # The group keeps what comes back when a session ends.
-    gaps, is_alone, is_rationed = list[TopicGap](), False, False
-    if group.is_current:
-        selection = Selection(group, command)
-        selection.select()
-        taken, is_alone = selection.items, selection.is_alone
-        is_rationed = selection.is_rationed
-        if pending := group.record.gaps:
-            pattern = selection.pattern
-            gaps = group.pop_gaps(
-                gap.topic for gap in pending if topics.matches(pattern, gap.topic)
-            )
-    else:
-        taken = _take_before_6(group, command, gaps)
+    if isinstance(group, before_6.OpenGroupBefore6):
+        return before_6.take(group, command)
+    selection = Selection(group, command)
+    selection.select()
+    taken, is_alone, gaps = selection.items, selection.is_alone, list[TopicGap]()
+    if pending := group.record.gaps:
+        pattern = selection.pattern
+        gaps = group.pop_gaps(gap.topic for gap in pending if topics.matches(pattern, gap.topic))
     token = txn.revision
-    if is_alone or is_rationed:
+    if is_alone or selection.is_rationed:
         group.record.alone.append((command.session, token))
     group.save()
     if not taken:
-        return _result(group, MessagesTaken(0, [], gaps, group.has_more))
-    for number, item in enumerate(taken):
-        item.number = number
-    for item in taken[: max(0, command.begin)]:
-        item.is_begun, item.started_ms = True, txn.meta.clock_ms
-    txn.put(group.key("batch", token), group.encode(taken), lease=command.session)
-    txn.set_timer(group.key("within", token), group.record.ack_within_ms)
-    deliveries = [
-        Delivery(item.number, item.tries, TopicMessage(item.topic, item.sequence, 0, 0, b""))
-        for item in taken
-    ]
+        return MessagesTaken(0, [], gaps, group.has_more)
+    deliveries = start_batch(group, command, taken)
     has_more = group.has_more or len(taken) == command.limit or is_alone
-    within_ms = group.record.ack_within_ms
-    return _result(group, MessagesTaken(token, deliveries, gaps, has_more, within_ms, is_alone))
-
-
-class _GapBefore6(Struct, array_like=True, tag="truncated"):
-    topic: str
-    first_sequence: int
-    after_sequence: int
-
-
-class TakenBefore6(Struct, array_like=True):
-    """`MessagesTaken` before format 6: the size of a stored result is replicated state."""
-
-    token: int
-    deliveries: list[Delivery]
-    gaps: list[_GapBefore6]
-    has_more: bool
-    ack_within_ms: int
-
-
-def _result(group: OpenGroup, taken: MessagesTaken) -> MessagesTaken | TakenBefore6:
-    if group.is_current:
-        return taken
-    gaps = [_GapBefore6(gap.topic, gap.first_sequence, gap.after_sequence) for gap in taken.gaps]
-    return TakenBefore6(taken.token, taken.deliveries, gaps, taken.has_more, taken.ack_within_ms)
-
-
-def _take_before_6(group: OpenGroup, command: MessageTake, gaps: list[TopicGap]) -> list[Item]:
-    """Take redeliveries, and then new messages topic by topic."""
-    taken = group.take_redeliveries(command.limit)
-    last = group.record.looked_up_to
-    for topic in command.topics or group.next_topics():
-        room = command.limit - len(taken) - group.parked
-        if room <= 0:
-            group.has_more = True
-            if not command.topics:
-                group.record.looked_up_to = last
-            break
-        taken += group.take_new(topic, room, gaps)
-        last = topic
-    if not command.topics:
-        group.end_scan()
-    return taken
+    return MessagesTaken(token, deliveries, gaps, has_more, group.record.ack_within_ms, is_alone)
 
 
 def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
@@ -340,14 +261,16 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
         NotFound: There is no such group.
         NotHeld: They are not the consumer's any more.
     """
-    group = OpenGroup(txn, command.namespace, command.name)
+    group = _open(txn, command.namespace, command.name)
     batch = OpenBatch(group, command.session, command.token)
     batch.begin(command.begun)
     group.settle(batch.pop(command.done))
+    if txn.format < features.ORDERED_CONSUMERS:
+        return before_6.finish_settle(batch, command)
     returned_to: list[str] = []
     for back in command.back:
         items = batch.pop([back.number])
-        if items and group.is_current and back.is_unused and not (back.delay_ms or back.is_dead):
+        if items and back.is_unused and not (back.delay_ms or back.is_dead):
             group.put_back(*items)
             continue
         for item in items:
@@ -355,13 +278,11 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
             if item.is_begun:
                 item.losses = 0  # Its consumer has survived it.
             returned_to.append(item.topic)
-        backs_off = group.is_current and not back.delay_ms and back.number not in command.at_once
+        backs_off = not back.delay_ms and back.number not in command.at_once
         group.give_back(items, back.reason, back.delay_ms, back.is_dead, backs_off=backs_off)
     batch.save(command.extend)
     gaps = group.pop_gaps(returned_to) if returned_to and command.extend is not None else []
     group.save()
-    if not group.is_current:
-        return ConsumerGroupResult(txn.revision, ack_within_ms=group.record.ack_within_ms)
     return MessagesSettled(txn.revision, True, group.record.ack_within_ms, batch.missing, gaps)
 
 
@@ -372,7 +293,7 @@ def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupRes
         NotFound: There is no such group.
         NotHeld: The message is not the consumer's any more.
     """
-    group = OpenGroup(txn, command.namespace, command.name)
+    group = _open(txn, command.namespace, command.name)
     batch = OpenBatch(group, command.session, command.token)
     settled = batch.pop([command.number])
     if not settled:
@@ -395,7 +316,7 @@ def apply_replay(txn: DomainTxn, command: DeadLetterReplay) -> DeadLetterResult:
     Raises:
         NotFound: There is no such group.
     """
-    group = OpenGroup(txn, command.namespace, command.name)
+    group = _open(txn, command.namespace, command.name)
     letters = _letters(group, command.ids)
     for stored in letters:
         group.replay(records.decode_dead(stored.value))
@@ -408,7 +329,7 @@ def apply_drop(txn: DomainTxn, command: DeadLetterDrop) -> DeadLetterResult:
     Raises:
         NotFound: There is no such group.
     """
-    group = OpenGroup(txn, command.namespace, command.name)
+    group = _open(txn, command.namespace, command.name)
     return _delete_letters(group, _letters(group, command.ids))
 
 
@@ -424,8 +345,9 @@ def _letters(group: OpenGroup, ids: list[str]) -> list[KeyValue]:
 def _operable(group: OpenGroup, letters: Iterable[KeyValue]) -> Iterator[KeyValue]:
     """Skip the letters of former patterns on which the sender has no ``topic:operate``."""
     may = former_messages.allowed_topics(group, "topic:operate")
+    is_unchecked = group.txn.format < features.CONSUMER_PATTERNS
     for stored in letters:
-        if not group.is_current or may(records.decode_dead_head(stored.value).item.topic):
+        if is_unchecked or may(records.decode_dead_head(stored.value).item.topic):
             yield stored
 
 
@@ -455,9 +377,6 @@ def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResu
     return DeadLetterResult(revision, len(letters), _count_operable(group))
 
 
-# ---------------------------------------------------------------- sessions and timers
-
-
 def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
     """Return the batch of a consumer whose session has ended to its group."""
     namespace, _, _, name, created, token = systemkey.unpack(record.key)
@@ -472,7 +391,7 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
     if not _group_exists(txn, key):
         _clear(txn, namespace, name, created)
         return
-    group = OpenGroup(txn, namespace, name)
+    group = _open(txn, namespace, name)
     if kind == "within" and (stored := txn.get(group.key("batch", token))) is not None:
         batch = OpenBatch(group, stored.lease, int(token))
         overdue = batch.pop_overdue()
@@ -501,7 +420,7 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
     """Restart the timers of a restored group, redelivery, or part of a removed group."""
     if systemkey.unpack(record.key)[2] == "group":
         namespace, _, _, name = map(str, systemkey.unpack(record.key))
-        group = OpenGroup(txn, namespace, name)
+        group = _open(txn, namespace, name)
         if group.record.patterns:
             txn.set_timer(group.key("tidy"), topics.SLICE_PAUSE_MS)
             txn.set_timer(group.key("attendance"), group_patterns.ATTENDANCE_MS)
@@ -529,7 +448,7 @@ def _group_exists(txn: DomainTxn, key: bytes) -> bool:
 def _take_back(txn: DomainTxn, namespace: str, name: str, batch: KeyValue, reason: str) -> None:
     if not _group_exists(txn, batch.key):
         return
-    group = OpenGroup(txn, namespace, name)
+    group = _open(txn, namespace, name)
     items = records.decode_items(batch.value)
     for item in items:
         item.losses += item.is_begun

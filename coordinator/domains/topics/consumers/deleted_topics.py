@@ -13,7 +13,7 @@ from msgspec import Struct
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import backlog, records
 from coordinator.domains.topics.consumers.open_group import OpenGroup
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 
 if TYPE_CHECKING:
     from coordinator.state.domain import DomainTxn
@@ -36,7 +36,7 @@ _decode = msgspec.msgpack.Decoder(_Sweep).decode
 
 def on_forget(txn: DomainTxn, namespace: str, topic: str, record: topics.TopicRecord) -> None:
     """Start removing the cursors in a topic whose record has just been deleted."""
-    if txn.format >= records.ORDERED_FORMAT:
+    if txn.format >= features.ORDERED_CONSUMERS:
         backlog.forget_topic(txn, namespace, topic)
         _sweep(txn, namespace, topic, _Sweep(record))
 

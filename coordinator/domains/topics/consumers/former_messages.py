@@ -11,6 +11,7 @@ from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics.consumers import records
+from coordinator.wire import features
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 
@@ -45,7 +46,8 @@ def is_allowed(group: OpenGroup, pattern: str, *actions: str) -> bool:
 
 def are_all_allowed(group: OpenGroup, may: Callable[[str], bool]) -> bool:
     """Return whether the former patterns alone show that every message is allowed."""
-    return not group.is_current or all(map(may, records.former_patterns(group.record)))
+    is_unchecked = group.txn.format < features.CONSUMER_PATTERNS
+    return is_unchecked or all(map(may, records.former_patterns(group.record)))
 
 
 def require_right_to_delete(group: OpenGroup, *actions: str) -> None:

@@ -14,7 +14,7 @@ import msgspec
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.selection import is_selected
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import Exhausted, TopicFull
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def update_index(
         return
     if new is not None:
         assert group is not None
-        if txn.format < records.ORDERED_FORMAT:
+        if txn.format < features.WORK_QUEUES:
             _check_holders(len(patterns))
         elif new != name and old in (None, name):
             _check_holders(sum(other != of_group for other, of_group in patterns.items()))
@@ -183,7 +183,7 @@ def skip_removed(
     These groups do not want them, which cannot be told once they are gone. Call this before
     ``first_sequence`` of the record changes.
     """
-    if txn.format < records.ORDERED_FORMAT or not (patterns := _patterns(txn, namespace)):
+    if txn.format < features.ORDERED_CONSUMERS or not (patterns := _patterns(txn, namespace)):
         return
     sequences = [topics.sequence_of(message.key) for message in removed]
     # The messages of a deleted topic are lost, whether or not a group wants them.

@@ -8,13 +8,31 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from coordinator.domains.topics.consumers import records
+from coordinator.wire import features
 from coordinator_sdk.errors import NotHeld
+from coordinator_sdk.protocol.consumers import Delivery, MessageTake
+from coordinator_sdk.protocol.topics import TopicMessage
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from coordinator.domains.topics.consumers.open_group import OpenGroup
     from coordinator.domains.topics.consumers.records import Item
+
+
+def start_batch(group: OpenGroup, command: MessageTake, taken: list[Item]) -> list[Delivery]:
+    """Store messages as a new batch, whose token is this revision, and start its timer."""
+    txn = group.txn
+    for number, item in enumerate(taken):
+        item.number = number
+    for item in taken[: max(0, command.begin)]:
+        item.is_begun, item.started_ms = True, txn.meta.clock_ms
+    txn.put(group.key("batch", txn.revision), group.encode(taken), lease=command.session)
+    txn.set_timer(group.key("within", txn.revision), group.record.ack_within_ms)
+    return [
+        Delivery(item.number, item.tries, TopicMessage(item.topic, item.sequence, 0, 0, b""))
+        for item in taken
+    ]
 
 
 class OpenBatch:
@@ -83,7 +101,7 @@ class OpenBatch:
             group.end_batch(self.token)
             return
         timer_ms = group.record.ack_within_ms
-        if extend is not None and group.is_current:
+        if extend is not None and txn.format >= features.MESSAGE_TIMEOUTS:
             timer_ms = max(1, timer_ms - self._renew(extend))
         txn.put(self.key, group.encode(list(self.items.values())), lease=self.session)
         txn.set_timer(self.timer, timer_ms)

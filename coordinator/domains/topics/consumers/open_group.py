@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, Final
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord, DeadRecord, Item
-from coordinator.domains.topics.selection import FILTER_SCAN_MAX, is_selected
 from coordinator.state import growth
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.protocol.topics import TopicGap
 
 if TYPE_CHECKING:
@@ -59,7 +58,7 @@ DELAY_STEP_MS: Final = 1_800_000
 class OpenGroup:
     """A consumer group while one entry changes it; `save` writes the changes.
 
-    ``new`` is the record of a group that the entry creates.
+    ``new`` is the record of a group that the entry creates. Older formats use a subclass.
 
     Raises:
         NotFound: There is no such group.
@@ -77,8 +76,6 @@ class OpenGroup:
         self.record: ConsumerGroupRecord = record
         self._stored = b"" if stored is None else stored.value
         self._saved_dead_bytes = record.dead_room
-        self.is_current = txn.format >= records.ORDERED_FORMAT
-        """Whether the behaviour of format 6 applies."""
         self.has_more = False
         """Whether there may be more messages than were taken."""
         self.parked = 0
@@ -122,7 +119,7 @@ class OpenGroup:
 
     def encode(self, items: list[Item]) -> bytes:
         """Encode messages in the cluster's format."""
-        return records.encode(items if self.is_current else [*map(records.item_before_6, items)])
+        return records.encode(items)
 
     def message_of(self, item: Item) -> KeyValue | None:
         """Read the content of a message; None if it has been removed."""
@@ -145,90 +142,6 @@ class OpenGroup:
         number = int(systemkey.unpack(last[0].key)[-1]) + 1 if last else 0
         return self.key(kind, *of_entry, number)
 
-    # ------------------------------------------------------------- taking before format 6
-
-    def take_redeliveries(self, limit: int) -> list[Item]:
-        """Take messages for redelivery, in the order in which they came back."""
-        txn, taken = self.txn, list[Item]()
-        for stored in txn.scan(*self.all_of("again"), limit=limit):
-            items = records.decode_items(stored.value)
-            room = limit - len(taken)
-            taken += items[:room]
-            if len(items) > room:
-                txn.put(stored.key, self.encode(items[room:]))
-                break
-            txn.delete(stored.key)
-        self.record.waiting -= len(taken)
-        return taken
-
-    def take_new(self, topic: str, limit: int, gaps: list[TopicGap]) -> list[Item]:
-        """Take the next messages of a topic that the group has not had yet."""
-        txn, namespace = self.txn, self.namespace
-        record = topics.read_topic(txn, namespace, topic)
-        if record is None or not topics.matches(self.record.pattern, topic):
-            return []
-        kept_from, _ = topics.bounds(txn, namespace, topic, record)
-        first = records.unread_from(txn, namespace, self.name, self.record, topic, kept_from)
-        is_gone = first < kept_from
-        # A group that holds retention and filters can only have lost messages it does not want.
-        may_have_missed = not (self.record.hold and self.record.headers)
-        if is_gone and may_have_missed and record.distance(first - 1, kept_from - 1):
-            gaps.append(TopicGap(topic, kept_from, first - 1))
-        next_sequence = first = max(first, kept_from)
-        taken: list[Item] = []
-        scan_limit = FILTER_SCAN_MAX if self.record.headers else limit
-        messages = txn.scan(*topics.messages(namespace, topic, first), limit=scan_limit)
-        for message in messages:
-            sequence = topics.sequence_of(message.key)
-            if not is_selected(message, self.record.headers):
-                next_sequence = sequence + 1
-                continue
-            if not limit:
-                self.has_more = True
-                break
-            limit -= 1
-            item = Item(topic, sequence)
-            if self.record.ordered_by:
-                headers = topics.decode_message(message.value).headers
-                item.order = headers.get(self.record.ordered_by, "")
-            if self.claim_order(item.order):
-                self.hold(item)
-                taken.append(item)
-            elif self.may_park(item.order):
-                self.hold(item)
-                self.park(item)
-            else:
-                break  # Asking again helps only once a parked message is settled.
-            next_sequence = sequence + 1
-        else:
-            self.has_more |= len(messages) == scan_limit
-        if next_sequence > first or is_gone:
-            self.txn.put(self.key("cursor", topic), records.encode(next_sequence))
-        return taken
-
-    def next_topics(self) -> list[str]:
-        """Return the next page of topics to scan for messages, and advance ``looked_up_to``."""
-        pattern = self.record.pattern
-        if not topics.is_wildcard(pattern):
-            self.record.looked_up_to = ""
-            return [pattern]
-        page = topics.topics(self.namespace, pattern, self.record.looked_up_to)
-        names = [
-            topics.topic_of(stored.key) for stored in self.txn.scan(*page, limit=TOPICS_PER_TAKE)
-        ]
-        self.record.looked_up_to = names[-1] if len(names) == TOPICS_PER_TAKE else ""
-        return names
-
-    def end_scan(self) -> None:
-        """After scanning `next_topics`, set `has_more` for all the group's topics."""
-        record = self.record
-        if record.looked_up_to:
-            record.has_left |= self.has_more
-            self.has_more = True
-        else:
-            self.has_more |= record.has_left
-            record.has_left = False
-
     # ------------------------------------------------------------- holds and order
 
     def hold(self, item: Item) -> None:
@@ -249,10 +162,9 @@ class OpenGroup:
 
     def may_park(self, order: str) -> bool:
         """Return whether there is room to park one more message with this ordering value."""
-        if self.is_current and self.record.waiting < WAITING_MAX:
+        if self.record.waiting < WAITING_MAX and self.txn.format >= features.ORDERED_CONSUMERS:
             return True
-        parked = self.all_of("parked", order)
-        return self.txn.count(*parked, limit=PARKED_MAX) < PARKED_MAX
+        return self.txn.count(*self.all_of("parked", order), limit=PARKED_MAX) < PARKED_MAX
 
     def park(self, item: Item) -> None:
         """Queue a message behind the unsettled ones with the same ordering value."""
@@ -274,7 +186,7 @@ class OpenGroup:
 
     def requeue(self, item: Item) -> None:
         """Queue a message that does not have its ordering value."""
-        if self.is_current and not self.record.ordered_by:
+        if not self.record.ordered_by and self.txn.format >= features.ORDERED_CONSUMERS:
             item.order = ""
         if self.claim_order(item.order):
             self.redeliver([item])
@@ -407,9 +319,7 @@ class OpenGroup:
 
     def _add_dead_letter(self, item: Item) -> None:
         """Keep a message as a dead letter, or let it wait for room; a holding group then stops."""
-        if not self.is_current:
-            self._add_dead_letter_before_6(item)
-        elif records.is_stopped(self.record) or not self._bury(item):
+        if records.is_stopped(self.record) or not self._bury(item):
             self.hold(item)
             if self._wait_for_pattern(item):
                 return
@@ -537,16 +447,3 @@ class OpenGroup:
         if (pattern := self._pattern_of(item.topic)) is not None:
             pattern.dropped += 1
         self._add_gap(TopicGap(item.topic, item.sequence + 1, item.sequence - 1))
-
-    def _add_dead_letter_before_6(self, item: Item) -> None:
-        txn, record = self.txn, self.record
-        message = self.message_of(item)
-        if message is not None:
-            dead = records.item_before_6(item), txn.meta.clock_ms, message.value
-            txn.put(self.new_key("dead"), records.encode(dead))
-            record.dead += 1
-            if record.dead > DEAD_MAX:
-                (oldest,) = txn.scan(*self.all_of("dead"), limit=1)
-                txn.delete(oldest.key)
-                record.dead -= 1
-        self.settle([item])

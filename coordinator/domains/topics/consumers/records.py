@@ -65,8 +65,6 @@ DEAD_USAGE_KIND: Final = "dead letters"
 USAGE_KIND: Final = "consumer groups"
 BATCHES_COUNTED: Final = 1000
 """Most batches that are read to count the messages in flight; there may be more."""
-ORDERED_FORMAT: Final = 6
-"""The format from which groups deliver in publish order, back off, and have several patterns."""
 DORMANT_ABSENCES: Final = 2
 """Number of checks without a consumer after which a pattern is dormant."""
 SETTINGS: Final[dict[str, Any]] = {
@@ -82,7 +80,6 @@ SETTINGS: Final[dict[str, Any]] = {
 ALL_TOPICS: Final = ">"
 WAITING_KINDS: Final = ("again", "later", "aside", "stray", "parked", "overflow")
 """The kinds of records that list waiting messages."""
-_ITEM_FIELDS_BEFORE_6: Final = 10
 
 Place = tuple[int, int]
 """The revision of a message, and its position among the writes of that revision."""
@@ -269,9 +266,13 @@ def encode_group(group: ConsumerGroupRecord) -> bytes:
     return encode(group) if group.patterns else _encode_group(group)
 
 
-def item_before_6(item: Item) -> tuple[object, ...]:
-    """Return the fields of a message that formats before 6 store."""
-    return msgspec.structs.astuple(item)[:_ITEM_FIELDS_BEFORE_6]
+def differences(old: ConsumerGroupRecord, new: ConsumerGroupRecord) -> list[str]:
+    """Describe the settings in which two versions of a group differ."""
+    return [
+        f"{name} is {getattr(new, name)!r} and was {getattr(old, name)!r}"
+        for name in ("pattern", *SETTINGS)
+        if getattr(new, name) != getattr(old, name)
+    ]
 
 
 def encode_cursor(sequence: int, place: Place | None) -> bytes:

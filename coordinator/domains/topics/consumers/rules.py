@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 from coordinator.domains.topics.consumers import records
 from coordinator.domains.topics.patterns import pattern_prefix
 from coordinator.state.permissions.core_rules import may_write
-from coordinator.state.permissions.rules import ISOLATION_FORMAT, Requester, Rule, may_use_guard
+from coordinator.state.permissions.rules import Requester, Rule, may_use_guard
+from coordinator.wire import features
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 from coordinator_sdk.protocol.consumers import (
@@ -52,7 +53,7 @@ def _is_hidden(requester: Requester, namespace: str, patterns: list[str]) -> boo
 
 def _is_isolated(requester: Requester, request: Any) -> bool:
     """Return whether groups are hidden from a request: in the log, only from format 6 on."""
-    return requester.format >= ISOLATION_FORMAT or not request.is_change
+    return requester.format >= features.USER_ISOLATION or not request.is_change
 
 
 def _of_group(check: Callable[[Requester, Any, Group], bool]) -> Callable[[Requester, Any], bool]:
@@ -161,7 +162,7 @@ def _may_set(requester: Requester, request: ConsumerGroupSet, group: Group) -> b
 
     Holding retention affects publishers, so to hold more it also needs ``topic:operate``.
     """
-    if requester.format >= 6 and _is_publishers_hold(requester, request, group):
+    if requester.format >= features.WORK_QUEUES and _is_publishers_hold(requester, request, group):
         return True
     own = [request.pattern] if request.pattern else []
     known = [] if group is None else records.patterns_of(group)

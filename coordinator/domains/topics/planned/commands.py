@@ -15,13 +15,13 @@ from typing import Any, ClassVar, Final
 
 from msgspec import Struct
 
-from coordinator.domains.topics import leftovers, message_ids, model
+from coordinator.domains.topics import before_6, leftovers, message_ids, model
 from coordinator.domains.topics.planned import records
 from coordinator.domains.topics.planned.records import OVERDUE as OVERDUE
 from coordinator.domains.topics.planned.records import Delay, Due, PlannedRecord
 from coordinator.state.domain import DomainCommand, DomainTxn
 from coordinator.state.permissions.rules import Requester, Rule, allowed, listing
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator.wire.culprit import mark_culprit
 from coordinator_sdk.errors import NotApplied, NotFound
 from coordinator_sdk.protocol.kv import KeyValue
@@ -81,7 +81,7 @@ def plan(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult | None:
     number = Due.of(same_time[0].key).number + 1 if same_time else 0
     key = records.planned_key(namespace, topic, id)
     if (leftover := txn.get(key)) is not None:  # From before the topic was deleted.
-        remove(txn, leftover)
+        records.remove(txn, leftover)
     planned = PlannedRecord(
         at_ms, txn.revision, number, bool(command.id), command.payload, command.headers
     )
@@ -116,17 +116,6 @@ def planned_before(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult 
     return TopicPublishResult(message.revision, 0, id, message.at_ms, changed=False)
 
 
-def remove(txn: DomainTxn, stored: KeyValue) -> None:
-    """Delete a planned message."""
-    namespace, _, _, topic, id = map(str, systemkey.unpack(stored.key))
-    message = records.decode(stored.value)
-    txn.delete(stored.key)
-    place = Due(message.at_ms, message.revision, message.number, namespace, topic, id)
-    txn.delete(place.key)
-    if txn.format >= 6:
-        txn.delete(place.overdue_key)
-
-
 def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
     """Cancel a message that is still to be published.
 
@@ -142,11 +131,8 @@ def apply_cancel(txn: DomainTxn, command: PlannedMessageCancel) -> TopicResult:
             topic=topic,
             id=id,
         )
-    remove(txn, stored)
+    records.remove(txn, stored)
     return TopicResult(txn.revision)
-
-
-# ---------------------------------------------------------------- commands of the leader
 
 
 def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> None:
@@ -157,25 +143,19 @@ def apply_publish_planned(txn: DomainTxn, command: PlannedMessagesPublish) -> No
         if size >= DUE_BYTES_MAX:
             return
         try:
-            if txn.format >= 6:
+            if txn.format >= features.OVERDUE_QUEUES:
                 size += _publish_or_queue(txn, Due.of(due.key))
             else:
-                size += _publish_before_6(txn, due, command.until_ms)
+                size += before_6.publish_planned(txn, due, command.until_ms + REFUSED_RETRY_MS)
         except Exception as error:
             mark_culprit(error, due.key)
             raise
 
 
-def _message_at(txn: DomainTxn, place: Due) -> KeyValue:
-    stored = txn.get(records.planned_key(place.namespace, place.topic, place.id))
-    assert stored is not None, "the keys of a planned message come and go together"
-    return stored
-
-
 def _publish_or_queue(txn: DomainTxn, place: Due) -> int:
     """Publish a due message, or queue it in its topic; return the size of what was published."""
     if not txn.scan(*records.overdue(place.namespace, place.topic), limit=1):
-        size = _try_publish(txn, _message_at(txn, place))
+        size = _try_publish(txn, records.message_at(txn, place))
         if size is not None:
             return size
         txn.set_timer(model.timer_key(OVERDUE, place.namespace, place.topic), REFUSED_RETRY_MS)
@@ -198,7 +178,7 @@ def _try_publish(txn: DomainTxn, stored: KeyValue) -> int | None:
         if message.is_named:
             body.id = id
             message_ids.remember(txn, body, result.sequence)
-    remove(txn, stored)
+    records.remove(txn, stored)
     return len(message.payload)
 
 
@@ -223,23 +203,6 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         total += size
 
 
-def _publish_before_6(txn: DomainTxn, due: KeyValue, now_ms: int) -> int:
-    """Publish a due message, or postpone it alone; return the size of its payload."""
-    place = Due.of(due.key)
-    stored = _message_at(txn, place)
-    message = records.decode(stored.value)
-    remove(txn, stored)
-    if leftovers.is_leftover(txn, place.namespace, place.topic, stored):
-        return 0
-    id = place.id if message.is_named else ""
-    body = TopicPublish(place.namespace, place.topic, message.payload, message.headers, id=id)
-    try:
-        txn.perform(body)
-    except NotApplied:  # Retry later, so that it does not block the others.
-        _reschedule(txn, stored, place._replace(at_ms=now_ms + REFUSED_RETRY_MS))
-    return len(message.payload)
-
-
 def apply_move(txn: DomainTxn, command: PlannedMessagesMove) -> None:
     """Restart the delays that were measured by a clock that was ahead."""
     now_ms = command.now_ms
@@ -247,24 +210,17 @@ def apply_move(txn: DomainTxn, command: PlannedMessagesMove) -> None:
         if not is_ahead(due, now_ms):
             continue
         place, delay = Due.of(due.key), records.delay_of(due)
-        stored = _message_at(txn, place)
+        stored = records.message_at(txn, place)
         assert delay is not None, "only delays are measured"
         txn.delete(due.key)
         delay.since_ms = now_ms
-        _reschedule(txn, stored, place._replace(at_ms=now_ms + delay.delay_ms), delay)
+        records.reschedule(txn, stored, place._replace(at_ms=now_ms + delay.delay_ms), delay)
 
 
 def is_ahead(due: KeyValue, now_ms: int) -> bool:
     """Return whether a message's delay began in the future."""
     delay = records.delay_of(due)
     return delay is not None and delay.since_ms > now_ms + AHEAD_MS
-
-
-def _reschedule(txn: DomainTxn, stored: KeyValue, place: Due, delay: Delay | None = None) -> None:
-    message = records.decode(stored.value)
-    message.at_ms = place.at_ms
-    txn.put(stored.key, records.encode(message))
-    txn.put(place.key, b"" if delay is None else records.encode(delay))
 
 
 COMMANDS: Final[dict[type[Any], DomainCommand]] = {

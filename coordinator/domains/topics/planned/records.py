@@ -18,13 +18,13 @@ from msgspec import Struct
 
 from coordinator.domains.topics import leftovers, model
 from coordinator.domains.topics.patterns import pattern_prefix
-from coordinator.wire import systemkey
+from coordinator.wire import features, systemkey
 from coordinator_sdk.protocol.publishing import PlannedMessage, PlannedMessageList
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from coordinator.state.domain import ListableRecords
+    from coordinator.state.domain import DomainTxn, ListableRecords
     from coordinator_sdk.protocol.kv import KeyValue
 
 KIND: Final = "planned"
@@ -155,3 +155,29 @@ def _preview(payload: bytes) -> bytes:
     while end > SHOWN_BYTES_MAX - 4 and payload[end] & 0xC0 == 0x80:
         end -= 1
     return payload[:end]
+
+
+def message_at(txn: DomainTxn, place: Due) -> KeyValue:
+    """Read the planned message that an index key stands for."""
+    stored = txn.get(planned_key(place.namespace, place.topic, place.id))
+    assert stored is not None, "the keys of a planned message come and go together"
+    return stored
+
+
+def remove(txn: DomainTxn, stored: KeyValue) -> None:
+    """Delete a planned message."""
+    namespace, _, _, topic, id = map(str, systemkey.unpack(stored.key))
+    message = decode(stored.value)
+    txn.delete(stored.key)
+    place = Due(message.at_ms, message.revision, message.number, namespace, topic, id)
+    txn.delete(place.key)
+    if txn.format >= features.OVERDUE_QUEUES:
+        txn.delete(place.overdue_key)
+
+
+def reschedule(txn: DomainTxn, stored: KeyValue, place: Due, delay: Delay | None = None) -> None:
+    """Plan a message for another time; the caller has deleted its former ``due`` key."""
+    message = decode(stored.value)
+    message.at_ms = place.at_ms
+    txn.put(stored.key, encode(message))
+    txn.put(place.key, b"" if delay is None else encode(delay))

@@ -46,6 +46,7 @@ from coordinator.engines.shared.core.timelines import can_raise, is_raise_pendin
 from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.replica.effects import Effects, Proposal, superseded
 from coordinator.state.machine import membership
+from coordinator.wire import features
 from coordinator.wire.command import TimerFire
 from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator.wire.raft import ConfState, Entry, EntryType
@@ -67,9 +68,6 @@ PING_MS: Final = 1500
 """Silence after which the log is pinged with a query for its end."""
 REPLICAS_CHECK_MS: Final = 2000
 """How often the replica on duty checks whether replicas have joined or left."""
-FIRST_FORMAT: Final = 5
-"""The format that a cluster on a shared log starts with; every release with shared logs reads
-it."""
 _CHANGES: Final = frozenset((*membership.CHANGES, MemberUpdate))
 
 LogRequest = AppendBatch | GetEnd
@@ -582,7 +580,7 @@ class SharedOrder:
 def begin(machine: Machine) -> None:
     """Initialize a new state machine as the first state of a cluster on a shared log."""
     machine.begin(1, 1, ConfState())
-    machine.format = FIRST_FORMAT
+    machine.format = features.SHARED_LOGS
 
 
 def trim_until(former: int) -> int:

@@ -1,0 +1,60 @@
+"""Every behavior that depends on the cluster format, and the first format that has it.
+
+Code compares a format only with these names, as docs/changing-commands.md explains. A released
+value never changes. New commands and fields declare their format where they are defined.
+"""
+
+# The state machine and the members.
+CHAIN_COMPARISON = 2  # Members compare their hash chains.
+FULL_HASH_CHAIN = 2  # The chain also covers the state outside the keyspace.
+CLOCK_CORRECTION = 2  # The clock can go back, to correct a jump.
+NOSPACE_ALARM = 5  # The alarm NOSPACE blocks the commands that use space.
+SHARED_LOGS = 5  # The log can be in PostgreSQL or etcd; such a cluster starts at this format.
+GROWTH_BOUNDS = 6  # The reserve above the quota bounds every command.
+LIVE_QUOTA = 6  # History at the quota is compacted, instead of refusing writes.
+SKIPPED_RECORDS = 6  # A failed command names the faulty record, which its retry can skip.
+TXN_SCAN_LIMIT = 6  # The number of keys that a transaction scans is limited.
+
+# Retries.
+ANONYMOUS_RETRIES = 2  # A retry without a user gets "outcome unknown", not a refusal.
+CLIENT_TRACKING = 2  # Clients are evicted by when they were last seen, not by their count.
+LARGE_RESULTS = 2  # A result is kept up to `LARGE_RESULT_BYTES_MAX`.
+FAIR_REQUEST_TABLE = 6  # A full table evicts from the largest users, and counts errors by size.
+
+# Users and permissions.
+API_KEY_LIMITS = 6  # The number of API keys is limited, and expired keys are removed.
+BACKUP_PERMISSION = 6  # Roles can have the permission to take backups.
+DETAILED_REFUSALS = 6  # A refusal, which is stored for retries, names the missing permission.
+LOGOUTS = 6  # Logouts are replicated.
+OPERATOR_NOT_FOUND = 6  # An operator who closes an unknown session gets "not found".
+RELEASE_WITHOUT_PERMISSION = 6  # Giving up one's own grant or ticket needs no permission.
+ROLE_RULES = 6  # There are role rules, and scopes that name an issuer.
+SORTED_AUTH_HASH = 6  # Changes of users, roles and API keys are hashed in sorted order.
+USER_ISOLATION = 6  # Guards, leases and consumer groups reveal nothing to other users.
+
+# Services.
+INSTANCE_OWNERSHIP = 2  # A session must own its instance, and an operator's maintenance lasts.
+OPERATOR_PERMISSION = 6  # Permanent instances and ending maintenance need ``service:operate``.
+STATUS_SOURCES = 6  # The process, its checks, probes and operators each have their own status.
+
+# Locks and other grants.
+SHARED_LOCKS = 3  # There are shared locks, lock sets, deadlock detection and explained timeouts.
+SHORT_QUEUES = 6  # The waiters at the head of a queue need no owner record.
+
+# Topics and consumer groups.
+LARGE_TRIM_SLICES = 4  # Retention deletes `SLICE_MAX` messages in one entry.
+KEPT_LIMITS = 6  # A change of retention can keep some limits as they are.
+LAST_MESSAGE_KEPT = 6  # The newest message outlives the maximum age.
+MESSAGE_POSITIONS = 6  # Records state a message's position in its entry, and the last removal.
+OVERDUE_QUEUES = 6  # Planned messages that their topic refuses wait in order.
+TOPIC_ORIGINS = 6  # A topic records the sequence at which it began.
+CONSUMER_PATTERNS = 6  # A group has several patterns, and permissions on former ones are checked.
+MESSAGE_TIMEOUTS = 6  # Each message of a batch can have its own acknowledgement timeout.
+ORDERED_CONSUMERS = 6  # Groups deliver in publish order, back off, and bound dead letters by size.
+WORK_QUEUES = 6  # A group that is named after its topic has its own rules for holding retention.
+
+# Schedules and rate limits.
+EXTENDED_TIMETABLES = 6  # A timetable can use the extended syntax.
+SCHEDULE_ACCOUNTING = 6  # Starts are confirmed, missed times are counted, and a pause skips runs.
+LIMIT_CATCH_UP = 6  # Small bursts catch up while clients keep waiting.
+LIMIT_TRY_ONCE = 6  # ``try_once`` has an effect.
