@@ -1,4 +1,4 @@
-"""ARCHITECTURE.md refers only to files and functions that exist."""
+"""The architecture pages refer only to files and functions that exist."""
 
 import re
 
@@ -26,9 +26,10 @@ def complaint(path: str, name: str | None) -> str | None:
     return f"{path}:{name}: no such function"
 
 
-def test_architecture_references_exist() -> None:
-    """Every file and function that ARCHITECTURE.md names exists."""
-    text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
+@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "sdk/ARCHITECTURE.md"])
+def test_architecture_references_exist(page: str) -> None:
+    """Every file and function that the page names exists."""
+    text = (ROOT / page).read_text(encoding="utf-8")
     found = {complaint(path, name or None) for path, name in REFERENCE.findall(text)}
     assert sorted(c for c in found if c) == []
 
@@ -44,6 +45,13 @@ def test_the_tree_shows_every_package() -> None:
     packages = {p.removesuffix("/__init__.py") for p in files() if p.endswith("/__init__.py")}
     expected = {p for p in packages if re.match(r"coordinator/(?!domains/)", p)}
     assert {p for p in shown if p.startswith("coordinator/")} == expected
+
+
+def test_the_page_of_the_sdk_is_short_and_shows_every_package() -> None:
+    text = (ROOT / "sdk/ARCHITECTURE.md").read_text(encoding="utf-8")
+    packages = re.findall(r"^sdk/coordinator_sdk/(\w+/)__init__.py$", "\n".join(files()), re.M)
+    assert set(re.findall(r"\b\w+/(?=\s)", text.split("```")[1])) == set(packages)
+    assert len(text.split()) <= 500
 
 
 @pytest.mark.parametrize(
