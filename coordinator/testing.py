@@ -233,7 +233,7 @@ class _TestedNode(Node):
 
     def fill_disk(self, *, is_full: bool) -> None:
         """Simulate a full disk, or end the simulation."""
-        self._persistence.note_space(not is_full)
+        self._persistence.set_has_space(not is_full)
 
     def cut_off(self, peer_urls: frozenset[str]) -> None:
         """Cut the links to the members at these peer URLs; an empty set restores all links."""

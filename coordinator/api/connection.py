@@ -460,7 +460,7 @@ class Connection(Responder):
             work.close()
             return
         task = self._run(self._guard(id, work))
-        task.add_done_callback(lambda _: work.close())  # It may be cancelled before it starts.
+        task.add_done_callback(lambda _: work.close())  # The task may never start.
 
     def _run(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Run a coroutine as a task that is cancelled when the connection ends."""

@@ -147,7 +147,7 @@ class Dispatcher:
             self.table[type(body)](connection, 0, body)
             return await connection.done
         except CoordinatorError as error:
-            if not connection.done.done():  # It was rejected at once, without `Connection.fail`.
+            if not connection.done.done():  # The request was rejected without `Connection.fail`.
                 self.node.traffic.count_failure(error)
             raise
         finally:

@@ -320,7 +320,7 @@ class GrantApi:
             connection.open_stream(id, follower, request, is_admitted=True)
             follower.open()
             if not follower.is_still_queued:
-                # It has left the queue later in its batch, or since a retry's first attempt.
+                # The ticket left the queue later in its batch, or since a retry's first attempt.
                 connection.node.soon(follower.key_changed)
 
     def _released(self, connection: Connection, id: int, request: Any, result: object) -> None:

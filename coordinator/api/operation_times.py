@@ -102,4 +102,4 @@ def record(began: float, timer: Timer, caller: Caller, body: Any) -> None:
     seconds = perf_counter() - began
     timer.times.observe(seconds)
     if seconds >= SLOW_SECONDS:
-        timer.slow.note(timer.operation, body, caller, seconds)
+        timer.slow.record(timer.operation, body, caller, seconds)

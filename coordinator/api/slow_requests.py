@@ -35,7 +35,7 @@ class SlowRequests:
         """Record that measuring starts now."""
         self.since_ms = _now_ms()
 
-    def note(self, operation: str, body: Any, caller: Caller, seconds: float) -> None:
+    def record(self, operation: str, body: Any, caller: Caller, seconds: float) -> None:
         """Record a slow request that is being answered."""
         fields = (round(seconds * 1e6), _now_ms(), caller.actor, caller.origin)
         self._kept.append(SlowRequest(operation, _subject(body), *fields))

@@ -195,7 +195,7 @@ class TurnLoop:
             for work in due:
                 try:
                     work()
-                except Exception as error:  # It affects one client, so the member goes on.
+                except Exception as error:  # The error affects one client, so the member goes on.
                     context = {"message": "sending a response failed", "exception": error}
                     self._loop.call_exception_handler(context)
 

@@ -108,7 +108,7 @@ class Persistence:
         write_behind = WriteBehind(
             self._store,
             on_error=self._on_failure,
-            on_space=self.note_space,
+            on_space=self.set_has_space,
             flush_interval_seconds=SAVE_SECONDS,
         )
         write_behind.start()
@@ -127,7 +127,7 @@ class Persistence:
         log = self._log
         return self._lacks_space or (log is not None and log.state is LogState.NO_SPACE)
 
-    def note_space(self, has_space: bool) -> None:
+    def set_has_space(self, has_space: bool) -> None:
         """Record whether the database has disk space."""
         self._lacks_space = not has_space
 
@@ -228,7 +228,7 @@ class Persistence:
         """Keep the entries above ``index`` in the log; replaces what the holder pinned before."""
         self._pins[holder] = index
 
-    def raise_pin(self, holder: Hashable, index: int) -> None:
+    def advance_pin(self, holder: Hashable, index: int) -> None:
         """Move a holder's pin up to a later index; does nothing if it has no pin."""
         if holder in self._pins:
             self._pins[holder] = max(index, self._pins[holder])

@@ -83,7 +83,7 @@ def raised_alarms(node: Node) -> list[tuple[int, str]]:
     if (node.machine.is_full or node.is_disk_full) and (own, "NOSPACE") not in alarms:
         alarms.append((own, "NOSPACE"))
     if node.cluster.comparison.diverged_at(own) and (own, "CORRUPT") not in alarms:
-        alarms.append((own, "CORRUPT"))  # It may have missed the alarm that the others raised.
+        alarms.append((own, "CORRUPT"))  # This member may have missed the others' alarm.
     return sorted(alarm for alarm in alarms if alarm[1] in ALARMS)
 
 

@@ -38,7 +38,7 @@ async def largest(
 ) -> Response:
     """Report the longest queues, largest topics, backlogs and namespaces, and degraded services."""
     check_between("count", count, 1, COUNT_MAX)
-    # It takes the same permission as reading the cluster's status.
+    # The report needs the same permission as reading the cluster's status.
     node, caller = request.app.state.node, await caller_of(request)
     authorize(node, caller, ClusterStatus())
     totals = request.app.state.totals

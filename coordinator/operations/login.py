@@ -78,8 +78,8 @@ def _answer_login(request: Request, result: LoginResult, *, as_cookie: bool) -> 
     shown = msgspec.structs.replace(result, token="") if as_cookie else result
     answer = answer_json(request, shown, request.app.state.node.revision)
     if as_cookie:
-        life_s = max(1, (result.expires_ms - result.clock_ms) // 1000)
-        answer.headers["set-cookie"] = cookie_header(request, result.token, life_s)
+        ttl_s = max(1, (result.expires_ms - result.clock_ms) // 1000)
+        answer.headers["set-cookie"] = cookie_header(request, result.token, ttl_s)
     answer.headers["cache-control"] = "no-store"
     return answer
 

@@ -96,7 +96,7 @@ class Backups:
             )
         async with self._lock:
             await fresh_within_timeout(self._node)
-            authorize_backup(self._node, caller)  # It may just have learned of a revocation.
+            authorize_backup(self._node, caller)  # A revocation may just have been applied.
             return await _save(self._node, backup_path(self._node.config.data_dir))
 
 

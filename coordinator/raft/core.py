@@ -56,9 +56,9 @@ class Raft:
         "election_elapsed",
         "election_timeout",
         "heartbeat_elapsed",
+        "id",
         "is_alone",
         "is_barred",
-        "id",
         "is_learner",
         "lead",
         "lead_transferee",
@@ -233,7 +233,7 @@ class Raft:
     # Applying.
 
     def applied_to(self, index: int) -> None:
-        """Note that entries have been applied; leave a joint configuration if it is time to.
+        """Record that entries have been applied; leave a joint configuration if it is time to.
 
         Args:
             index: Index of the last one applied; the state machine may be further already, by a
@@ -254,7 +254,7 @@ class Raft:
             self.logger.debug("%x not leaving joint configuration yet", self.id)
 
     def applied_snapshot(self, snapshot: Snapshot) -> None:
-        """Note that a snapshot has been stored and applied."""
+        """Record that a snapshot has been stored and applied."""
         index = snapshot.metadata.index
         self.log.unstable.stable_snapshot_to(index)
         self.applied_to(index)

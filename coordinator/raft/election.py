@@ -24,7 +24,7 @@ def hup(raft: Raft, kind: CampaignType) -> None:
     elif not raft.promotable():
         raft.logger.warning("%x is unpromotable and can not campaign", raft.id)
     elif raft.log.applied < raft.log.committed and raft.log.has_unapplied_conf_change():
-        # Its list of voters may be out of date.
+        # This member's list of voters may be out of date.
         raft.logger.warning("%x cannot campaign: configuration changes to apply", raft.id)
     else:
         campaign(raft, kind)

@@ -53,7 +53,7 @@ def on_proposal(raft: Raft, message: Message) -> None:
     if not entries:
         raise InvariantBroken(f"{raft.id:x} stepped empty MSG_PROP")
     if raft.id not in raft.tracker.progress:
-        # It has been removed, and only leads on until the removal is known.
+        # This member has been removed, and only leads on until the removal is known.
         raise ProposalDropped
     if raft.lead_transferee != NO_ONE:
         raft.logger.debug("%x transfer in progress; dropping proposal", raft.id)

@@ -319,7 +319,7 @@ class RaftLog:
             self.applying_size -= handed_out.popleft()[1]
 
     def applied_to(self, index: int) -> None:
-        """Note that the state machine has applied everything up to an index.
+        """Record that the state machine has applied everything up to an index.
 
         Raises:
             InvariantBroken: It had applied more already, or more than was committed.

@@ -73,7 +73,7 @@ def switch_to(raft: Raft, membership: ChangedMembership) -> ConfState:
     own = tracker.progress.get(raft.id)
     raft.is_learner = own is not None and own.is_learner
     if (own is None or raft.is_learner) and raft.state == LEADER:
-        # It goes on leading without counting itself (Raft thesis §4.2.2), unless told otherwise.
+        # By default, the leader continues without counting itself (Raft thesis §4.2.2).
         if raft.config.step_down_on_removal:
             raft.become_follower(raft.term, NO_ONE)
         return state

@@ -65,7 +65,7 @@ class Inflights:
         return twin
 
     def add(self, index: int, size: int) -> bool:
-        """Note a message that has been sent. Returns whether the window is full now.
+        """Record a message that has been sent. Returns whether the window is full now.
 
         Args:
             index: Index of its last entry; higher than that of any message before it.
@@ -82,7 +82,7 @@ class Inflights:
         return len(window) == self.count_max or 0 < self.bytes_max <= self.bytes
 
     def free_to(self, index: int) -> None:
-        """Note that everything up to an index has arrived."""
+        """Record that everything up to an index has arrived."""
         window = self._window
         while window and window[0][0] <= index:
             self.bytes -= window.popleft()[1]
@@ -163,7 +163,7 @@ class FollowerProgress:
         self.sent_commit = index
 
     def sent_entries(self, count: int, size: int) -> None:
-        """Note a MSG_APP that has been sent.
+        """Record a MSG_APP that has been sent.
 
         Args:
             count: How many entries it carries, possibly none.
@@ -189,7 +189,7 @@ class FollowerProgress:
         return commit > self.sent_commit and self.sent_commit < self.next - 1
 
     def maybe_update(self, index: int) -> bool:
-        """Note that its log matches up to an index. Returns whether `match` advanced."""
+        """Record that its log matches up to an index. Returns whether `match` advanced."""
         if index <= self.match:
             return False
         self.match = index

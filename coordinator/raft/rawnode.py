@@ -292,7 +292,7 @@ class RawNode:
         if self._async_storage_writes:
             self._enqueue_storage_messages(rd)
         else:
-            self._note_steps_on_advance(rd)
+            self._collect_steps_on_advance(rd)
         # What has been handed out is the caller's from here on.
         raft.read_states = []
         raft.msgs = []
@@ -312,7 +312,7 @@ class RawNode:
         for message in steps:
             self.raft.step(message)
 
-    def _note_steps_on_advance(self, rd: Ready) -> None:
+    def _collect_steps_on_advance(self, rd: Ready) -> None:
         """Add the messages that wait for storage to ``rd``; keep our own for `advance`."""
         if self._steps_on_advance:
             raise InvariantBroken("two Readys without a call to advance in between")

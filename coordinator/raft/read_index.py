@@ -20,8 +20,8 @@ class ReadOnly:
 
     __slots__ = (
         "_acks",
-        "_confirmed",
         "_configured",
+        "_confirmed",
         "_unconfirmed",
         "_unconfirmed_max",
         "option",
@@ -58,7 +58,7 @@ class ReadOnly:
         self.option = ReadOnlyOption.SAFE
 
     def add(self, request: Message, commit: int) -> bool:
-        """Note a read. Returns False if too many are waiting.
+        """Record a read. Returns False if too many are waiting.
 
         Args:
             request: The request, kept for the answer.
@@ -76,7 +76,7 @@ class ReadOnly:
         return (self._confirmed + len(self._unconfirmed)).to_bytes(8, "little")
 
     def receive_ack(self, member: int, context: bytes) -> None:
-        """Note that a member has acknowledged the heartbeat with this context."""
+        """Record that a member has acknowledged the heartbeat with this context."""
         if context:
             number = int.from_bytes(context[:8], "little")
             self._acks[member] = max(self._acks.get(member, 0), number)

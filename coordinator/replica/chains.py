@@ -110,7 +110,7 @@ class ChainTable:
             return
         self._same[other] = max(self._same.get(other, 0), index)
         if first and first <= index:
-            # Its state was replaced after they differed: its reports of the old one are void.
+            # The other member's state was replaced, so its reports of the old one are void.
             del self._first[other]
             for chains in self._chains.values():
                 if other in chains and chains[other] != chains.get(self._own):

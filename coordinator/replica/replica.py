@@ -177,7 +177,7 @@ class Replica:
             while reads and reads[0].since_ms < oldest_ms:
                 self.answer(reads.pop(0).done, no_leader())
         if self._steps is None and not self.has_committed:
-            # Their read index is committed, but the entries do not arrive here.
+            # The index of these reads is committed, but the entries do not arrive here.
             waiting = self._awaiting_apply
             while waiting and waiting[0][2] < oldest_ms:
                 lagging = Unavailable("this member lags behind the others; try again")
@@ -212,7 +212,7 @@ class Replica:
         is_understood = machine.format >= FORMAT or formats.refusal(machine, body) is None
         if is_understood and len(self._queue) < QUEUE_MAX:
             self._queue.append(Proposal(body, done, cause=cause, since_ms=self.now_ms))
-        elif done is not None:  # It will come due again.
+        elif done is not None:  # The command will come due again.
             done(None)
 
     def refuse(self, proposal: Proposal, error: CoordinatorError, *, is_final: bool = True) -> None:

@@ -84,7 +84,7 @@ class DomainTxn(Protocol):
     introduced it."""
 
     @property
-    def life(self) -> int:
+    def restore_revision(self) -> int:
         """The revision at which a restored cluster began; 0 if it was never restored.
 
         Counters that clients remember, and that a restore would rewind, continue from here.
@@ -114,7 +114,7 @@ class DomainTxn(Protocol):
         """Read one record."""
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> KeyValue:
-        """Write one record; ``lease`` ties its life to a lease or session."""
+        """Write one record; ``lease`` attaches it to a lease or session."""
 
     def delete(self, key: bytes) -> KeyValue | None:
         """Delete one record and return it; None if there was none."""
@@ -172,12 +172,12 @@ class PlainView(Protocol):
     """The system keyspace as it is before a run of plain commands; see `DomainCommand.plain`.
 
     Attributes:
-        life: As in `DomainTxn`.
+        restore_revision: As in `DomainTxn`.
         format: The cluster's format.
         clock_ms: The cluster's clock, the same for the whole batch.
     """
 
-    life: int
+    restore_revision: int
     format: int
     clock_ms: int
 

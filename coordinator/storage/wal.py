@@ -288,7 +288,7 @@ class LogWriter:
         """Leave the disk to commits for a moment, unless something waits for the next segment."""
         is_serving = self.state is LogState.OPEN and not self._is_closing
         if is_serving and self._syncs.log.is_spare_ahead(prepared_bytes):
-            self._syncs.log.remove_dropped()  # Their space must not wait for the whole spare.
+            self._syncs.log.remove_dropped()  # Free the segments before the spare is complete.
             sleep(SPARE_PAUSE_SECONDS)
 
 

@@ -12,7 +12,7 @@ _ATTRIBUTE: Final = "coordinator_culprit"
 
 
 def mark_culprit(error: Exception, key: bytes) -> None:
-    """Note the key of the record that caused an exception, unless inner code has named one."""
+    """Attach the key of the record that caused an exception, unless inner code has named one."""
     vars(error).setdefault(_ATTRIBUTE, key)
 
 

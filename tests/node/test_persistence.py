@@ -58,7 +58,7 @@ def test_thinned_samples_keep_the_newest():
     """Of very many samples a few are kept, in order, from the oldest time to the newest."""
     index = TimeIndex()
     for number in range(5000):
-        index.note(1 + number * 1000, number)
+        index.record(1 + number * 1000, number)
     for count in (1, 7, 600, 5000, 9000):
         kept = index.thinned(count)
         assert len(kept) <= count
@@ -76,7 +76,7 @@ async def test_a_full_disk_and_its_recovery_are_logged_once(
     await target.start()
     caplog.set_level(logging.INFO, logger="coordinator.node")
     for has_space in (False, False, True, True):
-        target.persistence.note_space(has_space)
+        target.persistence.set_has_space(has_space)
         target.persistence.tick()
     logged = [record.message for record in caplog.records if "disk" in record.message]
     assert len(logged) == 2

@@ -20,9 +20,9 @@ CALLER = Caller(origin="10.0.0.9:1")
 def test_the_slowest_requests_are_kept_with_their_caller() -> None:
     """However many requests are slow, the slowest are kept, with a name or key and the caller."""
     slow = SlowRequests()
-    slow.note("kv.range", Range(b"config/"), replace(CALLER, actor="ada"), 9.5)
+    slow.record("kv.range", Range(b"config/"), replace(CALLER, actor="ada"), 9.5)
     for number in range(1000):
-        slow.note("locks.get", LockGet("default", f"n{number}"), CALLER, 0.05 + number / 1000)
+        slow.record("locks.get", LockGet("default", f"n{number}"), CALLER, 0.05 + number / 1000)
     first, second, *_ = slow.slowest(KEPT_MAX)
     assert (first.operation, first.about, first.user, first.took_us) == (
         *("kv.range", "config/", "ada"),

@@ -18,7 +18,7 @@ from coordinator.node.faults.comparison import BUSY_MS
 from coordinator.node.housekeeping import STEADY_MS
 from coordinator.state.machine import clock, requests
 from coordinator.state.machine.machine import HOOKS_PER_ENTRY
-from coordinator.state.machine.restore import begin_life
+from coordinator.state.machine.restore import begin_restored
 from coordinator.storage.upkeep import UNUSED_BYTES, UNUSED_PART
 from coordinator_sdk._blocking.background import SWEEP_SECONDS
 from coordinator_sdk._blocking.portal import EXIT_SECONDS
@@ -54,8 +54,8 @@ def life_after(seconds: int) -> int:
     """Return the first revision of a cluster that was restored at some time."""
     machine = new_machine()
     machine.clock_ms = 1_800_000_000_000 + 1000 * seconds
-    begin_life(machine, machine.clock_ms, b"")
-    return machine.life
+    begin_restored(machine, machine.clock_ms, b"")
+    return machine.restore_revision
 
 
 def figures() -> dict[str, list[str]]:

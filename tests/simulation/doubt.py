@@ -58,14 +58,14 @@ class GivenUp:
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
         """Look at what is put into the logs of members."""
-        note_before = RaftOrder._note_in_flight
+        note_before = RaftOrder._track_in_flight
 
         def note(order: RaftOrder, proposals: list[Proposal], first: int) -> Any:
             self.look(proposals)
             note_before(order, proposals, first)
 
-        RaftOrder._note_in_flight = note  # type: ignore[method-assign, assignment]
+        RaftOrder._track_in_flight = note  # type: ignore[method-assign, assignment]
         try:
             yield
         finally:
-            RaftOrder._note_in_flight = note_before  # type: ignore[method-assign]
+            RaftOrder._track_in_flight = note_before  # type: ignore[method-assign]

@@ -445,7 +445,7 @@ MUTANTS: dict[str, Mutant] = {
     ),
     # A log that another system keeps.
     "take everything for new": Mutant(
-        BatchValidator, "_note", sharedlog.take_everything_for_new, profile=SHARED_LOG
+        BatchValidator, "_remember", sharedlog.take_everything_for_new, profile=SHARED_LOG
     ),
     "accept what comes too late": Mutant(
         BatchValidator, "judge", sharedlog.accept_what_comes_too_late, profile=SHARED_LOG

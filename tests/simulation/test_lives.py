@@ -32,7 +32,7 @@ def test_restored_clusters_never_reissue_a_number(seed: int):
 def forget_the_clock(machine: Machine, reported_ms: int, entry: bytes) -> None:
     """A life begins 2^40 above its backup, whatever other lives there were."""
     machine.keyspace.skip_revisions(restore.REVISIONS_SKIPPED)
-    machine.life = machine.keyspace.revision
+    machine.restore_revision = machine.keyspace.revision
     machine.is_just_restored = False
 
 
@@ -41,16 +41,16 @@ def look_at_this_machine(machine: Machine, reported_ms: int, entry: bytes) -> No
     _BEGIN_LIFE(machine, reported_ms + next(_SKEW) % 2, entry)
 
 
-_BEGIN_LIFE = restore.begin_life
+_BEGIN_LIFE = restore.begin_restored
 _SKEW = itertools.count()
 
 
 @pytest.mark.parametrize(
     ("owner", "name", "mistake"),
     [
-        (restore, "begin_life", forget_the_clock),
-        (restore, "begin_life", look_at_this_machine),
-        (EntryTxn, "life", 0),
+        (restore, "begin_restored", forget_the_clock),
+        (restore, "begin_restored", look_at_this_machine),
+        (EntryTxn, "restore_revision", 0),
     ],
     ids=["the same for each life", "the time of each member", "sequences go on as in the backup"],
 )

@@ -276,7 +276,7 @@ def state_of(machine: Machine) -> dict[str, Any]:
         "index": machine.index,
         "term": machine.term,
         "clock": (machine.clock_ms, machine.clock_jump.facts()),
-        "life": (machine.life, machine.is_just_restored),
+        "life": (machine.restore_revision, machine.is_just_restored),
         "chain": machine.chain,
         "meta": keyspace.meta,
         "live": [store.live for store in keyspace.stores],

@@ -70,18 +70,18 @@ def _cookie(headers: Headers) -> str:
     return ""
 
 
-def cookie_header(request: Request, token: str, life_s: int) -> str:
+def cookie_header(request: Request, token: str, ttl_s: int) -> str:
     """Build the ``Set-Cookie`` value that gives the dashboard a token which scripts can't read.
 
     Args:
         request: The request that is answered.
         token: The token; empty to delete the cookie.
-        life_s: For how long the browser keeps it; 0 to delete it.
+        ttl_s: For how long the browser keeps it; 0 to delete it.
     """
     # Behind a proxy that terminates TLS, only the Origin header shows the browser's scheme.
     is_tls = "https" in (request.scope["scheme"], request.headers.get("origin", "")[:5])
     secure = "; Secure" if is_tls else ""
-    return f"{COOKIE}={token}; Path=/; Max-Age={life_s}; HttpOnly; SameSite=Strict{secure}"
+    return f"{COOKIE}={token}; Path=/; Max-Age={ttl_s}; HttpOnly; SameSite=Strict{secure}"
 
 
 def _check_csrf(headers: Headers, method: str, origin_check: OriginCheck, *, is_tls: bool) -> None:

@@ -119,7 +119,7 @@ class ListRead(Connection):
         answer: Struct,
         field: str,
     ) -> Struct:
-        """Note the records of a current answer, which is cached once it is encoded."""
+        """Keep the records of a current answer, which is cached once it is encoded."""
         most = RECORDS_MAX if self._request.limit else WHOLE_LIST_RECORDS_MAX
         self._records = live_records(keyspace, ranges, most)
         return answer

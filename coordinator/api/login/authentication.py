@@ -298,7 +298,7 @@ class Authenticator:
             if not (proof.issuer and mapped_roles(store, proof.issuer, proof.user)):
                 return False
         elif proof.is_login and proof.auth_revision < user.since:
-            return False  # It is invalid everywhere, and must not count against the user's limit.
+            return False  # The token is already invalid, and must not use up the user's limit.
         if proof.token not in (store.issuer_logouts if user is None else user.logouts):
             command = TokenRevoke(
                 proof.user, proof.token, proof.issued_ms, proof.last_expiry_ms, not proof.is_login

@@ -43,7 +43,7 @@ class EventDescription(NamedTuple):
     of_others: str = ""
 
 
-Tell = Callable[[str, "Event", "tuple[Part, ...]"], EventDescription | None]
+Describer = Callable[[str, "Event", "tuple[Part, ...]"], EventDescription | None]
 """Describes a change of a record, given the operation, the change, and the parts of the key
 after the kind; None if the change is of no interest."""
 Find = Callable[[int], "Iterable[ClusterFinding]"]
@@ -81,7 +81,7 @@ class DomainEvents:
     """
 
     operations: frozenset[str] = frozenset()
-    describers: Mapping[str, Tell] = field(default_factory=dict)
+    describers: Mapping[str, Describer] = field(default_factory=dict)
     find: Callable[[Node], Find] | None = None
     scan: Callable[[Node], ObjectScan] | None = None
     resolutions: Mapping[str, Resolution] = field(default_factory=dict)

@@ -35,7 +35,7 @@ class EventLog:
         self._began_ms: dict[int, int] = {}
         self._last_id = 0
 
-    def note(
+    def record(
         self,
         time_ms: int,
         happening: EventDescription,

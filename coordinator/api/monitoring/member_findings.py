@@ -58,7 +58,7 @@ class MemberFindings:
             name = self.name(lead)
             what = f"Member {name!r} became the leader in term {self._node.term}"
             happening = EventDescription("leader", INFO, name, what)
-            self._events.note(self._node.replica.wall_ms, happening)
+            self._events.record(self._node.replica.wall_ms, happening)
             self._leader = lead
 
     def find(self, now_ms: int) -> Iterator[ClusterFinding]:

@@ -219,7 +219,7 @@ class Monitor:
         self, finding: ClusterFinding, wall_ms: int, kind: str, level: str, what: str
     ) -> None:
         happening = EventDescription(kind, level, self._name(finding), what)
-        self.events.note(
+        self.events.record(
             wall_ms,
             happening,
             domain=finding.domain,
@@ -253,7 +253,7 @@ class Monitor:
                 describe = None if hooks is None else hooks.describers.get(str(kind))
                 happening = None if describe is None else describe(operation, event, tuple(name))
                 if happening is not None:
-                    self.events.note(
+                    self.events.record(
                         machine.clock_ms,
                         happening,
                         domain=str(domain),

@@ -98,7 +98,7 @@ class ObjectScan:
         raise NotImplementedError
 
     def observe(self, operation: str, events: Events) -> None:
-        """Note the changes of a revision that one of `operations` has made."""
+        """Record the changes of a revision that one of `operations` has made."""
 
     def objects(self) -> Iterator[Name | None]:
         """Yield all objects, and None for each unit of work that found none."""

@@ -44,7 +44,7 @@ def apply_new(txn: DomainTxn, command: DiscoveryNew) -> DiscoveryNewResult:
             limit="discovery_tokens",
         )
     txn.put(key, model.encode(TokenRecord(command.size, txn.meta.clock_ms)))
-    txn.set_timer(model.timer_key(namespace, token), model.LIFE_MS)
+    txn.set_timer(model.timer_key(namespace, token), model.TTL_MS)
     return DiscoveryNewResult(txn.revision, token, command.size)
 
 
@@ -129,8 +129,8 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
     namespace, _, kind, token, *_ = map(str, systemkey.unpack(record.key))
     if kind == "token":
         has_ended = model.decode_token(record.value).has_ended
-        life_ms = model.REMEMBERED_MS if has_ended else model.LIFE_MS
-        txn.set_timer(model.timer_key(namespace, token), life_ms)
+        ttl_ms = model.REMEMBERED_MS if has_ended else model.TTL_MS
+        txn.set_timer(model.timer_key(namespace, token), ttl_ms)
 
 
 DOMAIN = Domain(

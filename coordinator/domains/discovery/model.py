@@ -29,7 +29,7 @@ from coordinator_sdk.protocol.kv import KeyValue
 DOMAIN = "discovery"
 SIZE_MAX = 9
 """Most members that a new cluster may start with."""
-LIFE_MS = 86_400_000
+TTL_MS = 86_400_000
 """How long a token lives."""
 REMEMBERED_MS = 86_400_000
 """How long the record of an expired token is kept."""
@@ -142,5 +142,5 @@ def token_view(records: Records, namespace: str, token: str) -> DiscoveryInfo:
         registered,
         len(registered) == stored_token.size,
         stored_token.created_ms,
-        stored_token.created_ms + LIFE_MS,
+        stored_token.created_ms + TTL_MS,
     )

@@ -442,13 +442,13 @@ def apply_join(txn: DomainTxn, command: ScheduleJoin) -> TicketState:
     """Queue a worker for the next run, or give it a run that is waiting."""
     namespace, name = command.namespace, command.name
     schedule = OpenSchedule(txn, namespace, name)
-    schedule.skip_if_paused()  # It may have been paused under an earlier format.
+    schedule.skip_if_paused()  # The schedule may have been paused under an earlier format.
     record = schedule.record
     is_only_offer = record.is_offered and WORKERS.first_waiter(txn, namespace, name) is None
     state = WORKERS.acquire(txn, command, value=_worker_value(txn, command))
     held = schedule.holder()
     if is_only_offer and held is not None:
-        schedule.start_offer_timer(held)  # It may have fired while nobody else could take the run.
+        schedule.start_offer_timer(held)  # The timer may have fired with no other worker waiting.
     elif state.state == GRANTED and held is not None:
         if not record.is_running and not record.is_offered:
             schedule.assign(held)

@@ -59,8 +59,8 @@ class CrashLoops:
     def __contains__(self, service: Name) -> bool:
         return service in self._loops
 
-    def note(self, instance: Instance, exit: Exit, now_ms: int) -> None:
-        """Note that the process of an instance has ended."""
+    def record(self, instance: Instance, exit: Exit, now_ms: int) -> None:
+        """Record that the process of an instance has ended."""
         service, started_ms = (instance.namespace, instance.service), instance.registered_ms
         loop = self._current(service, now_ms)
         if loop is not None and (loop.instance, loop.exit) == (instance.instance, REPLACED):

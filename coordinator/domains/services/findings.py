@@ -72,12 +72,12 @@ class ServiceScan(ObjectScan):
         self._recovery: asyncio.Task[None] | None = None
         self._has_missed_changes = True
         super().__init__(node)
-        node.on_machine.append(self._note_missed_changes)
+        node.on_machine.append(self._on_missed_changes)
 
     # ------------------------------------------------------------- changes
 
     def observe(self, operation: str, events: Events) -> None:
-        """Note the instances that have failed or left."""
+        """Record the instances that have failed or left."""
         now_ms = self.node.machine.clock_ms
         self._has_missed_changes |= len(events) > CHANGES_MAX
         for space, event in events[:CHANGES_MAX]:
@@ -87,7 +87,7 @@ class ServiceScan(ObjectScan):
                 continue
             if operation == _REGISTER:
                 if _is_restart(event.prev_kv, event.kv):
-                    self._note_exit(model.instance_view(event.prev_kv), crash_loops.REPLACED)
+                    self._record_exit(model.instance_view(event.prev_kv), crash_loops.REPLACED)
                 continue
             before = model.instance_view(event.prev_kv)
             after = model.instance_view(event.kv) if event.kv.version else None
@@ -96,7 +96,7 @@ class ServiceScan(ObjectScan):
             self.watch(*service)
             if after is None:
                 exit = crash_loops.EXPIRED if has_expired else crash_loops.DEREGISTERED
-                self._note_exit(before, exit)
+                self._record_exit(before, exit)
             if has_expired and before.status not in _ON_PURPOSE:
                 self._expired[service] = before.instance, now_ms
             elif after is None:
@@ -106,16 +106,16 @@ class ServiceScan(ObjectScan):
             if after is None or after.status not in DEFAULT_STATUSES:
                 self._served_until_ms[service] = now_ms
             if has_expired:
-                self._note_failure(before, now_ms, _EXPIRED)
+                self._record_failure(before, now_ms, _EXPIRED)
             elif after is not None and after.status == CRITICAL:
-                self._note_failure(before, now_ms, after.status_reason)
+                self._record_failure(before, now_ms, after.status_reason)
 
-    def _note_exit(self, instance: Instance, exit: crash_loops.Exit) -> None:
+    def _record_exit(self, instance: Instance, exit: crash_loops.Exit) -> None:
         if instance.session and instance.status not in _ON_PURPOSE:
-            self._crash_loops.note(instance, exit, self.node.machine.clock_ms)
+            self._crash_loops.record(instance, exit, self.node.machine.clock_ms)
             self.watch(instance.namespace, instance.service)
 
-    def _note_failure(self, instance: Instance, now_ms: int, reason: str) -> None:
+    def _record_failure(self, instance: Instance, now_ms: int, reason: str) -> None:
         of_service = self._failures.setdefault((instance.namespace, instance.service), {})
         failures = of_service.get(instance.instance)
         if failures is None or now_ms - failures.last_ms >= STABLE_MS:
@@ -123,7 +123,7 @@ class ServiceScan(ObjectScan):
         failures.last_ms, failures.reason = now_ms, reason
         failures.count += 1
 
-    def _note_missed_changes(self) -> None:
+    def _on_missed_changes(self) -> None:
         self._has_missed_changes = True
 
     def step(self) -> None:

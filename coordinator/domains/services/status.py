@@ -114,7 +114,7 @@ def registered_sources(
             sources.probe, sources.probe_reason = before.probe, before.probe_reason
         if command.report is None and sources.process == CRITICAL:
             sources.process = PASSING
-            # It waits for its first probe, unless a permanent instance is only declared again.
+            # An instance waits for its first probe, unless it is permanent and declared again.
             if not (is_same_probe and command.permanent and earlier and not earlier.session):
                 sources.probe = CRITICAL
         elif (

@@ -113,19 +113,18 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
     else:
         sequence, revision = model.sequence_of(last.key) + 1, last.mod_revision
         bytes_before = model.decode_head(last.value).cumulative
-    has_leapt = sequence < txn.life  # The revision at which a restored cluster began.
-    if has_leapt:
+    if must_jump := sequence < txn.restore_revision:
         # Skip sequences that consumers may have seen before a restore rolled them back.
-        leaps = [leap for leap in record.leaps if leap[1] >= record.first_sequence]
-        record.leaps = [*leaps, (sequence - 1, txn.life)]
-        sequence = txn.life
+        jumps = [jump for jump in record.jumps if jump[1] >= record.first_sequence]
+        record.jumps = [*jumps, (sequence - 1, txn.restore_revision)]
+        sequence = txn.restore_revision
     cumulative = bytes_before + model.message_bytes(command.payload, command.headers)
     pushed_out = (
         []
         if last is None
         else retention.find_pushed_out(txn, command, record, sequence, cumulative)
     )
-    if has_leapt:
+    if must_jump:
         model.write_topic(txn, namespace, topic, record)
     message = MessageRecord(
         txn.meta.clock_ms, cumulative, bytes_before, revision, command.payload, command.headers
@@ -247,14 +246,14 @@ def _new_topic(
     record = TopicRecord(limits, txn.meta.clock_ms)
     if old is not None:
         record.first_sequence, record.last_revision = old.first_sequence, old.last_revision
-        record.is_trimming, record.leaps, record.removal = old.is_trimming, old.leaps, old.removal
+        record.is_trimming, record.jumps, record.removal = old.is_trimming, old.jumps, old.removal
         txn.cancel_timer(model.timer_key("forget", namespace, topic))
     elif floor := txn.get(model.floor_key(namespace)) or txn.get(
         model.removed_floor_key(namespace)
     ):
         record.first_sequence = model.decode_floor(floor.value) + 1
     if old is None:
-        record.first_sequence = max(record.first_sequence, txn.life)
+        record.first_sequence = max(record.first_sequence, txn.restore_revision)
     if txn.format >= features.TOPIC_ORIGINS:
         record.origin = record.first_sequence if old is None else old.origin
     return record

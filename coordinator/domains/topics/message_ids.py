@@ -123,7 +123,7 @@ def remember(txn: DomainTxn, command: TopicPublish, sequence: int) -> None:
     namespace, topic = command.namespace, command.topic
     number = _last_number(txn, namespace, topic) + 1
     key = _key("id", namespace, topic, command.id)
-    txn.delete(key)  # It may be left from before the topic was deleted.
+    txn.delete(key)  # A record may be left from before the topic was deleted.
     txn.put(key, _encode(IdRecord(sequence, number, _digest(command.payload))))
     txn.put(_key("recent", namespace, topic, number), _encode(command.id))
     _forget_oldest(txn, namespace, topic, number - IDS_MAX, limit=2)

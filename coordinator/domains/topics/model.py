@@ -13,7 +13,7 @@ Invariants:
 
 - Messages below the topic's ``first_sequence`` count as gone, even before a slice has deleted
   them. The others have sequences without a gap, except across a restore: the first message after
-  it starts above every sequence that consumers can have seen, and the topic records that leap.
+  it starts above every sequence that consumers can have seen, and the topic records that jump.
 - The next sequence is that of the last message plus one, or ``first_sequence`` if there is
   none. No topic uses a sequence twice: deleting the last message moves ``first_sequence`` past
   it; a deleted topic keeps its record for a while; and when that record is deleted, its last
@@ -83,7 +83,7 @@ class TopicRecord(Struct, array_like=True):
         is_deleted: Whether it is deleted, and only kept to remember its last sequence.
         aged: Messages up to this sequence exceed the maximum age, and are deleted once no consumer
             group holds them and they are not the newest.
-        leaps: Pairs of consecutive sequences with a gap between them, caused by a restore.
+        jumps: Pairs of consecutive sequences with a gap between them, caused by a restore.
         origin: Its very first sequence; 1 if it was created before format 6.
         removal: The latest removal other than by a publish, from format 6.
     """
@@ -95,7 +95,7 @@ class TopicRecord(Struct, array_like=True):
     marks: list[int] = []
     is_trimming: bool = False
     is_deleted: bool = False
-    leaps: list[tuple[int, int]] = []
+    jumps: list[tuple[int, int]] = []
     aged: int = 0
     origin: int = 1
     removal: Removal | None = None
@@ -106,7 +106,7 @@ class TopicRecord(Struct, array_like=True):
 
     def after(self, sequence: int) -> int:
         """Return the sequence that follows another one."""
-        for last, first in self.leaps:
+        for last, first in self.jumps:
             if last == sequence:
                 return first
         return sequence + 1
@@ -114,7 +114,7 @@ class TopicRecord(Struct, array_like=True):
     def distance(self, start: int, end: int) -> int:
         """Count the messages after sequence ``start``, up to and including ``end``."""
         count = end - start
-        for last, first in self.leaps:
+        for last, first in self.jumps:
             missing = min(first - 1, end) - max(last, start)
             if missing > 0:
                 count -= missing

@@ -62,7 +62,8 @@ class TopicEnd:
         self.removal = model.removal_in(last)
         if self._record.is_dormant(self.sequence):
             return
-        if model.sequence_of(self._oldest[0].key) >= first and self.sequence + 1 >= view.life:
+        is_past_restore = self.sequence + 1 >= view.restore_revision
+        if model.sequence_of(self._oldest[0].key) >= first and is_past_restore:
             self._set_limits()
 
     def _read_oldest(self, first: int, limit: int) -> list[KeyValue]:

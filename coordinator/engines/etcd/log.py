@@ -200,7 +200,7 @@ class EtcdLog:
             while after < index.end:
                 batches = await self._load(index, range(after + 1, index.end + 1))
                 if not batches:
-                    break  # They were trimmed meanwhile.
+                    break  # The batches were trimmed meanwhile.
                 after = batches[-1].position
                 yield batches
             else:
@@ -416,7 +416,7 @@ class EtcdLog:
         batches = []
         for position, key, answer in zip(positions, keys, answers, strict=False):
             if not answer.kvs:
-                break  # It was trimmed meanwhile.
+                break  # The batch was trimmed meanwhile.
             batches.append(self._batch(position, key, answer.kvs[0].value))
         return batches
 

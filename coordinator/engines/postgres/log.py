@@ -133,7 +133,7 @@ class PostgresLog:
             connection.close()
         self._wakeup.notify()
         if self._announcing is not None:
-            self._announcing.cancel()  # It may be connecting.
+            self._announcing.cancel()  # The task may be connecting.
             await asyncio.wait((self._announcing,))
 
     # ------------------------------------------------------------ the log

@@ -264,7 +264,7 @@ async def _begin_cluster(
         # The database is written first: it is authoritative, and the log starts after it.
         for member in members:
             machine.members[member.member] = member
-            machine.note_member(member.member)
+            machine.record_member(member.member)
         await store.write(machine_batch(machine))
     if contents.install is None:
         await write_batch(log, LogBatch(install=metadata))

@@ -201,7 +201,7 @@ class Peers:
             release=__version__,
             urls=tuple(own.peer_urls) if own and own.peer_urls else self.own_urls,
             reads_format=FORMAT,
-            life=self._machine.life,
+            life=self._machine.restore_revision,
         )
 
     def admit(self, hello: PeerHello) -> str:
@@ -213,7 +213,7 @@ class Peers:
         if hello.cluster != self.identity.cluster_id:
             own = self.identity.cluster_id
             return f"{OTHER_CLUSTER}: this is {own:016x}, not {hello.cluster:016x}"
-        if hello.life and machine.life and hello.life != machine.life:
+        if hello.life and machine.restore_revision and hello.life != machine.restore_revision:
             return f"{OTHER_CLUSTER}: the same backup was restored again, with the same token"
         if member == self.identity.member_id:
             return f"member {member:016x} has the same id as this member: member ids must be unique"
@@ -294,7 +294,7 @@ class Peers:
     def take(self, member: int, parts: PeerFrame) -> None:
         """Route a frame's parts; a `Placed` goes before the messages that may commit its entry."""
         for clock_ms in parts.clocks:
-            self.forwarding.note_clock(member, clock_ms)
+            self.forwarding.record_clock(member, clock_ms)
         for placed in parts.placed:
             self.forwarding.placed(placed)
         for forward in parts.forwards:

@@ -90,7 +90,7 @@ class Forwarding:
         proposal.until_ms = proposal.until_ms or replica.now_ms + VALID_MS
         self._waiting.append(proposal)
 
-    def note_clock(self, member: int, clock_ms: int) -> None:
+    def record_clock(self, member: int, clock_ms: int) -> None:
         """Record the reading of a member's clock that came with a frame."""
         self._received_clocks[member] = clock_ms
 

@@ -94,7 +94,7 @@ class RaftOrder:
             raw = self.raw
             if self._appended_alone is None and (entries := raw.append_alone(payloads)):
                 self._appended_alone = Append(entries, None, None, True, [], True)
-                self._note_in_flight(proposals, entries[0].index)
+                self._track_in_flight(proposals, entries[0].index)
                 return []
             first = raw.last_index + 1
             try:
@@ -103,7 +103,7 @@ class RaftOrder:
                 for proposal in proposals:
                     self._replica.refuse(proposal, dropped(), is_final=False)
             else:
-                self._note_in_flight(proposals, first)
+                self._track_in_flight(proposals, first)
         return []
 
     def _propose_change(self, changes: list[Proposal]) -> list[Proposal]:
@@ -120,10 +120,10 @@ class RaftOrder:
         except ProposalDropped:
             self._replica.refuse(proposal, dropped(), is_final=False)
         else:
-            self._note_in_flight([proposal], first)
+            self._track_in_flight([proposal], first)
         return changes[1:]
 
-    def _note_in_flight(self, proposals: list[Proposal], first: int) -> None:
+    def _track_in_flight(self, proposals: list[Proposal], first: int) -> None:
         term = self.raw.term
         if len(proposals) > 1 and None not in map(_answer_all_of, proposals):
             # A batch from local clients: all have a `done` callback, and none has `placed`.
@@ -154,7 +154,7 @@ class RaftOrder:
         if index <= replica.machine.index or (earlier is not None and earlier.term >= term):
             return False
         if term < replica.machine.term:
-            # It is too late for an entry of that term: a later one has been committed before it.
+            # No entry of that term can commit now, because one of a later term has.
             replica.refuse(proposal, superseded())
             return True
         if earlier is not None:
@@ -211,7 +211,7 @@ class RaftOrder:
 
         Proposals with a request id never time out: they get their outcome however late.
         """
-        # They are roughly in order of arrival, so stop at the first recent one.
+        # Proposals are roughly in order of arrival, so stop at the first recent one.
         for index, proposal in list(self._in_flight.items()):
             if proposal.since_ms >= oldest_ms:
                 break
@@ -260,7 +260,7 @@ class RaftOrder:
         while raw.has_ready():
             ready = raw.ready()
             if ready.soft_state is not None:
-                self._note_role()
+                self._update_role()
             promises: list[Message] = []
             for message in ready.messages:
                 if message.to == LOCAL_APPEND:
@@ -285,7 +285,7 @@ class RaftOrder:
                     self._replica.readable(state.index)
         return effects
 
-    def _note_role(self) -> None:
+    def _update_role(self) -> None:
         # A pending request for a read index may have been lost with the old leader.
         self._read_sent_ms = self._replica.now_ms - READ_RETRY_MS
         self._replica.set_leading(leads=self.raw.is_leader)

@@ -110,7 +110,7 @@ class Rebuild:
         self._comparison.times_diverged += 1
         self._due_ms = now_ms + LOCATE_MS
         self._leads_until_ms = now_ms + self._election_timeout_ms
-        self._raw.bar(barred=True)  # It still votes, but does not campaign.
+        self._raw.bar(barred=True)  # The member still votes, but does not campaign.
         if self._raw.is_leader:
             self._transfer_leadership()
 

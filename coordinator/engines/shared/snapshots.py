@@ -156,7 +156,7 @@ class SnapshotWriter:
         """
         if current is None or current.name == self._current_name:
             return
-        self._note_current(current)
+        self._set_current(current)
         position = self._order.place.position
         if self._saved_position < current.position <= position:
             # Sizes are not kept by position, so assume that the log has grown evenly.
@@ -169,7 +169,7 @@ class SnapshotWriter:
             until_ms = self._replica.now_ms + etcd_pause_ms(current.nbytes) - age_ms
             self._paced_until_ms = max(self._paced_until_ms, until_ms)
 
-    def _note_current(self, current: SnapshotManifest) -> None:
+    def _set_current(self, current: SnapshotManifest) -> None:
         self._current_name = current.name
         self._urgent_bytes = max(URGENT_BYTES, current.nbytes)
 
@@ -208,7 +208,7 @@ class SnapshotWriter:
             and await retry.call(lambda: log.publish_snapshot(saved, former))
         )
         if is_published and self._is_paced:
-            self._note_current(saved)
+            self._set_current(saved)
         if is_published:
             _log.info("snapshot at batch %d: %d bytes", saved.position, saved.nbytes)
         self._saved_index, self._saved_position = index, position

@@ -55,5 +55,5 @@ class Turns:
 
 
 def _wake(turn: asyncio.Future[None]) -> None:
-    if not turn.done():  # It is cancelled if the client has gone.
+    if not turn.done():  # The future is cancelled if the client has gone.
         turn.set_result(None)

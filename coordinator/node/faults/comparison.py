@@ -185,7 +185,7 @@ class Comparison:
         for member in to or membership.configured(self._machine.conf_state):
             if member != self._own:
                 is_wrong = self._machine.differs_from != 0
-                self._outbox.tell_chain(member, ChainAt(index, chain, asks, is_wrong))
+                self._outbox.send_chain(member, ChainAt(index, chain, asks, is_wrong))
         self._schedule()
 
     # ------------------------------------------------------------ evaluating chains

@@ -61,7 +61,7 @@ class EmptyMember:
         self.member_id = member_id
         self.contacts: set[tuple[int, int]] = set()
 
-    def note_contact(self, cluster: int, member: int) -> None:
+    def record_contact(self, cluster: int, member: int) -> None:
         """Remember a member of an existing cluster."""
         if cluster and member and len(self.contacts) < _CONTACTS_MAX:
             self.contacts.add((cluster, member))
@@ -72,7 +72,7 @@ class EmptyMember:
 
     def admit(self, hello: PeerHello) -> str:
         """Refuse a member, and remember that there is one."""
-        self.note_contact(hello.cluster, hello.member)
+        self.record_contact(hello.cluster, hello.member)
         return _EMPTY
 
     def describe(self) -> bytes:
@@ -128,7 +128,7 @@ async def create_or_join(config: Config, environment: Environment, inquire: Inqu
             answers, failures = await inquire_all(list(urls), inquire)
             if empty:
                 for answer in answers.values():
-                    empty.note_contact(answer.cluster, answer.member)
+                    empty.record_contact(answer.cluster, answer.member)
             silent = [each for each in others if answers.keys().isdisjoint(each)]
             if any(answer.members for answer in answers.values()):
                 outcome = join_if_safe(own, answers)

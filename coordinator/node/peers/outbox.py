@@ -95,7 +95,7 @@ class Outbox:
         """Answer a member that asked for the status of this one."""
         self._frame(member).status_replies.append(reply)
 
-    def tell_chain(self, member: int, chain: ChainAt) -> None:
+    def send_chain(self, member: int, chain: ChainAt) -> None:
         """Send this member's hash chain to another, if there is a link to it."""
         if self._network.is_linked(member):
             self._frame(member).chains.append(chain)

@@ -47,7 +47,7 @@ class Replacement:
         self._stop_readers = stop_readers
         self._on_machine = on_machine
         self._schedule = schedule
-        booted.machine.on_life = self._reset_watches
+        booted.machine.on_revision_jump = self._reset_watches
 
     async def replace(
         self, snapshot: ReceivedSnapshot, take_over: Callable[[Replica, Machine], None]
@@ -86,7 +86,7 @@ class Replacement:
         """Switch everything to the new state without yielding, so that nothing sees a mix."""
         booted = self._booted
         booted.store, booted.machine = store, machine
-        machine.on_life = self._reset_watches
+        machine.on_revision_jump = self._reset_watches
         self._persistence.resume(machine, store)
         self._on_machine(machine)
         self._reset_watches()

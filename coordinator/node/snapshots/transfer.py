@@ -174,7 +174,7 @@ class SnapshotSender:
             if match > last_seen:
                 last_seen, deadline = match, now() + STALL_SECONDS
                 # The pin only rises: the member may not have reported its snapshot yet.
-                self._persistence.raise_pin(member, match)
+                self._persistence.advance_pin(member, match)
             elif now() >= deadline:
                 return
             await asyncio.sleep(POLL_SECONDS)

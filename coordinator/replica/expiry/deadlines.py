@@ -185,7 +185,7 @@ class LeaderClock:
         self._proposed_ms = now_ms
         last, last_cause = due.pop()
         for body, cause in due:
-            propose(body, cause, self._note_outcome if type(body) is LeaseContinue else None)
+            propose(body, cause, self._record_outcome if type(body) is LeaseContinue else None)
         propose(last, last_cause, partial(self._decided, self._batch))
 
     def _upkeep(self) -> list[tuple[Any, str]]:
@@ -199,12 +199,12 @@ class LeaderClock:
             upkeep += [(Sweep(), "compaction")] * SWEEPS_MAX
         return upkeep
 
-    def _note_outcome(self, outcome: Outcome | None) -> None:
-        self._failed_hooks.note(outcome, self._now_ms)
+    def _record_outcome(self, outcome: Outcome | None) -> None:
+        self._failed_hooks.record(outcome, self._now_ms)
 
     def _decided(self, batch: int, outcome: Outcome | None) -> None:
-        """Note that a batch's last command, and so the whole batch, has been applied or refused."""
-        self._note_outcome(outcome)
+        """Record that a batch's last command, and so the whole batch, was applied or refused."""
+        self._record_outcome(outcome)
         if batch == self._batch:
             self._is_batch_in_flight = False
 

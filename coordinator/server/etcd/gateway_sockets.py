@@ -66,7 +66,7 @@ async def _read_requests(call: GatewayCall, receive: Receive) -> None:
                 continue
             for message in messages:
                 if call.is_over:
-                    break  # It may have been refused, and a refused call must have no effect.
+                    break  # The call may have been refused, and then must have no effect.
                 if has_request:
                     raise etcd_error(MORE_MESSAGES)
                 has_request = True

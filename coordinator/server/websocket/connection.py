@@ -597,7 +597,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if self._awaits_greeting is None:
             self.answer(id, revision, result)
             return
-        self.suspend_request(id)  # It is counted again when it leaves the backlog.
+        self.suspend_request(id)  # The request counts again when it leaves the backlog.
         self._backlog.put_back(*self._awaits_greeting)
         self._awaits_greeting = None
         self._sent_members_version = self.node.machine.members_version

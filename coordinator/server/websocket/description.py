@@ -111,7 +111,7 @@ def _messages_of(name: str, kind: type[Any], params: type[BaseModel]) -> dict[st
     optional = ("floor", "sent_ms", *(() if needs_params else ("params",)))
     fields |= {"floor": _COUNT, "sent_ms": _COUNT}
     messages = {name: _message(fields, optional, additionalProperties=False)}
-    if kind is not Credit:  # It is answered only if it fails.
+    if kind is not Credit:  # A credit is answered only if it fails.
         answer = answer_of(kind)
         result = _reference(answer_model(answer)) if answer else {"type": "null"}
         messages[f"{name}.result"] = _sent("result", id=_ID, revision=_COUNT, result=result)

@@ -201,7 +201,7 @@ class NamedCodec:
         return 0
 
     def start(self, requests: list[Request[Any]]) -> int:
-        """Note that requests start; return the floor that stands in for the client's, or 0.
+        """Record that requests start; return the floor that stands in for the client's, or 0.
 
         It is computed only now, as the changes before these were answered while they waited.
         """

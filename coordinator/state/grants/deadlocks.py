@@ -90,7 +90,7 @@ _decode_keys = msgspec.msgpack.Decoder(list[bytes]).decode
 # ----------------------------------------------------------------- what waiters hold
 
 
-def note_holds(txn: DomainTxn, wait: Wait, request: Acquire, holds: Sequence[Guard]) -> bytes:
+def record_holds(txn: DomainTxn, wait: Wait, request: Acquire, holds: Sequence[Guard]) -> bytes:
     """Record the grants that a new waiter holds, and refuse it if it closes a cycle.
 
     Args:
@@ -128,7 +128,7 @@ def note_holds(txn: DomainTxn, wait: Wait, request: Acquire, holds: Sequence[Gua
 
 
 def forget_holds(txn: DomainTxn, holds: bytes, wait: Wait) -> None:
-    """Delete the records that `note_holds` wrote for a wait that has ended.
+    """Delete the records that `record_holds` wrote for a wait that has ended.
 
     A record stays if it names another wait by now. That happens when the client abandoned this wait
     and began the next before this one ended here.
@@ -140,7 +140,7 @@ def forget_holds(txn: DomainTxn, holds: bytes, wait: Wait) -> None:
 
 
 def forget_holds_of_namespace(txn: DomainTxn, holds: bytes, namespace: str) -> None:
-    """Delete the records that `note_holds` wrote for a wait whose namespace is being removed."""
+    """Delete the records that `record_holds` wrote for a wait whose namespace is being removed."""
     for key in _decode_keys(holds):
         record = txn.get(key)
         if record is not None and decode_blocked(record.value).wait.namespace == namespace:

@@ -26,7 +26,7 @@ def check_fencing_token(txn: DomainTxn, guard: Guard) -> None:
     """
     held = txn.get(holder_key(guard.kind, guard.namespace, guard.name))
     if (held is None or is_shared_marker(held)) and 0 < guard.session < 1 << 63:
-        # It may have co-holders, each with its own record. Only such session ids fit in a key.
+        # Each holder of a shared grant has its own record. Only such session ids fit in a key.
         held = txn.get(permit_key(guard.kind, guard)) or held
     # A shared lock's marker has session 0; a guard with session 0 must not match it.
     has_no_session = txn.format >= features.SHARED_LOCKS and not guard.session

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import astuple
 
 from coordinator.state.domain import session_record
-from coordinator.state.grants.deadlocks import Wait, keep_holds, note_holds
+from coordinator.state.grants.deadlocks import Wait, keep_holds, record_holds
 from coordinator.state.grants.grant_records import (
     LOCK_SET_HEADER,
     NOBODY,
@@ -162,7 +162,7 @@ class LockQueue(GrantQueue):
         held = txn.get(self.holder_key(namespace, name))
         is_shared = held is not None and is_shared_marker(held)
         holders = txn.scan(*self.sharers(namespace, name)) if is_shared else [held] if held else []
-        if sharer := self._sharer(txn, request):  # It may lie beyond the limit of the scan.
+        if sharer := self._sharer(txn, request):  # The scan may have ended before this one.
             holders = [sharer]
         chosen = [
             holder
@@ -306,7 +306,7 @@ class LockQueue(GrantQueue):
             txn.put(self.waiter_key(namespace, name, order), encode(waiter), session)
             txn.put(self._key("set", namespace, name, order), encode(wait), session)
             txn.put(self.ticket_key(namespace, name, ticket), ticket_record, session)
-        holds = note_holds(txn, wait, request, request.holds) if request.holds else b""
+        holds = record_holds(txn, wait, request, request.holds) if request.holds else b""
         for name in names:
             owner_key = self.owner_key(namespace, name, session, request.owner)
             txn.put(owner_key, holds if name == request.name else b"", session)

@@ -38,7 +38,7 @@ from coordinator.state.grants.deadlocks import (
     Wait,
     forget_holds,
     forget_holds_of_namespace,
-    note_holds,
+    record_holds,
 )
 from coordinator.state.grants.grant_records import (
     COUNTED_MAX,
@@ -271,7 +271,7 @@ class GrantQueue:
         already_held = b""
         if holds and txn.format >= features.SHARED_LOCKS:
             wait = Wait(self.domain, request.namespace, request.name, waiter.ticket)
-            already_held = note_holds(txn, wait, request, holds)
+            already_held = record_holds(txn, wait, request, holds)
         position = min(txn.count(start, waiter_key) + 1, POSITION_MAX)
         if already_held or position > HEAD_WAITERS or txn.format < features.SHORT_QUEUES:
             owner_key = self.owner_key(request.namespace, request.name, session, request.owner)

@@ -110,7 +110,7 @@ def write_batch(
     keyspace.written_bytes += added_bytes
     keyspace.history_bytes += history_bytes
     keyspace.log.extend(first, changes, sizes)
-    keyspace.times.note(clock_ms, first)
+    keyspace.times.record(clock_ms, first)
     return batch
 
 

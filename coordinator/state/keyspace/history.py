@@ -163,7 +163,7 @@ class TimeIndex:
     def __len__(self) -> int:
         return len(self._clocks)
 
-    def note(self, clock_ms: int, revision: int) -> None:
+    def record(self, clock_ms: int, revision: int) -> None:
         """Remember that ``revision`` happened at ``clock_ms``, unless a sample is recent enough."""
         if clock_ms < self._next_ms or clock_ms <= 0:
             return

@@ -65,7 +65,7 @@ class Loader:
 
     def time(self, clock_ms: int, revision: int) -> None:
         """Add a sample of the time index, oldest first."""
-        self._keyspace.times.note(clock_ms, revision)
+        self._keyspace.times.record(clock_ms, revision)
 
     def rows(self, rows: Iterable[Row]) -> None:
         """Add rows, ordered by (mod_revision, sub) across all calls.
@@ -74,7 +74,7 @@ class Loader:
             Internal: A row is out of order.
         """
         keyspace = self._keyspace
-        lives = [store.live for store in keyspace.stores]
+        by_space = [store.live for store in keyspace.stores]
         subs = [store.subs for store in keyspace.stores]
         last_revision, last_sub = self._last
         used = 0
@@ -82,7 +82,7 @@ class Loader:
             if mod_revision <= last_revision and (mod_revision < last_revision or sub <= last_sub):
                 raise refusals.damaged(f"row ({mod_revision}, {sub}) is out of order")
             last_revision, last_sub = mod_revision, sub
-            live = lives[space]
+            live = by_space[space]
             if key in live:
                 store = keyspace.stores[space]
                 keyspace.history_bytes += keyspace.supersede(store, live[key], mod_revision)

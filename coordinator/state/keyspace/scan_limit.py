@@ -83,7 +83,7 @@ def check_scan_limit(keyspace: Keyspace, txn: Txn, *, with_history: bool = True)
             continue
         if isinstance(op, Range):
             if 0 < op.revision < keyspace.compact_revision:
-                continue  # It is refused if its branch runs.
+                continue  # The read is refused if its branch runs.
             reads += () if op.count_only else (op,)
         if isinstance(op, Delete):
             deletes.add(*_deleted_range(keyspace, op))

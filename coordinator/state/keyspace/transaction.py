@@ -67,13 +67,13 @@ class Transaction:
     """
 
     __slots__ = (
-        "_history_bytes",
-        "_prepared",
+        "_added_bytes",
         "_digest",
         "_digests",
-        "_added_bytes",
+        "_history_bytes",
         "_lease_changes",
         "_leases",
+        "_prepared",
         "_replaced",
         "_stores",
         "_undo_leases",
@@ -337,7 +337,7 @@ class Transaction:
         """
         lease = self._leases.add(lease_id, ttl_ms, kind, data, ttl_ms_min, owner)
         self._undo_leases.append((len(self.events), partial(self._leases.remove, lease_id)))
-        self._note_lease(lease_id, lease)
+        self._record_lease(lease_id, lease)
         return lease
 
     def revoke_lease(self, lease_id: int) -> int:
@@ -363,10 +363,10 @@ class Transaction:
         assert lease.key_count == 0, "a lease ends after its keys"
         self._leases.remove(lease_id)
         self._undo_leases.append((len(self.events), partial(self._leases.put, lease)))
-        self._note_lease(lease_id, None)
+        self._record_lease(lease_id, None)
         return count
 
-    def _note_lease(self, lease_id: int, lease: StoredLease | None) -> None:
+    def _record_lease(self, lease_id: int, lease: StoredLease | None) -> None:
         if self._lease_changes is None:
             self._lease_changes = {}
         self._lease_changes[lease_id] = None if lease is None else lease.dump()
@@ -420,7 +420,7 @@ class Transaction:
         keyspace.history_bytes += history_bytes
         keyspace.digest = (keyspace.digest + self._digest) & DIGEST_MASK
         keyspace.log.append(revision, events, added_bytes + history_bytes)
-        keyspace.times.note(self.clock_ms, revision)
+        keyspace.times.record(self.clock_ms, revision)
         return Commit(revision, events, leases, self._digests)
 
     def rollback(self) -> None:

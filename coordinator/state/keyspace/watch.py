@@ -557,7 +557,7 @@ class WatchHub:
                 self._settle(watcher)
 
     def compacted(self, revision: int) -> None:
-        """Note a compaction. Watches that need compacted revisions end when they catch up."""
+        """Record a compaction. Watches that need compacted revisions end when they catch up."""
         self.compact_revision = revision
 
     def _end_all_compacted(self) -> None:

@@ -209,7 +209,7 @@ class _Batch:
             self._event_count += len(events)
             machine.changes.versions += rows_of(events)
             operation = machine.operations[kind]
-            machine.audit_log.note(outcome.revision, envelope, operation, machine.clock_ms)
+            machine.audit_log.record(outcome.revision, envelope, operation, machine.clock_ms)
         self._links.append(machine.link(outcome, digests))
         self._changes.append(events)
         self._outcomes.append(outcome)

@@ -201,7 +201,7 @@ def apply_member_publish(txn: EntryTxn, command: MemberPublish) -> None:
         (former.peer_urls if former is not None else []) or sorted(command.peer_urls),
         former is not None and former.promote_when_ready,
     )
-    machine.note_member(command.member)
+    machine.record_member(command.member)
     machine.raise_format()
 
 
@@ -233,7 +233,7 @@ def apply_quota_set(txn: EntryTxn, command: QuotaSet) -> None:
     if txn.format >= features.GROWTH_BOUNDS and command.quota_bytes < machine.quota_bytes:
         machine.inherited_bytes = txn.live_bytes
     machine.quota_bytes = command.quota_bytes
-    machine.note_effect(command)
+    machine.hash_effect(command)
 
 
 def apply_alarm_set(txn: EntryTxn, command: AlarmSet) -> None:
@@ -243,7 +243,7 @@ def apply_alarm_set(txn: EntryTxn, command: AlarmSet) -> None:
         alarms[(command.member, command.alarm)] = None
     else:
         alarms.pop((command.member, command.alarm), None)
-    txn.machine.note_effect(command)
+    txn.machine.hash_effect(command)
 
 
 def apply_access_command(
@@ -254,7 +254,7 @@ def apply_access_command(
     bounds.check_access_command(txn, command)
     former = machine.auth.revision
     result = access_commands.apply(machine.auth, command, meta.clock_ms, meta.actor, txn.format)
-    txn.note_auth_change(former, command, meta.actor, meta.origin)
+    txn.record_auth_change(former, command, meta.actor, meta.origin)
     return result
 
 

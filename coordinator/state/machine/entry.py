@@ -59,9 +59,9 @@ class EntryTxn:
         self._ledger: Ledger | None = None
 
     @property
-    def life(self) -> int:
+    def restore_revision(self) -> int:
         """The revision at which a restored cluster began; 0 if it was never restored."""
-        return self.machine.life
+        return self.machine.restore_revision
 
     @property
     def writes(self) -> int:
@@ -124,11 +124,11 @@ class EntryTxn:
         commit = self.keys.commit()
         if commit.leases:
             self.machine.changes.leases.update(commit.leases)
-            self.machine.note_effect(commit.leases)
+            self.machine.hash_effect(commit.leases)
             self._report_leases()
         if self._timers_undo:
             records = self.machine.timers.records
-            self.machine.note_effect([(key, records.get(key)) for key, _ in self._timers_undo])
+            self.machine.hash_effect([(key, records.get(key)) for key, _ in self._timers_undo])
             self._report_timers()
         return commit
 
@@ -283,14 +283,14 @@ class EntryTxn:
             raise refusal
         return machine.applies[type(command)](self, command)
 
-    def note_auth_change(self, former: int, command: Any, actor: str, origin: str) -> None:
+    def record_auth_change(self, former: int, command: Any, actor: str, origin: str) -> None:
         """Hash and audit the changes of users, roles and API keys since an auth revision."""
         machine = self.machine
         machine.extend_chain_with_auth()
         revision = machine.auth.revision
         if revision != former:
             clock_ms = self.meta.clock_ms
-            machine.audit_log.note_auth(former, revision, command, actor, origin, clock_ms)
+            machine.audit_log.record_auth(former, revision, command, actor, origin, clock_ms)
 
     def sender_and_time(self) -> tuple[str, str, int]:
         """Return the entry's actor, origin and clock."""

@@ -149,7 +149,7 @@ class Machine:
         self.conf_state = ConfState()
         self.has_shared_log = False
         """Whether another system keeps the log, so that replicas come and go without a vote."""
-        self.life = 0
+        self.restore_revision = 0
         """The revision at which a restored cluster began; 0 if it was never restored."""
         self.is_just_restored = False
         """Whether the state was restored, and no command has been applied since."""
@@ -157,7 +157,7 @@ class Machine:
         """Until this time, in microseconds, a failover raises the revision beyond the clock."""
         self.stamp_ms = 0
         """The timestamp of the entry that `apply` got last; `clock_ms` may be ahead of it."""
-        self.on_life: Callable[[], None] | None = None
+        self.on_revision_jump: Callable[[], None] | None = None
         """Called when the revision has jumped, after a restore or a failover, before any write."""
         self.timeline = FIRST_TIMELINE  # The revision was last raised for this one.
         self.index = 0
@@ -172,7 +172,7 @@ class Machine:
         """The cluster's format: the newest that every member understands."""
         self.hash_chain = HashChain()
         self.effects: list[bytes] = []
-        """The current entry's changes outside the keyspace, which `note_effect` collects."""
+        """The current entry's changes outside the keyspace, which `hash_effect` collects."""
         self.differs_from = 0
         """The index from which this state is known to differ from the majority's; 0 if none."""
         self.changes = Changes(self.keyspace.written_bytes)
@@ -246,7 +246,7 @@ class Machine:
             "hooks": _encode(list(self.hooks)),
             "alarms": [list(alarm) for alarm in self.alarms],
             "removed": list(self.removed),
-            "life": [self.life, self.is_just_restored],
+            "life": [self.restore_revision, self.is_just_restored],
             "timeline": [
                 self.timeline,
                 [list(gap) for gap in self.keyspace.log.gaps],
@@ -272,7 +272,7 @@ class Machine:
         self.hooks = deque(msgspec.msgpack.decode(meta["hooks"], type=list[KeyValue]))
         self.alarms = dict.fromkeys((member, alarm) for member, alarm in meta["alarms"])
         self.removed = dict.fromkeys(meta.get("removed", ()))
-        self.life, self.is_just_restored = meta.get("life", (0, False))
+        self.restore_revision, self.is_just_restored = meta.get("life", (0, False))
         self.timeline, gaps, *lead = meta.get("timeline", (FIRST_TIMELINE, ()))
         self.lead_ends = lead[0] if lead else 0
         self.keyspace.log.gaps = [(before, last) for before, last in gaps]
@@ -298,7 +298,7 @@ class Machine:
         if envelope.clock_ms != self.clock_ms:
             self.advance_clock(envelope.clock_ms)
         if self.is_just_restored:
-            restore.begin_life(self, envelope.clock_ms, entry.data)
+            restore.begin_restored(self, envelope.clock_ms, entry.data)
         if envelope.client:
             if envelope.actor:
                 self.requests.claim(envelope.client, envelope.actor)
@@ -414,7 +414,8 @@ class Machine:
         if self.on_fault is not None and (key or not is_refusal):
             self.on_fault(envelope.body, error)
         if not isinstance(error, NotApplied):
-            error = Internal("applying the command failed by a mistake of ours; nothing changed")
+            # The length of a stored error is replicated state.
+            error = Internal("the command failed due to an internal error; no changes were made")
         if key and self.format >= features.SKIPPED_RECORDS and hasattr(envelope.body, "skip"):
             error.details[CULPRIT] = key
         return self.refusal(error)
@@ -448,7 +449,7 @@ class Machine:
             # A bug in a rule denies the command; it must not stop the member.
             if self.on_fault is not None:
                 self.on_fault(envelope.body, error)
-            return self.refusal(Internal("judging the command failed by a mistake of ours"))
+            return self.refusal(Internal("an internal error occurred during authorization"))
         return None
 
     def refusal(self, error: Any) -> Outcome:
@@ -490,7 +491,7 @@ class Machine:
             self.changes.versions += rows_of(events)
         if events and envelope is not None:
             operation = self.operations[type(envelope.body)]
-            self.audit_log.note(self.keyspace.revision, envelope, operation, self.clock_ms)
+            self.audit_log.record(self.keyspace.revision, envelope, operation, self.clock_ms)
         self.hash_chain.extend((self.link(outcome, commit.digests, digests),))
         # Cheaper than asking the keyspace with every entry.
         compact_revision = self.keyspace.compact_revision
@@ -526,7 +527,7 @@ class Machine:
         leases, timers = self.keyspace.leases.by_id, self.timers.records
         return _counts(self.clock_ms, len(leases), len(timers), len(self.requests))
 
-    def note_effect(self, *facts: object) -> None:
+    def hash_effect(self, *facts: object) -> None:
         """Include a change outside the keyspace in the hash chain."""
         if self.format >= features.FULL_HASH_CHAIN:
             self.effects.append(_encode(facts))
@@ -569,7 +570,7 @@ class Machine:
         if conf_state != former:
             self.conf_state = conf_state
             self.members_version += 1
-            self.note_effect(conf_state)
+            self.hash_effect(conf_state)
         envelope, outcome = decision.envelope, decision.outcome
         if envelope is not None and outcome is None:
             outcome = Outcome(
@@ -588,10 +589,10 @@ class Machine:
             for alarm in [alarm for alarm in self.alarms if alarm[1] == NOSPACE]:
                 del self.alarms[alarm]
 
-    def note_member(self, member: int) -> None:
+    def record_member(self, member: int) -> None:
         """Record that a member changed or was removed, for the database and the hash chain."""
         self.changes.members[member] = None
-        self.note_effect(member, self.members.get(member))
+        self.hash_effect(member, self.members.get(member))
         self.members_version += 1
 
     def end_lease_hooks(self, txn: EntryTxn, records: Iterator[KeyValue]) -> None:

@@ -151,7 +151,7 @@ def update_member_table(machine: Machine, body: Any, former: ConfState) -> Membe
         machine.members.pop(member, None)
         machine.removed[member] = None
         _clear_alarms(machine, member)
-        machine.note_member(member)
+        machine.record_member(member)
         return MemberChangeResult(gone, member_infos(machine))
     if type(body) is MemberAdd:
         promote = body.is_learner and body.promote_when_ready
@@ -177,10 +177,10 @@ def change_replicas(machine: Machine, here: Sequence[int], gone: Sequence[int]) 
     for member in gone:
         _clear_alarms(machine, member)
         if machine.members.pop(member, None) is not None:
-            machine.note_member(member)
+            machine.record_member(member)
     if machine.conf_state != former:
         machine.members_version += 1
-        machine.note_effect(machine.conf_state)
+        machine.hash_effect(machine.conf_state)
     machine.raise_format()
 
 
@@ -236,7 +236,7 @@ def _record_of(machine: Machine, member: int) -> Member:
 
 def _store(machine: Machine, record: Member) -> MemberChangeResult:
     machine.members[record.member] = record
-    machine.note_member(record.member)
+    machine.record_member(record.member)
     return MemberChangeResult(member_info(machine, record), member_infos(machine))
 
 

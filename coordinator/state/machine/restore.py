@@ -5,9 +5,9 @@ members that start from the same backup must get the same state. In the log it c
 the last before the new cluster's first.
 
 So it cannot know the time, or how often this backup was restored before. That is left to
-`begin_life`, which runs with the first command of the new log and uses its timestamp. Revisions,
+`begin_restored`, which uses the timestamp of the first command of the new log. Revisions,
 and everything derived from them, continue at the microseconds since 1970. No cluster makes a
-million revisions a second, so each life of a cluster starts above all earlier ones, whichever
+million revisions a second, so each restored cluster starts above all earlier ones, whichever
 backup it comes from. `begin_timeline` does the same after a failover that may have lost commits.
 
 A wrong clock can leave the revision ahead of the time. Failovers then take it from a line that
@@ -37,13 +37,13 @@ if TYPE_CHECKING:
     from coordinator.state.machine.members import Member
 
 REVISIONS_SKIPPED: Final = 1 << 40
-"""More revisions than a cluster can have made after its backup. A new life skips at least this
+"""More revisions than a cluster can have made after its backup. A restore skips at least this
 many, even if the clock is useless."""
 ERROR_MAX: Final = 1 << 42
 """Cap on the clock error that is taken into account: about 50 days, in microseconds."""
-LIVES_BEGIN: Final = 1 << 50
+CLOCK_REVISION_MIN: Final = 1 << 50
 """Above all revisions counted up from 1, below all taken from a clock: September 2005."""
-LIVES_END: Final = 1 << 52
+CLOCK_REVISION_MAX: Final = 1 << 52
 """A clock beyond this, the year 2112, is wrong. JSON readers handle integers exactly up to twice
 this value."""
 
@@ -78,12 +78,12 @@ def reset_for_restore(
     machine.removed.clear()
     for member in [*machine.members]:
         del machine.members[member]
-        machine.note_member(member)
+        machine.record_member(member)
     for founder in members:
         machine.members[founder.member] = founder
-        machine.note_member(founder.member)
+        machine.record_member(founder.member)
     machine.conf_state = ConfState(voters=tuple(sorted(voters)))
-    keyspace.skip_revisions(REVISIONS_SKIPPED if keyspace.revision < LIVES_BEGIN else 0)
+    keyspace.skip_revisions(REVISIONS_SKIPPED if keyspace.revision < CLOCK_REVISION_MIN else 0)
     machine.is_just_restored = True
     machine.timeline = FIRST_TIMELINE
     machine.format = FORMAT  # All members of the new cluster run this release.
@@ -127,29 +127,29 @@ def _start_timers(machine: Machine, txn: EntryTxn, changed: Sequence[bytes]) -> 
             domain.on_return(txn, record)
 
 
-def begin_life(machine: Machine, stamp_ms: int, entry: bytes) -> None:
-    """Move the revisions above those of all earlier lives of the cluster.
+def begin_restored(machine: Machine, stamp_ms: int, entry: bytes) -> None:
+    """Move the revisions above those of the cluster and of all its earlier restores.
 
     Call this while the first command of a restored cluster is applied, before it changes anything.
 
     Args:
         machine: The state; its clock has taken the command's timestamp already.
         stamp_ms: The command's timestamp.
-        entry: The encoded command; no two lives begin with the same one.
+        entry: The encoded command; no two restores begin with the same one.
     """
     keyspace = machine.keyspace
     begin = stamp_ms * 1000
-    if stamp_ms != machine.clock_ms or not keyspace.revision < begin < LIVES_END:
+    if stamp_ms != machine.clock_ms or not keyspace.revision < begin < CLOCK_REVISION_MAX:
         begin = _random_start(machine, begin, entry)
     keyspace.skip_revisions(begin - keyspace.revision)
-    machine.life = begin
+    machine.restore_revision = begin
     if machine.format >= formats.CORE[TimelineBegin]:
         machine.lead_ends = _lead_end(begin, stamp_ms * 1000)
     machine.is_just_restored = False
     machine.auth.invalidate_logins(begin)
     machine.extend_chain_with_auth()
-    if machine.on_life is not None:
-        machine.on_life()
+    if machine.on_revision_jump is not None:
+        machine.on_revision_jump()
 
 
 def begin_timeline(machine: Machine, timeline: int) -> None:
@@ -164,16 +164,16 @@ def begin_timeline(machine: Machine, timeline: int) -> None:
     if begin <= keyspace.revision < on_line + 1000:
         # The previous jump was in this millisecond, as when a restored cluster starts.
         begin = keyspace.revision + 1
-    elif not max(keyspace.revision, LIVES_BEGIN) < begin < LIVES_END:
+    elif not max(keyspace.revision, CLOCK_REVISION_MIN) < begin < CLOCK_REVISION_MAX:
         # The clock is wrong. Rounding hides how far the standby got; the time orders promotions.
         rounded = keyspace.revision - keyspace.revision % REVISIONS_SKIPPED
         begin = rounded + 2 * REVISIONS_SKIPPED + now % REVISIONS_SKIPPED // 2
     keyspace.raise_revision(begin)
     machine.lead_ends = _lead_end(begin, now)
     machine.timeline = timeline
-    machine.note_effect(timeline)
-    if machine.on_life is not None:
-        machine.on_life()
+    machine.hash_effect(timeline)
+    if machine.on_revision_jump is not None:
+        machine.on_revision_jump()
 
 
 def _lead_end(revision: int, now: int) -> int:
@@ -184,7 +184,7 @@ def _lead_end(revision: int, now: int) -> int:
 def _random_start(machine: Machine, by_clock: int, entry: bytes) -> int:
     """Pick a pseudo-random first revision for a wrong clock; a larger error widens the range."""
     clock = machine.clock_ms * 1000
-    highest = max(machine.keyspace.revision, clock if clock < LIVES_END else 0)
+    highest = max(machine.keyspace.revision, clock if clock < CLOCK_REVISION_MAX else 0)
     error = min(abs(highest - by_clock), ERROR_MAX)
     if error > REVISIONS_SKIPPED:
         highest += REVISIONS_SKIPPED

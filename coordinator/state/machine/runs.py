@@ -35,17 +35,18 @@ class BeforeRun:
     """The records of one space as they are before a run; a `coordinator.state.domain.PlainView`.
 
     Attributes:
-        life: The revision at which a restored cluster began; 0 if it was never restored.
+        restore_revision: As in `DomainTxn`.
         format: The cluster's format.
         clock_ms: The cluster's clock, the same for the whole run.
     """
 
-    __slots__ = ("_store", "clock_ms", "format", "get", "life")
+    __slots__ = ("_store", "clock_ms", "format", "get", "restore_revision")
 
     def __init__(self, machine: Machine, store: Space) -> None:
         self._store = store
         self.get: Callable[[bytes], KeyValue | None] = store.live.get
-        self.life, self.format, self.clock_ms = machine.life, machine.format, machine.clock_ms
+        self.format, self.clock_ms = machine.format, machine.clock_ms
+        self.restore_revision = machine.restore_revision
 
     def scan(
         self, start: bytes, end: bytes, limit: int = 1, reverse: bool = False
@@ -103,7 +104,7 @@ class Run:
             try:
                 written = writer(body, revision)
             except Exception:
-                break  # Its own transaction meets the fault again, and fails only this command.
+                break  # The command meets the fault again in its own transaction, and fails alone.
             if written is None:
                 break
             key, value, result, deleted = written
@@ -143,7 +144,7 @@ class Run:
         operation = machine.operations[self.kind]
         has_one_author = len(set(map(_author_of, commands))) == 1
         for revision, envelope in enumerate(commands[:1] if has_one_author else commands, first):
-            machine.audit_log.note(revision, envelope, operation, machine.clock_ms)
+            machine.audit_log.record(revision, envelope, operation, machine.clock_ms)
         headers = map(link_header, indexes, count(first), written.digests, written.counts)
         parts = zip(headers, written.row_digests, repeat(machine.counts()), strict=False)
         return written.changes, map(b"".join, parts)

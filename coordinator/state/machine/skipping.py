@@ -27,7 +27,7 @@ class SkipList:
         self._keys: dict[bytes, None] = {}
         self._retry_ms = 0
 
-    def note(self, outcome: Outcome | None, now_ms: int) -> None:
+    def record(self, outcome: Outcome | None, now_ms: int) -> None:
         """Add the record that an outcome names, if any; None stands for a dropped proposal."""
         key = outcome.error[2].get(CULPRIT) if outcome and outcome.error else None
         if key and len(self._keys) < SKIPPED_MAX:

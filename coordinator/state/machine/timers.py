@@ -34,20 +34,20 @@ class TimerListener(Protocol):
     """Is notified of the timers that entries start and stop; the leader measures them."""
 
     def started(self, key: bytes, record: TimerRecord) -> None:
-        """Note that an entry has started a timer."""
+        """Record that an entry has started a timer."""
 
     def stopped(self, key: bytes, record: TimerRecord) -> None:
-        """Note that an entry has cancelled or run a timer."""
+        """Record that an entry has cancelled or run a timer."""
 
 
 class LeaseListener(Protocol):
     """Is notified of the leases that entries grant and end; the leader measures their TTLs."""
 
     def granted(self, lease: int, ttl_ms: int) -> None:
-        """Note that an entry has granted a lease."""
+        """Record that an entry has granted a lease."""
 
     def ended(self, lease: int) -> None:
-        """Note that an entry has ended a lease."""
+        """Record that an entry has ended a lease."""
 
 
 _encode = msgspec.msgpack.Encoder().encode

@@ -57,7 +57,7 @@ class AuditLog:
         changed: Records to be written to the state database; None for one to be deleted.
     """
 
-    __slots__ = ("_first_revisions", "_first", "_last", "changed")
+    __slots__ = ("_first", "_first_revisions", "_last", "changed")
 
     def __init__(self) -> None:
         self._first_revisions = array("q")
@@ -65,7 +65,7 @@ class AuditLog:
         self._last: AuditRecord | None = None
         self.changed: dict[int, bytes | None] = {}
 
-    def note(self, revision: int, envelope: Envelope[Any], operation: str, clock_ms: int) -> None:
+    def record(self, revision: int, envelope: Envelope[Any], operation: str, clock_ms: int) -> None:
         """Record who made a revision."""
         last = self._last
         if (
@@ -93,7 +93,7 @@ class AuditLog:
         """Return the records' keys, each the first revision of its record, in order."""
         return list(self._first_revisions[self._first :])
 
-    def note_auth(
+    def record_auth(
         self, former: int, revision: int, command: Any, actor: str, origin: str, clock_ms: int
     ) -> None:
         """Record who moved the auth revision from ``former`` to ``revision``."""

@@ -114,7 +114,7 @@ class _Recorder(Rights):
 
     def _lacks(self, action: str, **place: str | bytes) -> bool:
         if action.startswith("cluster:"):
-            place = {}  # It is granted for the whole cluster.
+            place = {}  # Such an action is granted for the whole cluster.
         permission = {"action": action} | {
             field: _shown(value) for field, value in place.items() if value
         }

@@ -115,7 +115,7 @@ class AuthStore:
         self.api_keys = {key: decode_key(data) for key, data in tables["api_keys"].items()}
         self.logout_expiries = {}
         for user in self.users.values():
-            self._note_logout_expiry(user)
+            self._track_logout_expiry(user)
 
     def take_effects(self, *, is_sorted: bool = False) -> bytes:
         """Return the changes since the last call, encoded for the hash chain.
@@ -384,7 +384,7 @@ class AuthStore:
             return
         self._commit("users", name)
         add_logout(user, token, LogoutRecord(issued_ms, expires_ms, self.revision, is_external))
-        self._note_logout_expiry(user)
+        self._track_logout_expiry(user)
 
     def expire_logouts(self, names: list[str], now_ms: int) -> None:
         """Drop the users' expired logouts. No permission changes, so the auth revision stays."""
@@ -392,14 +392,14 @@ class AuthStore:
             user = self.users.get(name)
             if user is not None and drop_expired(user, now_ms):
                 self._touch("users", name)
-                self._note_logout_expiry(user)
+                self._track_logout_expiry(user)
 
     def set_issuer_logouts(self, logouts: dict[bytes, IssuerLogout]) -> None:
         """Replace the logouts of the users that only role rules know."""
         self.issuer_logouts = logouts
         self._commit()
 
-    def _note_logout_expiry(self, user: UserRecord) -> None:
+    def _track_logout_expiry(self, user: UserRecord) -> None:
         if user.logouts:
             first_ms = min(logout.expires_ms for logout in user.logouts.values())
             self.logout_expiries[user.user] = first_ms

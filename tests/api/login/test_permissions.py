@@ -442,13 +442,13 @@ async def test_events_need_read_permission_on_their_subject(member: Running) -> 
     log = member.app.state.monitor.events
     now_ms = member.node.replica.wall_ms
     for name in ("seen-1", "hidden"):
-        log.note(
+        log.record(
             now_ms,
             EventDescription("lock_lost", "bad", name, name),
             domain="locks",
             namespace="default",
         )
-    log.note(now_ms, EventDescription("leader", "info", "a", "a leads"))
+    log.record(now_ms, EventDescription("leader", "info", "a", "a leads"))
     own = (await ask(member, "ev", ClusterEvents())).events
     assert [event.name for event in own] == ["seen-1"]
     cluster = (await ask(member, "evc", ClusterEvents())).events

@@ -100,6 +100,6 @@ async def test_separately_restored_members_share_one_life(tmp_path: Path) -> Non
                 async with Client(cluster.url(name)) as client, client.locks.lock("job") as lock:
                     given.append(lock.token)
             await until(partial(agree, nodes))
-            assert len({node.machine.life for node in nodes}) == 1
+            assert len({node.machine.restore_revision for node in nodes}) == 1
             assert len({node.revision for node in nodes}) == 1
     assert given == sorted(set(given))

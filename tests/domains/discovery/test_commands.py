@@ -87,7 +87,7 @@ def test_an_expired_token_is_remembered_for_a_while(machine: FakeMachine):
     """A token expires by its timer with all its registrations, is known as expired for a while, and
     is then forgotten."""
     timer = model.timer_key(NS, TOKEN)
-    assert machine.timers == {timer: model.LIFE_MS}
+    assert machine.timers == {timer: model.TTL_MS}
     join(machine, 1)
     machine.run_timer(timer)
     assert machine.scan(*model.members(NS, TOKEN)) == []

@@ -35,7 +35,7 @@ def backed_up() -> Bench:
 
 def begin(bench: Bench, life: int) -> None:
     """Go on as a restored cluster does."""
-    bench.machine.state.life = bench.machine.revision = life
+    bench.machine.state.restore_revision = bench.machine.revision = life
     bench.machine.state.keyspace.raise_revision(life)
 
 
@@ -149,4 +149,4 @@ def test_topic_records_keep_their_encoding_without_a_restore(bench: Bench):
     bench.publish("a")
     stored = bench.machine.get(model.topic_key(NS, "a"))
     assert stored is not None
-    assert model.decode_topic(stored.value).leaps == [(10, LIFE)]
+    assert model.decode_topic(stored.value).jumps == [(10, LIFE)]

@@ -210,7 +210,7 @@ def test_a_leader_does_not_propose_an_expired_command():
     """A leader does not propose a command that spent too long in a link or waiting for one; the
     members' clocks need not agree."""
     group = registered()
-    group.forwardings[2].note_clock(1, group.now_ms + 5_000_000)
+    group.forwardings[2].record_clock(1, group.now_ms + 5_000_000)
     group.loses = lambda *_: True
     group.submit(2, PUT, client=5, sequence=1)
     [late] = group.carried

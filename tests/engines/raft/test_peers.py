@@ -60,13 +60,13 @@ def test_members_of_two_restores_of_one_backup_do_not_mix():
     """A member left over from an earlier restore of the same backup, with the same names and token,
     is refused as belonging to another cluster, and the refusal stops no member."""
     one = One()
-    one.replica.machine.life = 1_800_000_000_000_000
-    assert one.peers.hello().life == one.replica.machine.life
+    one.replica.machine.restore_revision = 1_800_000_000_000_000
+    assert one.peers.hello().life == one.replica.machine.restore_revision
     reason = one.peers.admit(one.hello(life=1_700_000_000_000_000, directory=99))
     assert reason.startswith(OTHER_CLUSTER)
     one.peers.refused(2, reason)
     assert one.refusals == []
-    assert one.peers.admit(one.hello(life=one.replica.machine.life)) == ""
+    assert one.peers.admit(one.hello(life=one.replica.machine.restore_revision)) == ""
     assert one.peers.admit(one.hello()) == "", "it has not heard yet when its cluster began"
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from coordinator.state.machine import restore
 from coordinator.state.machine.machine import Machine
-from coordinator.state.machine.restore import LIVES_BEGIN
+from coordinator.state.machine.restore import CLOCK_REVISION_MIN
 from coordinator.wire import features
 from coordinator.wire.command import FORMAT, MemberPublish
 from coordinator_sdk.protocol.kv import LeaseGrant, Put
@@ -34,7 +34,7 @@ def test_no_command_precedes_the_raise() -> None:
     answers = [replica.propose(PUT) for replica in cluster.replicas]
     cluster.advance(500)
     low, high = sorted(answer.result().revision for answer in answers)
-    assert LIVES_BEGIN < low == high - 1
+    assert CLOCK_REVISION_MIN < low == high - 1
     second.save()
     second.start()
     cluster.advance(500)
@@ -60,8 +60,8 @@ def test_a_new_cluster_waits_for_the_format_of_the_raise() -> None:
     cluster.advance(300)
     replica.propose(MemberPublish(1, "", [], 1, FORMAT))
     cluster.advance(3000)
-    assert answer.result().revision > LIVES_BEGIN
-    assert revisions[0] > LIVES_BEGIN
+    assert answer.result().revision > CLOCK_REVISION_MIN
+    assert revisions[0] > CLOCK_REVISION_MIN
 
 
 def test_the_raise_waits_for_replicas_of_an_older_release() -> None:
@@ -75,14 +75,14 @@ def test_the_raise_waits_for_replicas_of_an_older_release() -> None:
     assert answer.result().revision < 10
     older.execute(MemberPublish(1, "", [], 1, FORMAT))
     cluster.advance(500)
-    assert newer.execute(PUT).revision > LIVES_BEGIN
+    assert newer.execute(PUT).revision > CLOCK_REVISION_MIN
 
 
 def restored(backup_clock_ms: int) -> Machine:
     """Return a machine that began a life at `WALL_MS`, from a backup with the given clock."""
     machine = new_machine()
     machine.clock_ms = max(backup_clock_ms, WALL_MS)
-    restore.begin_life(machine, WALL_MS, b"first entry")
+    restore.begin_restored(machine, WALL_MS, b"first entry")
     return machine
 
 
@@ -109,6 +109,6 @@ def test_later_promotions_start_higher_while_ahead_of_the_clock(knows_lead: bool
     if not knows_lead:
         first.lead_ends = second.lead_ends = 0
     earlier = fail_over(first, WALL_MS + 10_000)
-    assert earlier > first.life + 1_000_000
+    assert earlier > first.restore_revision + 1_000_000
     assert fail_over(second, WALL_MS + 20_000) > earlier + 1_000_000
     assert fail_over(second, WALL_MS + 100 * day_ms) == (WALL_MS + 100 * day_ms) * 1000

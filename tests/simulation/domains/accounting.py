@@ -213,7 +213,11 @@ DOMAIN = SimulatedDomain(
     mistakes={
         "count no gap": (open_group.OpenGroup, "report_missed", count_no_gap),
         "drop a removed message silently": (open_group.OpenGroup, "miss", drop_removed_messages),
-        "drop messages of other patterns": (taking.Selection, "_set_aside", drop_foreign_messages),
+        "drop messages of other patterns": (
+            taking.Selection,
+            "_keep_for_other_pattern",
+            drop_foreign_messages,
+        ),
         "queue no topic": (backlog, "queue_for_groups", queue_no_topic),
         "deliver topics by name": (model, "place_of", order_by_topic),
     },

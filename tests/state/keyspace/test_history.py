@@ -74,7 +74,7 @@ def test_the_time_index_keeps_one_sample_per_second() -> None:
     """At most one sample per second is kept; a time between samples maps to the earlier one."""
     index = TimeIndex()
     for clock, revision in ((0, 1), (1000, 2), (1500, 3), (1999, 4), (2000, 5), (9000, 6)):
-        index.note(clock, revision)
+        index.record(clock, revision)
     assert index.samples() == [(1000, 2), (2000, 5), (9000, 6)]
     assert [index.revision_at(clock) for clock in (999, 1000, 1999, 2000, 8999, 10_000)] == [
         0,
@@ -92,7 +92,7 @@ def test_the_time_index_is_bounded() -> None:
     useless."""
     index = TimeIndex(samples_max=16)
     for number in range(1, 101):
-        index.note(number * 1000, number)
+        index.record(number * 1000, number)
     assert len(index) <= 16
     assert index.revision_at(100_000) == 100
     index.forget_below(98)

@@ -12,7 +12,7 @@ from coordinator.domains import DOMAINS
 from coordinator.domains.schedules import model
 from coordinator.domains.schedules.commands import ScheduleDue
 from coordinator.domains.topics.consumers import backlog, holding, records
-from coordinator.domains.topics.consumers.open_group import BURY_RETRY_MS
+from coordinator.domains.topics.consumers.open_group import OVERFLOW_RETRY_MS
 from coordinator.state import growth
 from coordinator.state.keyspace.records import OVERHEAD_BYTES, SYSTEM
 from coordinator.state.machine import bounds
@@ -468,7 +468,7 @@ def test_a_holding_group_waits_until_the_cluster_has_room_for_a_letter(cluster: 
     cluster.reject("g")
     assert (cluster.group("g").dead, cluster.group("g").overflow) == (0, 1)
     cluster.do(Delete(b"filler"))
-    cluster.member.advance(BURY_RETRY_MS + 1000)
+    cluster.member.advance(OVERFLOW_RETRY_MS + 1000)
     assert (cluster.group("g").dead, cluster.group("g").overflow) == (1, 0)
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.schedules import model as schedules
-from coordinator.domains.topics.consumers.open_group import BURIED_PER_ENTRY, BURY_RETRY_MS
+from coordinator.domains.topics.consumers.open_group import LETTERS_PER_ENTRY, OVERFLOW_RETRY_MS
 from coordinator.domains.topics.consumers.records import group_record, is_stopped
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
 from coordinator.state.quotas.accounts import ALLOWANCE_BYTES_MIN, KIND_ALLOWANCE_SHARE, Account
@@ -194,17 +194,17 @@ def test_dead_letters_stop_at_the_quota(team: Team):
 
 def test_failed_messages_wait_for_room_while_the_group_goes_on(team: Team):
     """They become dead letters once there is room, even if no consumer is left."""
-    for _ in range(BURIED_PER_ENTRY + 1):
+    for _ in range(LETTERS_PER_ENTRY + 1):
         team.execute(TopicPublish(NS, "orders", b""))
     team.join("workers")
     used = team.fill()
     for _ in range(11):
         team.reject_all("workers")
-    group, failed = team.group("workers"), BURIED_PER_ENTRY + 4
+    group, failed = team.group("workers"), LETTERS_PER_ENTRY + 4
     assert (group.overflow, group.dropped, is_stopped(group)) == (failed, 0, False)
     assert team.account.bytes == used
     team.execute(QuotaPut(NS, max_bytes=0, max_objects=0))
-    team.advance(2 * BURY_RETRY_MS + 1000)
+    team.advance(2 * OVERFLOW_RETRY_MS + 1000)
     assert (team.group("workers").dead, team.group("workers").waiting) == (failed, 0)
 
 
@@ -235,10 +235,10 @@ def test_a_holding_group_waits_for_room(team: Team):
     team.join("workers", hold=True)
     used = team.fill()
     team.reject_all("workers")
-    team.advance(BURY_RETRY_MS + 500)
+    team.advance(OVERFLOW_RETRY_MS + 500)
     assert (team.group("workers").overflow, team.account.bytes) == (3, used)
     team.execute(QuotaPut(NS, max_bytes=0, max_objects=0))
-    team.advance(BURY_RETRY_MS + 500)
+    team.advance(OVERFLOW_RETRY_MS + 500)
     assert (team.group("workers").overflow, team.group("workers").dead) == (0, 3)
 
 

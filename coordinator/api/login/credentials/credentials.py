@@ -288,9 +288,9 @@ class Credentials:
     def _issue_jwt(
         self, user: str, revision: int, login: jwt.LoginClaims | None = None
     ) -> tuple[str, int]:
-        key, life_s = self.keys.signing_key(), self._ttl_ms / 1000
+        key, ttl_s = self.keys.signing_key(), self._ttl_ms / 1000
         now_s = self._clock_ms() / 1000
-        return jwt.issue(self._issuer(), key, user, revision, now_s, life_s, login)
+        return jwt.issue(self._issuer(), key, user, revision, now_s, ttl_s, login)
 
     def _issuer(self) -> jwt.Issuer:
         audience = self._config.jwt_audience or f"{self._cluster():016x}"

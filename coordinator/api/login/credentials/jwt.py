@@ -24,7 +24,7 @@ from coordinator.api.login.credentials.token_key import KID_CHARACTERS_MAX, Inva
 
 TOKEN_BYTES_MAX: Final = 24_576
 """Issuers put groups, certificates and more into tokens; all headers of a request have 32 KiB."""
-LIFE_SECONDS_MAX: Final = 31 * 86_400
+TTL_SECONDS_MAX: Final = 31 * 86_400
 """A token with a longer lifetime is refused, whoever signed it."""
 SKEW_SECONDS: Final = 60
 """How far the issuer's clock may be ahead."""
@@ -193,7 +193,7 @@ def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) ->
         raise CredentialRefused("expired")
     if issued > now_seconds + SKEW_SECONDS:
         raise CredentialRefused("issued in the future")
-    if expires - issued > LIFE_SECONDS_MAX:
+    if expires - issued > TTL_SECONDS_MAX:
         raise CredentialRefused("its lifetime is too long")
     if "nbf" in claims and _time(claims, "nbf") > now_seconds + SKEW_SECONDS:
         raise CredentialRefused("not valid yet")
@@ -235,7 +235,7 @@ def issue(
     user: str,
     revision: int,
     now_seconds: float,
-    life_seconds: float,
+    ttl_seconds: float,
     login: LoginClaims | None = None,
 ) -> tuple[str, int]:
     """Issue a token.
@@ -246,7 +246,7 @@ def issue(
         user: The user's name.
         revision: The revision of users and roles at which the user was authenticated.
         now_seconds: Unix time.
-        life_seconds: The token's lifetime.
+        ttl_seconds: The token's lifetime.
         login: The login that the token continues; None for a new one.
 
     Returns:
@@ -260,7 +260,7 @@ def issue(
     if key.signing is None:
         raise InvalidKey("the key can only verify signatures")
     # The issue time is rounded down and the expiry up, which must not exceed the longest lifetime.
-    expires = min(math.ceil(now_seconds + life_seconds), int(now_seconds) + LIFE_SECONDS_MAX)
+    expires = min(math.ceil(now_seconds + ttl_seconds), int(now_seconds) + TTL_SECONDS_MAX)
     if login is not None:
         expires = min(expires, login.until_ms // 1000)
     claims = {

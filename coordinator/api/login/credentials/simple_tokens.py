@@ -40,12 +40,12 @@ class SimpleTokens:
 
     Args:
         secrets: Returns the shared secrets by name, the newest last.
-        life_ms: How long an unused token stays valid.
+        ttl_ms: How long an unused token stays valid.
     """
 
-    def __init__(self, secrets: Callable[[], Mapping[str, bytes]], life_ms: int) -> None:
+    def __init__(self, secrets: Callable[[], Mapping[str, bytes]], ttl_ms: int) -> None:
         self._secrets = secrets
-        self._life_ms = life_ms
+        self._ttl_ms = ttl_ms
         self._last_uses: dict[str, tuple[int, int]] = {}  # Unix time and auth revision.
 
     def issue(self, kid: str, user: str, revision: int, now_ms: int) -> tuple[str, int]:
@@ -63,7 +63,7 @@ class SimpleTokens:
         payload = msgspec.msgpack.encode(_Payload(kid, user, revision, now_ms))
         sealed = payload + self._seal(self._secrets()[kid], payload)
         text = urlsafe_b64encode(sealed).rstrip(b"=").decode()
-        return f"{text}.{revision}", now_ms + self._life_ms
+        return f"{text}.{revision}", now_ms + self._ttl_ms
 
     def verify(self, token: str, now_ms: int, auth_revision: int = 0) -> Proof:
         """Verify a token, and extend its lifetime.
@@ -78,7 +78,7 @@ class SimpleTokens:
         """
         proof = self.unseal(token, now_ms)
         used_ms, _ = self._last_uses.get(token, (proof.issued_ms, 0))
-        if now_ms >= used_ms + self._life_ms:
+        if now_ms >= used_ms + self._ttl_ms:
             self.forget(token)
             raise CredentialRefused("expired")
         if len(self._last_uses) >= REMEMBERED_MAX:
@@ -114,7 +114,7 @@ class SimpleTokens:
         return Proof(
             payload.user,
             payload.revision,
-            expires_ms=now_ms + self._life_ms,
+            expires_ms=now_ms + self._ttl_ms,
             began_ms=payload.issued_ms,
             is_login=True,
             token=token_digest(b"simple\0" + sealed[:-SEAL_BYTES]),

@@ -53,7 +53,7 @@ class Acknowledgements:
         return self._times_ms.get((records.key("batch", namespace, name, created), session), 0)
 
     def observe(self, events: Events, now_ms: int) -> None:
-        """Note whether a revision that one of `OPERATIONS` has made acknowledges a message."""
+        """Record whether a revision that one of `OPERATIONS` has made acknowledges a message."""
         for space, event in reversed(events):
             key, before = event.kv.key, event.prev_kv
             if space != SYSTEM or before is None or not key.startswith(_BATCH, key.index(0) + 1):

@@ -113,7 +113,7 @@ def apply_set(txn: DomainTxn, command: ConsumerGroupSet) -> ConsumerGroupSetResu
         group_patterns.find(group, command.pattern)
     if record != old:
         group_patterns.apply_changes(group)
-        group.bury_overflow()
+        group.drain_overflow()
     is_changed = group.save()
     differences = [] if old is None else records.differences(old, record)
     if old is not None and command.joins and old.pattern != record.pattern:
@@ -276,7 +276,7 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
         for item in items:
             item.is_begun = not back.is_unused
             if item.is_begun:
-                item.losses = 0  # Its consumer has survived it.
+                item.losses = 0  # The consumer has survived this message.
             returned_to.append(item.topic)
         backs_off = not back.delay_ms and back.number not in command.at_once
         group.give_back(items, back.reason, back.delay_ms, back.is_dead, backs_off=backs_off)
@@ -370,7 +370,7 @@ def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResu
     group.record.dead -= len(letters)
     if letters:
         if group.record.overflow:
-            group.bury_overflow()
+            group.drain_overflow()
         group.record.dead_room = group.record.dead_bytes
     group.save()
     revision = group.txn.revision if letters else group.txn.revision - 1
@@ -406,13 +406,13 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         group.record.waiting -= len(items)
         group.redeliver(items)
     elif kind == "tidy" and growth.is_reserve_used(txn):
-        txn.set_timer(key, group_patterns.ATTENDANCE_MS)  # It may index many topics.
+        txn.set_timer(key, group_patterns.ABSENCE_CHECK_MS)  # The work may index many topics.
     elif kind == "bury":
-        group.bury_overflow()
+        group.drain_overflow()
     elif kind == "tidy":
-        group_patterns.tidy(group)
+        group_patterns.continue_changes(group)
     elif kind == "attendance":
-        group_patterns.check_attendance(group)
+        group_patterns.count_absences(group)
     group.save()
 
 
@@ -423,7 +423,7 @@ def on_return(txn: DomainTxn, record: KeyValue) -> None:
         group = _open(txn, namespace, name)
         if group.record.patterns:
             txn.set_timer(group.key("tidy"), topics.SLICE_PAUSE_MS)
-            txn.set_timer(group.key("attendance"), group_patterns.ATTENDANCE_MS)
+            txn.set_timer(group.key("attendance"), group_patterns.ABSENCE_CHECK_MS)
         return
     namespace, name, created = _group_of(record.key)
     if not _group_exists(txn, record.key):

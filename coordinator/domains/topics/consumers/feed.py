@@ -86,7 +86,7 @@ class Follower:
             # The group's pattern may have changed since the stream was opened.
             authorize(connection.node, connection.caller, self.request)
         except Unauthenticated:
-            names = []  # Its connection ends the stream, unless the token is renewed in time.
+            names = []  # The connection ends the stream, unless the token is renewed in time.
         except CoordinatorError as error:
             self.budget = 0
             self.cancel()
@@ -444,7 +444,7 @@ class ConsumerFeed:
             return
         view = NowView(self.node.keyspace)
         record = records.group_record(view, self.namespace, group.name)
-        if record is not None and record.patterns:  # It has an index of its own.
+        if record is not None and record.patterns:  # The group has an index of its own.
             group.check_soon()
             return
         next_topics, following = topics.next_topics(view, self.namespace, group.pattern, after)

@@ -281,7 +281,7 @@ class ConsumerScan(ObjectScan):
         if self.has_finding(GROWING, *place):
             is_growing = len(sizes) > INTERVALS and sizes[-1] > sizes[-3]
         elif is_idle or (seen.overdue and seen.overdue.since_ms > acknowledged_ms):
-            return None  # It is about to be reported as a stall, which says more.
+            return None  # The group is about to be reported as a stall, which says more.
         else:
             is_growing = (
                 len(sizes) > INTERVALS

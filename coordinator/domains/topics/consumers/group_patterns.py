@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 PATTERNS_MAX: Final = 16
 """Most patterns of a group."""
-ATTENDANCE_MS: Final = 15_000
+ABSENCE_CHECK_MS: Final = 15_000
 """Interval between checks for abandoned patterns."""
-ABSENCES_MAX: Final = 86_400_000 // ATTENDANCE_MS
+ABSENCES_MAX: Final = 86_400_000 // ABSENCE_CHECK_MS
 """Number of checks without a consumer after which a pattern is removed."""
 MOVED_PER_ENTRY: Final = 100
 """Most records that one entry moves or deletes after the patterns have changed."""
@@ -49,11 +49,11 @@ def find(group: OpenGroup, pattern: str) -> GroupPattern:
     if found is None:
         found = _add(group, pattern)
         apply_changes(group)
-    elif not found.is_attended:
-        was_dormant, found.is_attended, found.absences = found.is_dormant, True, 0
+    elif not found.has_consumer:
+        was_dormant, found.has_consumer, found.absences = found.is_dormant, True, 0
         if was_dormant:
-            group.record.strays_before = group.txn.revision
-            tidy(group)
+            group.record.unmatched_before = group.txn.revision
+            continue_changes(group)
     return found
 
 
@@ -69,7 +69,7 @@ def restart(group: OpenGroup) -> None:
     for old in list(group.record.patterns):
         _stop(group, old)
         new = _add(group, old.pattern)
-        new.is_default, new.is_attended = old.is_default, old.is_attended
+        new.is_default, new.has_consumer = old.is_default, old.has_consumer
         new.absences, new.dropped, new.missed = old.absences, old.dropped, old.missed
 
 
@@ -100,7 +100,7 @@ def _add(group: OpenGroup, pattern: str) -> GroupPattern:
     record.last_pattern_id += 1
     added = GroupPattern(pattern, record.last_pattern_id, is_indexed, is_surveyed=not is_indexed)
     record.patterns.append(added)
-    record.strays_before = group.txn.revision
+    record.unmatched_before = group.txn.revision
     backlog.start_reading(group, added)
     return added
 
@@ -158,20 +158,20 @@ def apply_changes(group: OpenGroup) -> None:
         Exhausted: Too many groups hold retention.
     """
     holding.update_index(group.txn, group.namespace, group.name, group.record)
-    tidy(group)
+    continue_changes(group)
     if len(group.record.patterns) > 1:
-        group.txn.set_timer(group.key("attendance"), ATTENDANCE_MS)
+        group.txn.set_timer(group.key("attendance"), ABSENCE_CHECK_MS)
     else:
         group.txn.cancel_timer(group.key("attendance"))
 
 
-def check_attendance(group: OpenGroup) -> None:
+def count_absences(group: OpenGroup) -> None:
     """Count an absence for each pattern that no consumer has taken from, if another has one."""
     record = group.record
-    if any(each.is_attended for each in record.patterns):
+    if any(each.has_consumer for each in record.patterns):
         for pattern in list(record.patterns):
-            pattern.absences = 0 if pattern.is_attended else pattern.absences + 1
-            pattern.is_attended = False
+            pattern.absences = 0 if pattern.has_consumer else pattern.absences + 1
+            pattern.has_consumer = False
             if pattern.absences == records.DORMANT_ABSENCES:
                 _inherit_letters(group)
             elif pattern.absences >= ABSENCES_MAX:
@@ -181,12 +181,12 @@ def check_attendance(group: OpenGroup) -> None:
     apply_changes(group)
 
 
-def tidy(group: OpenGroup) -> None:
+def continue_changes(group: OpenGroup) -> None:
     """Do a slice of the work that a change of the group leaves, and set the timer for the next."""
     unsurveyed = [each for each in group.record.patterns if not each.is_surveyed]
     if unsurveyed:
         backlog.survey(group, unsurveyed[0])
-    is_done = _clear_abandoned(group) and _recall_strays(group) and _unpark(group)
+    is_done = _clear_abandoned(group) and _requeue_unmatched(group) and _unpark(group)
     if is_done and all(each.is_surveyed for each in unsurveyed):
         group.txn.cancel_timer(group.key("tidy"))
     else:
@@ -194,7 +194,7 @@ def tidy(group: OpenGroup) -> None:
 
 
 def _clear_abandoned(group: OpenGroup) -> bool:
-    """Requeue what was set aside for abandoned patterns, and delete the indexes of removed ones."""
+    """Requeue what was kept for abandoned patterns, and delete the indexes of removed ones."""
     txn, record, room = group.txn, group.record, MOVED_PER_ENTRY
     for id in (*record.removed_patterns, *(each.id for each in record.patterns if each.is_dormant)):
         for stored in txn.scan(*group.all_of("aside", id), limit=room):
@@ -224,17 +224,17 @@ def _unpark(group: OpenGroup) -> bool:
     return len(parked) < MOVED_PER_ENTRY
 
 
-def _recall_strays(group: OpenGroup) -> bool:
+def _requeue_unmatched(group: OpenGroup) -> bool:
     """Requeue the messages that had no pattern, since a new one may match them."""
     record = group.record
-    if not record.strays_before:
+    if not record.unmatched_before:
         return True
-    start, _ = group.all_of("stray")
-    strays = group.txn.scan(start, group.key("stray", record.strays_before), limit=MOVED_PER_ENTRY)
-    for stored in strays:
+    start, end = group.all_of("stray")[0], group.key("stray", record.unmatched_before)
+    unmatched = group.txn.scan(start, end, limit=MOVED_PER_ENTRY)
+    for stored in unmatched:
         group.txn.delete(stored.key)
         record.waiting -= 1
         group.requeue(*records.decode_items(stored.value))
-    if len(strays) < MOVED_PER_ENTRY:
-        record.strays_before = 0
-    return not record.strays_before
+    if len(unmatched) < MOVED_PER_ENTRY:
+        record.unmatched_before = 0
+    return not record.unmatched_before

@@ -39,7 +39,7 @@ def offers(
 ) -> Iterator[Offer]:
     """Yield the offers for a pattern; counting stops at ``wanted`` consumers."""
     own = records.find_pattern(group, pattern)
-    if own is None or (len(group.patterns) > 1 and not own.is_attended):
+    if own is None or (len(group.patterns) > 1 and not own.has_consumer):
         # A take shows that the pattern still has a consumer.
         yield Offer(f"attendance {pattern}", group.last_pattern_id, 1)
     if own is None:

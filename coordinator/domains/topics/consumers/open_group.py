@@ -42,9 +42,9 @@ FIRST_DEAD_QUOTA_SHARE: Final = 2
 """Replaces it for the only letter of a group."""
 DEAD_OVERHEAD_BYTES: Final = 200
 """What a dead letter counts beside its message and reason."""
-BURY_RETRY_MS: Final = 5000
+OVERFLOW_RETRY_MS: Final = 5000
 """How often a group that has stopped at a quota looks for room."""
-BURIED_PER_ENTRY: Final = 100
+LETTERS_PER_ENTRY: Final = 100
 """Most letters that are dropped for one new letter, and most that one entry takes from overflow."""
 GAPS_MAX: Final = 100
 """Most gaps that a group keeps between entries; older ones remain in its counts."""
@@ -206,7 +206,7 @@ class OpenGroup:
                 self.release_order(item)
 
     def end_batch(self, token: int) -> None:
-        """Note that a batch is gone, so that a consumer that tried it alone may take others."""
+        """Record that a batch is gone, so that a consumer that tried it alone may take others."""
         if self.record.alone:
             self.record.alone = [each for each in self.record.alone if each[1] != token]
 
@@ -319,7 +319,7 @@ class OpenGroup:
 
     def _add_dead_letter(self, item: Item) -> None:
         """Keep a message as a dead letter, or let it wait for room; a holding group then stops."""
-        if records.is_stopped(self.record) or not self._bury(item):
+        if records.is_stopped(self.record) or not self._try_dead_letter(item):
             self.hold(item)
             if self._wait_for_pattern(item):
                 return
@@ -327,18 +327,18 @@ class OpenGroup:
             self.record.overflow += 1
             self.record.waiting += 1
 
-    def bury_overflow(self) -> None:
+    def drain_overflow(self) -> None:
         """Make dead letters of the messages that had no room, as far as there is room now."""
-        for stored in self.txn.scan(*self.all_of("overflow"), limit=BURIED_PER_ENTRY):
+        for stored in self.txn.scan(*self.all_of("overflow"), limit=LETTERS_PER_ENTRY):
             (item,) = records.decode_items(stored.value)
-            if not (self._bury(item) or self._wait_for_pattern(item)):
+            if not (self._try_dead_letter(item) or self._wait_for_pattern(item)):
                 return
             self.txn.delete(stored.key)
             self.record.overflow -= 1
             self.record.waiting -= 1
         if self.record.overflow:
             self.has_more = True
-            self.txn.set_timer(self.key("bury"), BURY_RETRY_MS)
+            self.txn.set_timer(self.key("bury"), OVERFLOW_RETRY_MS)
 
     def _is_orphan(self, item: Item) -> bool:
         """Return whether a message is of a former or dormant pattern only."""
@@ -357,7 +357,7 @@ class OpenGroup:
         self.release_order(item)
         return True
 
-    def _bury(self, item: Item) -> bool:
+    def _try_dead_letter(self, item: Item) -> bool:
         """Settle a message as a dead letter or a gap; False if it must wait for room."""
         txn, record = self.txn, self.record
         message = self.message_of(item)
@@ -375,10 +375,10 @@ class OpenGroup:
         growth_max = size if item.is_kept else max(0, left)
         if record.hold:
             must_wait = is_over_quota or size > growth_max
-        else:  # It keeps delivering, so only the allowance bounds the messages that wait.
+        else:  # The group keeps delivering, so only the allowance bounds the messages that wait.
             must_wait = is_over_quota and not txn.quota_refusal(self.namespace, records.USAGE_KIND)
         if must_wait:
-            txn.set_timer(self.key("bury"), BURY_RETRY_MS)
+            txn.set_timer(self.key("bury"), OVERFLOW_RETRY_MS)
             return False
         is_orphan = self._is_orphan(item)
         if record.hold and not self._has_room(record.dead, record.dead_bytes + size, is_orphan):
@@ -428,7 +428,7 @@ class OpenGroup:
         bytes_max = dead_bytes + growth_max
         if size <= growth_max and self._has_room(letters, dead_bytes + size):
             return True
-        for stored in self.txn.scan(*self.all_of("dead"), limit=BURIED_PER_ENTRY):
+        for stored in self.txn.scan(*self.all_of("dead"), limit=LETTERS_PER_ENTRY):
             letter = records.decode_dead(stored.value)
             oldest.append((stored.key, letter.item))
             letters, dead_bytes = letters - 1, dead_bytes - letter.size

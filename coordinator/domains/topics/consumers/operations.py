@@ -162,7 +162,7 @@ def _with_messages(view: View, request: MessageTake, taken: MessagesTaken) -> Me
     deliveries, namespace, name = [], request.namespace, request.name
     group = records.group_record(view, namespace, name)
     if group is None:
-        return taken  # It has just been removed.
+        return taken  # The group has just been removed.
     for delivery in taken.deliveries:
         message = delivery.message
         place = message.topic, message.sequence

@@ -94,7 +94,7 @@ class GroupPattern(Struct, array_like=True, gc=False):
         is_surveyed: Whether the index is complete.
         surveyed_up_to: Otherwise, the last topic for which it is.
         is_default: Whether it applies to takes that name no pattern.
-        is_attended: Whether a consumer has taken from it since the last check.
+        has_consumer: Whether a consumer has taken from it since the last check.
         absences: Number of consecutive checks that found it without a consumer.
         was_surveyed: Whether its index was complete when the header filter changed.
         dropped: Its part in the group's count of that name.
@@ -107,7 +107,7 @@ class GroupPattern(Struct, array_like=True, gc=False):
     is_surveyed: bool
     surveyed_up_to: str = ""
     is_default: bool = False
-    is_attended: bool = True
+    has_consumer: bool = True
     absences: int = 0
     was_surveyed: bool = False
     dropped: int = 0
@@ -136,7 +136,7 @@ class ConsumerGroupRecord(Struct, array_like=True):
         patterns: Its patterns, of which ``pattern`` is the one set last. Empty until the group is
             first used in format 6, which needs neither of the two fields above.
         removed_patterns: The ids of removed patterns whose records are yet to be cleared.
-        strays_before: The ``stray`` records from before this revision are yet to be requeued.
+        unmatched_before: The ``stray`` records from before this revision are yet to be requeued.
         dead_bytes: The size of the dead letters that were added from format 6 on.
         overflow: Number of waiting messages for which there is no room among the dead letters.
         dropped: Number of dead letters that were dropped for lack of room.
@@ -175,7 +175,7 @@ class ConsumerGroupRecord(Struct, array_like=True):
     patterns: list[GroupPattern] = []
     last_pattern_id: int = 0
     removed_patterns: list[int] = []
-    strays_before: int = 0
+    unmatched_before: int = 0
     backoff_ms: int = SETTINGS["backoff_ms"]
     backoff_max_ms: int = SETTINGS["backoff_max_ms"]
     dead_bytes: int = 0

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.consumers import MessageTake
 
 PASSED_OVER_MAX: Final = 100
-"""Most redeliveries that one take sets aside for other patterns, or finds removed."""
+"""Most redeliveries that one take keeps for other patterns, or finds removed."""
 PARKED_PER_TAKE: Final = 100
 """Most messages that one take parks, however few it asks for."""
 
@@ -60,7 +60,7 @@ class Selection:
             raise refusal
         pattern = group_patterns.find(group, self.pattern)
         if record.overflow:
-            group.bury_overflow()
+            group.drain_overflow()
         if record.alone and any(session == self._command.session for session, _ in record.alone):
             return
         if len(record.patterns) > 1 and not self._redeliver(group.all_of("aside", pattern.id)):
@@ -68,7 +68,7 @@ class Selection:
         if record.waiting and not self._redeliver(group.all_of("again")):
             return
         if not pattern.is_surveyed:
-            group_patterns.tidy(group)
+            group_patterns.continue_changes(group)
         if not pattern.is_surveyed:
             group.has_more = True
         elif not records.is_stopped(record) and not (refusal and (record.alone or record.waiting)):
@@ -98,7 +98,7 @@ class Selection:
         if len(self.items) == self._command.limit or self._passed_over == PASSED_OVER_MAX:
             group.has_more = True
             return False
-        if not topics.matches(self.pattern, item.topic) and self._set_aside(item):
+        if not topics.matches(self.pattern, item.topic) and self._keep_for_other_pattern(item):
             self._passed_over += 1
             return True
         message = group.message_of(item)
@@ -106,7 +106,7 @@ class Selection:
             group.record.waiting -= 1
             group.miss(item)
             self._passed_over += 1
-            group.has_more = True  # It may have unparked another.
+            group.has_more = True  # Settling the message may have unparked another.
             return True
         if is_suspect(item, group.record.tries):
             # The consumer gets nothing else meanwhile, so that it runs out of work.
@@ -121,7 +121,7 @@ class Selection:
         self.items.append(item)
         return True
 
-    def _set_aside(self, item: Item) -> bool:
+    def _keep_for_other_pattern(self, item: Item) -> bool:
         """Keep a redelivery for the consumers of another pattern; False if this one may have it."""
         group = self._group
         owners = [

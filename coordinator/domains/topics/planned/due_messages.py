@@ -82,7 +82,7 @@ class DueMessages:
         batch = self._batch
 
         def on_done(outcome: Outcome | None) -> None:
-            self._failed.note(outcome, now_ms)
+            self._failed.record(outcome, now_ms)
             if batch == self._batch:
                 self._is_in_flight = False
 

@@ -216,7 +216,7 @@ class Exchange:
 
     def lost(self, member: int) -> None:
         """End the requests that a lost member had: their outcome is unknown."""
-        self._present.discard(member)  # It may come back as another process.
+        self._present.discard(member)  # The member may come back as another process.
         self.requests.lost(member)
 
     def receive(self, member: int, data: bytes) -> None:

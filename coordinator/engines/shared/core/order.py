@@ -231,7 +231,7 @@ class SharedOrder:
             self._is_goodbye_due = self._is_leaving
         logged = self._appending.answer(request, answer)
         if logged is not None and logged.position == self._validator.next_position:
-            self.take([logged])  # It is the next batch, so skip reading it back.
+            self.take([logged])  # This batch is the next one, so skip reading it back.
         self._appending.has_read(self._validator.place.position)
 
     def _check_caught_up(self) -> None:

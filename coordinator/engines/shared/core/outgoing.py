@@ -321,7 +321,7 @@ class BatchMaker:
         # A raise holds only for the timeline of its batch; `make` adds a new one if needed.
         self.commands[:0] = [each for each in own.commands if type(each.body) is not TimelineBegin]
         self.renewals[:0] = own.renewals
-        for proposal in own.duties:  # They will become due again.
+        for proposal in own.duties:  # Duties will become due again.
             self._replica.refuse(proposal, _unreachable())
         self._drop_expiries(own)
 

@@ -102,7 +102,7 @@ class BatchValidator:
         self.check(logged)
         self._remembered = position
         if position <= logged.seen + WINDOW:
-            self._note(logged.name, batch, position)
+            self._remember(logged.name, batch, position)
 
     def check(self, logged: LoggedBatch) -> None:
         """Check that a reread batch at the current position is the one read before.
@@ -131,7 +131,7 @@ class BatchValidator:
             )
             return BatchVerdict(self.place)
         is_repeated = logged.name in self._names
-        self._note(logged.name, batch, position)
+        self._remember(logged.name, batch, position)
         is_current = batch.term == former.term and not is_repeated
         leaves = batch.is_leaving and batch.member == former.duty_replica
         begins_term = is_current and (batch.duty_replica != 0 or leaves)
@@ -157,7 +157,7 @@ class BatchValidator:
         is_remembered = batch.applied_position >= self.place.position + 1 - WINDOW
         return is_remembered and self._renewed.get(lease, 0) <= batch.applied_position
 
-    def _note(self, name: str, batch: BatchContents, position: int) -> None:
+    def _remember(self, name: str, batch: BatchContents, position: int) -> None:
         self._names.setdefault(name, position)
         renewed = self._renewed
         for lease in batch.renewals:

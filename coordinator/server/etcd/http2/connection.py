@@ -402,7 +402,7 @@ class Http2Connection(asyncio.Protocol):
         backlog = self._backlog
         try:
             for _ in range(FRAMES_PER_CALL * SHARE):
-                if backlog.has_renewals:  # They may pass the rest of a header block.
+                if backlog.has_renewals:  # Renewals may pass the rest of a header block.
                     self._data(*backlog.take()[1:])
                 elif backlog.streams:
                     self._frame(*backlog.take())

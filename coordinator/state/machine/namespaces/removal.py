@@ -210,7 +210,7 @@ def _delete_roles(txn: EntryTxn, key: bytes, removal: Removal) -> bool:
     for role in team.roles:
         if role in auth.roles:
             auth.role_delete(role)
-    txn.note_auth_change(former, NamespaceRemove(namespace), removal.actor, removal.origin)
+    txn.record_auth_change(former, NamespaceRemove(namespace), removal.actor, removal.origin)
     return True
 
 

@@ -57,7 +57,7 @@ def apply_add(txn: EntryTxn, command: NamespaceAdd) -> NamespaceAddResult:
     txn.perform(QuotaPut(namespace, prefix))
     auth_revision = auth.revision
     _write_roles(auth, namespace, team, former)
-    txn.note_auth_change(auth_revision, command, txn.meta.actor, txn.meta.origin)
+    txn.record_auth_change(auth_revision, command, txn.meta.actor, txn.meta.origin)
     revision = txn.revision if txn.writes else txn.revision - 1
     has_changed = bool(txn.writes) or auth.revision != auth_revision
     return NamespaceAddResult(revision, has_changed, prefix, team.roles)
