@@ -96,7 +96,10 @@ def _run_in_loop(link: ClusterConnection, work: Callable[[], object]) -> None:
     """Call a function in the event loop of a client, and wait for it."""
     if not link.is_begun or link.own_loop.is_closed():
         return
-    if not link.own_loop.is_running() or _running_loop() is link.own_loop:
+    may_call_here = not link.own_loop.is_running()
+    with contextlib.suppress(RuntimeError):  # No event loop runs in this thread.
+        may_call_here |= not link.is_elsewhere()
+    if may_call_here:
         work()
         return
     is_done = threading.Event()
@@ -107,10 +110,3 @@ def _run_in_loop(link: ClusterConnection, work: Callable[[], object]) -> None:
 
     link.own_loop.call_soon_threadsafe(do)
     is_done.wait(WAIT_SECONDS)
-
-
-def _running_loop() -> asyncio.AbstractEventLoop | None:
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._base.arguments import Duration, check_ttl, to_seconds, to_str_dict, to_str_list
+from .._base.arguments import Duration, check_ttl, to_seconds
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
 from .._base.work import Work, check_function
 from .._parts.backoff import Backoff, doubling
@@ -28,7 +28,7 @@ from ..errors import (
     OutcomeUnknown,
     SessionLost,
 )
-from ..services._registration import check_service
+from ..services._registration import check_service, register_request
 from ..sessions import DEFAULT_TTL
 from ._declared_config import DeclaredConfig
 from ._run_channel import RunChannel
@@ -58,6 +58,7 @@ RESTART_SECONDS = 1.0
 """Pause before a failed leader task is restarted; doubled after each failure."""
 RESTART_SECONDS_MAX = 60.0
 
+_FIELDS = ("port", "address", "instance", "tags", "metadata", "zone", "version", "weight")
 _DEFAULTS = {"ttl": DEFAULT_TTL, "weight": 1}
 _DESCRIPTION = ("address", "instance", "ttl", "tags", "metadata", "zone", "version", "weight")
 """The arguments that are reported to ``coordctl run``."""
@@ -170,21 +171,12 @@ class coordinated:
         drain = to_seconds(drain, "drain")
         self._grace = to_seconds(grace, "grace")
         self._service = service
-        self._options: dict[str, Any] = {
-            "port": port,
-            "address": address,
-            "instance": instance,
-            "ttl": ttl,
-            "tags": to_str_list(tags, "tags"),
-            "metadata": to_str_dict(metadata, "metadata"),
-            "zone": zone,
-            "version": version,
-            "weight": weight,
-            "check": check,
-            "every": every,
-            "failures": failures,
-            "successes": successes,
-        }
+        body = register_request(
+            "", service, instance, address, port, tags, metadata, zone, version, weight
+        )
+        self._options: dict[str, Any] = {name: getattr(body, name) for name in _FIELDS}
+        self._options.update(ttl=ttl, check=check, every=every)
+        self._options.update(failures=failures, successes=successes)
         self._drain_seconds = 0.0 if _is_reloading() else drain
         self._once = _by_name(once, "once", service)
         self._is_once_named = isinstance(once, Mapping)
