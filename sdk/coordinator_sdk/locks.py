@@ -182,7 +182,6 @@ class Lock(_Acquirable, Replaceable):
     _ticket_request = LockTicket
     shared = False
     _is_shared_now = False
-    _is_lock_set = False
 
     async def share(self) -> None:
         """Downgrade an exclusive lock to a shared one.
@@ -291,7 +290,7 @@ class Lock(_Acquirable, Replaceable):
         return error
 
     def _advice(self, holder: Grant) -> str:
-        if self._is_lock_set or isinstance(holder, LockSet):
+        if isinstance(self, LockSet) or isinstance(holder, LockSet):
             return "; acquire it only once, in the outermost block that needs it"
         if isinstance(holder, Lock) and holder._is_shared_now and not self.shared:
             return "; acquire it exclusively first, and downgrade it later with `share`"
@@ -299,7 +298,7 @@ class Lock(_Acquirable, Replaceable):
 
     def _make_acquire(self, session: int, timeout_ms: int | None) -> ChangeRequest[TicketState]:
         self._is_shared_now, hello = self.shared, self._link.hello
-        needs_shared_locks = self.shared or self._is_lock_set
+        needs_shared_locks = self.shared or isinstance(self, LockSet)
         if needs_shared_locks and hello is not None and SHARED_LOCKS not in hello.features:
             # An older member would ignore the new fields: send a request that it rejects instead.
             return LockShare(self._namespace, self.name, session, self._owner, _UNUSED_TOKEN)
@@ -331,7 +330,6 @@ class LockSet(Lock):
     """
 
     names: tuple[str, ...] = ()
-    _is_lock_set = True
 
     def __getitem__(self, name: str) -> Guard:
         """Return the guard of one of the locks, for `KV.put` and other writes.

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from .. import consumers as _consumers
 from .._base.work import check_function, check_workers
-from .._workers.reads import last_read, note_read
+from .._workers.reads import last_read, record_read
 from .._workers.worker import grace_after
 from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
@@ -66,7 +66,7 @@ class Consumer(SyncIterator[ReceivedMessage]):
 
     def _block(self) -> WithBlock:
         inner = self._inner
-        opening = note_read(threading.current_thread())
+        opening = record_read(threading.current_thread())
 
         async def enter() -> None:
             try:
@@ -100,7 +100,7 @@ class Consumer(SyncIterator[ReceivedMessage]):
                 self._inner._log(message._inner._state, error)
 
     def __next__(self) -> ReceivedMessage:
-        note_read(threading.current_thread())
+        record_read(threading.current_thread())
         return super().__next__()
 
     async def _next(self) -> ReceivedMessage:

@@ -53,7 +53,7 @@ def current_taker() -> Taker:
         return threading.current_thread()
 
 
-def note_read(taker: Taker) -> Read:
+def record_read(taker: Taker) -> Read:
     """Record that the calling task or thread asks for an item."""
     reads = _reads.get()
     if reads and (last := reads[-1]).taker() is taker:

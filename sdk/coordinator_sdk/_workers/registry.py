@@ -59,7 +59,7 @@ class Workers:
         sigterm.update()
 
     def expect_workers(self) -> None:
-        """Note that tasks have been started which will register workers."""
+        """Record that tasks have been started which will register workers."""
         self._has_functions = True
         self._watch_sigterm()
 
@@ -133,5 +133,5 @@ class Workers:
         await self._end_sessions()
 
     def signal_passed(self) -> None:
-        """Note that the program's own handler has got the signal."""
+        """Record that the program's own handler has got the signal."""
         self._signal_passed.set()

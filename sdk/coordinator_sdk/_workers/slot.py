@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base.work import call_in_thread
 from .reads import forget_reads, taken_slots
@@ -114,12 +114,6 @@ class Slot:
     def is_task_running(self) -> bool:
         """Whether a task still runs for it, as opposed to threads, which cannot be cancelled."""
         return self.task is not None and not self.task.done() and self._holds > self.threads
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exc: object) -> None:
-        self.end()
 
 
 class CallerMark:

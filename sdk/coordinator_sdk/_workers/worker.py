@@ -55,7 +55,7 @@ class Worker:
     # ------------------------------------------------------------- running
 
     def begin(self, cancel: Callable[[], object] | None = None, *, is_here: bool = True) -> Slot:
-        """Count an item as running until `Slot.end`, or the end of a ``with`` on the slot.
+        """Count an item as running until `Slot.end`.
 
         Args:
             cancel: Interrupts the item after the grace period; by default its task is cancelled.

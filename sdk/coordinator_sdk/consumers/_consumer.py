@@ -21,7 +21,7 @@ from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
 from .._parts.backoff import Backoff
 from .._parts.timeouts import NO_TIMEOUT
-from .._workers.reads import current_taker, note_read
+from .._workers.reads import current_taker, record_read
 from .._workers.worker import Worker, grace_after
 from ..errors import (
     ClientClosed,
@@ -183,7 +183,7 @@ class Consumer(WarnsIfUnused):
             CoordinatorError: The group cannot be created or joined.
         """
         if not self._is_closed:
-            self._opened_by = note_read(current_taker())
+            self._opened_by = record_read(current_taker())
             await self._open()
         if self._stream is None and self._link.closed:
             raise ClientClosed("the client has been closed")
@@ -237,7 +237,7 @@ class Consumer(WarnsIfUnused):
         self._return_unstarted()
         for batch in self._batches:
             for message in batch.messages.values():
-                message.begin_taker_slot(self._worker, self._opened_by)
+                message.begin_taker_slot(self._opened_by)
         self._wake()
 
     async def _leave(self, within: float) -> None:
@@ -304,7 +304,7 @@ class Consumer(WarnsIfUnused):
     def __anext__(self) -> Coroutine[Any, Any, ReceivedMessage]:
         # Not a coroutine function: the message is the caller's even if another task runs the read.
         taker = current_taker()
-        return self._read(taker, note_read(taker))
+        return self._read(taker, record_read(taker))
 
     async def _read(self, taker: Taker, read: Read) -> ReceivedMessage:
         self._creation_site = None

@@ -27,18 +27,6 @@ DELAY_MS_MAX = 31 * 86_400_000
 request would also lose the outcomes of the other messages in it."""
 
 
-def check_reason(reason: str) -> None:
-    """Validate the reason for returning a message.
-
-    Raises:
-        InvalidRequest: It is not text, or too long.
-    """
-    if not isinstance(reason, str):
-        raise InvalidRequest(f"reason: expected text, got {reason!r}", field="reason")
-    if len(to_bytes(reason, "reason")) > REASON_BYTES_MAX:
-        raise InvalidRequest(f"reason: must be at most {REASON_BYTES_MAX} bytes", field="reason")
-
-
 class ReceivedMessage:
     """A message that one consumer of a group holds exclusively.
 
@@ -210,7 +198,11 @@ class ReceivedMessage:
 
     async def _give_back(self, back: GivenBack, *, at_once: bool = False) -> None:
         state = self._unsettled()
-        check_reason(back.reason)
+        if not isinstance(back.reason, str):
+            raise InvalidRequest(f"reason: expected text, got {back.reason!r}", field="reason")
+        if len(to_bytes(back.reason, "reason")) > REASON_BYTES_MAX:
+            limit = f"reason: must be at most {REASON_BYTES_MAX} bytes"
+            raise InvalidRequest(limit, field="reason")
         state.is_settled = True
         await self._await_answer(asyncio.shield(state.batch.report(back=[back], at_once=at_once)))
 

@@ -18,11 +18,10 @@ if TYPE_CHECKING:
     from .._grants.cancel_on_loss import Body
     from .._workers.reads import Read, Taker
     from .._workers.slot import Slot
-    from .._workers.worker import Worker
     from ._batch import ReceivedBatch
 
-NO_ROOM_DELAY_MS = 1000
-"""Redelivery delay of a message whose writes were refused for lack of room."""
+EXHAUSTED_DELAY_MS = 1000
+"""Redelivery delay of a message whose writes were refused with `Exhausted`."""
 REASON_BYTES_MAX = 1024
 
 
@@ -55,13 +54,12 @@ class MessageState:
 
     # ------------------------------------------------------------- without a body
 
-    def begin_taker_slot(self, worker: Worker, opening: Read | None) -> None:
+    def begin_taker_slot(self, opening: Read | None) -> None:
         """Make a stop wait for the message, if the program has it outside a body.
 
         Once the program drops its handle, nobody can settle the message, so it is returned.
 
         Args:
-            worker: The worker of the consumer that stops.
             opening: Identifies the task that opened the consumer. That is taken to have the
                 message if a helper task or a thread pool has returned it.
         """
@@ -77,13 +75,13 @@ class MessageState:
             weakref.finalize(handle, self._on_dropped).atexit = False
             if opening is not None and has_returned(taker, handle):
                 read = opening
-        self.taker_slot = worker.begin(self.interrupt, is_here=False)
+        self.taker_slot = self.batch.consumer._worker.begin(self.interrupt, is_here=False)
         read.add_slot(self.taker_slot)
         if isinstance(taker, asyncio.Task):
             taker.add_done_callback(self._on_taker_done)
 
     def _on_dropped(self) -> None:
-        """Return it to the group, unless it is settled or lost; any thread may call this."""
+        """Return the message, unless it is settled or lost; any thread may call this."""
         with contextlib.suppress(RuntimeError):  # The event loop is closed.
             self.batch.loop.call_soon_threadsafe(self.abandon)
 
@@ -116,7 +114,7 @@ class MessageState:
         back = GivenBack(self.number, is_unused=True)
         if isinstance(error, Exhausted):
             # A transient error that is not the message's fault must not use up its tries.
-            back = GivenBack(self.number, delay_ms=NO_ROOM_DELAY_MS, is_unused=True)
+            back = GivenBack(self.number, delay_ms=EXHAUSTED_DELAY_MS, is_unused=True)
         elif error is not None:
             reason = error_text(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
             back = GivenBack(self.number, reason)

@@ -1,4 +1,4 @@
-"""Tells the runs of jobs that the cluster has ended them, with a bounded number of streams."""
+"""Notifies the runs of jobs that the cluster has ended them, with a bounded number of streams."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class RunFollowers:
         """Whether the cluster has ended a run since the last one was added."""
 
     def add(self, run: FollowedRun) -> None:
-        """Follow a run, now or when its turn has come."""
+        """Follow a run, now or as soon as a stream is free."""
         self._is_ending = False
         self._waiting[run] = None
         self._open_next()

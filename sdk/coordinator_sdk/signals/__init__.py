@@ -122,7 +122,7 @@ class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
         super().__init__()
         self.credit: int = body.credit
         self._body = body
-        self._pass_on: Callable[[TopicQuestion, float], None] | None = None
+        self._pass_on: Callable[[TopicQuestion], None] | None = None
         """Returns a request to the cluster; set once the server is stopping."""
 
     def request(self) -> BaseRequest[Any]:
@@ -132,11 +132,10 @@ class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
 
     def deliver(self, raw: Raw) -> None:
         question = TopicServe.decode_item(raw)
-        deadline = now() + question.timeout_ms / 1000
         if self._pass_on is not None:
-            self._pass_on(question, deadline)
+            self._pass_on(question)
         else:
-            self.items.append((question, deadline))
+            self.items.append((question, now() + question.timeout_ms / 1000))
             self._notify()
 
 
@@ -270,19 +269,14 @@ class Question:
             text = error_text(error) if isinstance(error, Exception) else "the work was stopped"
             self._link.send_and_forget(self._make_reply(error=text), GRACE_SECONDS)
 
-    def _pass_on(self) -> None:
-        """Return it to the cluster for another server to answer."""
-        self._is_answered = True
-        self._link.send_and_forget(self._make_reply(is_unused=True), GRACE_SECONDS)
-
     def __repr__(self) -> str:
         return f"<Question {self.topic!r}>"
 
 
-def _pass_on(
-    link: ClusterConnection, namespace: str, question: TopicQuestion, until: float
-) -> None:
-    Question(link, namespace, question, until)._pass_on()
+def _pass_on(link: ClusterConnection, namespace: str, question: TopicQuestion) -> None:
+    """Return a request to the cluster for another server to answer."""
+    reply = TopicReply(namespace, question.topic, question.question, is_unused=True)
+    link.send_and_forget(reply, GRACE_SECONDS)
 
 
 async def _contain_cancellation(call: Awaitable[Bytes | None]) -> Bytes | None:
@@ -317,7 +311,7 @@ class Questions(Reader[Question]):
         stop_taking = weakref.WeakMethod(self._stop_taking)
         self._worker = Worker(link, lambda: (method := stop_taking()) and method())
         metadata = {HANDLES_REQUESTS: body.pattern}
-        self._busy = BusySession(_sessions or Sessions(link), metadata, self._worker.is_busy)
+        self._busy = BusySession(link, _sessions or Sessions(link), metadata, self._worker.is_busy)
         if self._worker.is_stopping:
             self._stop_taking()
 
@@ -357,9 +351,9 @@ class Questions(Reader[Question]):
         stream = self._stream
         stream._pass_on = pass_on = partial(_pass_on, self._link, self._namespace)
         while stream.items:
-            unread = stream.items.popleft()
+            unread, _ = stream.items.popleft()
             if not stream.done():
-                pass_on(*unread)
+                pass_on(unread)
         if stream.wake is not None:
             stream.wake()
         self._drain_stream()

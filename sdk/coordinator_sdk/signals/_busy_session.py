@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
+    from .._connection.connection import ClusterConnection
     from ..sessions import Session, Sessions
 
 _log = logging.getLogger("coordinator_sdk")
@@ -24,15 +25,20 @@ class BusySession:
     """Keeps a session with given metadata open while a worker has items; no item waits for it.
 
     Args:
-        sessions: The sessions of the worker's client.
+        link: The connection of the worker's client.
+        sessions: The sessions of that client.
         metadata: What the session says about the work.
         is_busy: Returns whether an item is running.
     """
 
     def __init__(
-        self, sessions: Sessions, metadata: dict[str, str], is_busy: Callable[[], bool]
+        self,
+        link: ClusterConnection,
+        sessions: Sessions,
+        metadata: dict[str, str],
+        is_busy: Callable[[], bool],
     ) -> None:
-        self._link = sessions._link
+        self._link = link
         self._sessions = sessions
         self._metadata = metadata
         self._is_busy = is_busy

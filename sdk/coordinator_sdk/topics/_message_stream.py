@@ -134,9 +134,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self._pruning = asyncio.create_task(self._prune(self.list_topics, dict(self.positions)))
 
     async def _prune(
-        self,
-        list_topics: Callable[[], Awaitable[list[topics.TopicInfo]]],
-        covered: dict[str, int],
+        self, list_topics: Callable[[], Awaitable[list[topics.TopicInfo]]], covered: dict[str, int]
     ) -> None:
         """Drop the ``covered`` positions whose topics are gone, which no item announces."""
         try:
@@ -226,7 +224,7 @@ class MessageStream(ClientStream[topics.TopicMessage]):
         self._handle_gap(topics.TopicGap(gap.topic, gap.first_sequence, seen))
 
     def _handle_gap(self, gap: topics.TopicGap) -> None:
-        # This may move backwards: a deleted and recreated topic can restart below what was seen.
+        # The position may move backwards: a recreated topic can restart below what was seen.
         self.positions[gap.topic] = gap.first_sequence - 1
         if not self.gaps:
             self.fatal_gap = gap
