@@ -278,7 +278,7 @@ class Consumer(WarnsIfUnused):
         message = await self._next()
         message.is_ack_awaited = False
         try:
-            async with ReceivedMessage(message) as handle:
+            async with ReceivedMessage(self, message.batch, message.delivery, message) as handle:
                 await function(handle)
         except asyncio.CancelledError as error:
             task = asyncio.current_task()
@@ -311,7 +311,7 @@ class Consumer(WarnsIfUnused):
         await self._worker.pace()
         try:
             message = await self._next()
-            handle = ReceivedMessage(message)
+            handle = ReceivedMessage(self, message.batch, message.delivery, message)
             message.taken_by = taker, read, weakref.ref(handle)
         except StopAsyncIteration:
             await self._end_of_items()
