@@ -108,7 +108,8 @@ def test_consumers_resume_after_a_restore(seed: int):
     for _ in range(saved):
         bench.publish("a")
     read = rng.randrange(0, 30)
-    bench.machine.restore_revision = bench.machine.published = 1 << 50
+    bench.machine.state.restore_revision = bench.machine.revision = 1 << 50
+    bench.machine.state.keyspace.raise_revision(1 << 50)
     new = rng.randrange(1, 40)
     for _ in range(new):
         bench.publish("a")

@@ -23,6 +23,8 @@ from typing import Any, TypeVar, get_args, get_origin
 import coordinator_sdk
 
 SYNC = "coordinator_sdk.sync"
+REEXPORTING = ("coordinator_sdk.live_config", "coordinator_sdk.shares")
+"""Modules whose names are imports from a feature's package."""
 
 Graph = dict[str, dict[str, list[str]]]
 """Maps a module, or a class as ``module:name``, to its names and the classes that they lead to."""
@@ -99,6 +101,9 @@ class Names:
         """Return what a module exports or defines; with ``--imported`` also what it imports."""
         names = set(getattr(module, "__all__", ()))
         tree = self._trees[module.__name__]
+        is_reexporting = module.__name__ in REEXPORTING and not any(
+            isinstance(node, ast.ClassDef) for node in tree.body
+        )
         for node in tree.body:
             match node:
                 case (
@@ -109,7 +114,7 @@ class Names:
                     | ast.AnnAssign(ast.Name(name))
                 ):
                     names.add(name)
-                case ast.ImportFrom(names=imported) if _only_reexports(tree):
+                case ast.ImportFrom(names=imported) if is_reexporting:
                     names.update(alias.name for alias in imported)
         return names | set(vars(module)) if "--imported" in sys.argv else names
 
@@ -171,11 +176,6 @@ class Names:
             elif not inspect.isfunction(value):
                 nodes += self._classes_of(value)
         return nodes
-
-
-def _only_reexports(tree: ast.Module) -> bool:
-    """Whether a module defines no class or function, so that its imports are its purpose."""
-    return not any(isinstance(node, ast.ClassDef | ast.FunctionDef) for node in ast.walk(tree))
 
 
 def _type_arguments(kind: Any) -> Iterator[Any]:

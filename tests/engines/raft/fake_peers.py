@@ -11,6 +11,7 @@ from coordinator.engines.raft.exchange import (
 from coordinator.net.peers.interfaces import PEER_FORMAT, PeerHello
 from coordinator.node.peers.outbox import Outbox
 from coordinator.storage.identity import MemberIdentity
+from coordinator.wire.command import FORMAT
 from coordinator.wire.peer import (
     PeerFrame,
     decode_frame,
@@ -91,4 +92,4 @@ class One:
     def hello(self, **changes: Any) -> PeerHello:
         """Give the hello of member 2."""
         facts = {"format": PEER_FORMAT, "cluster": CLUSTER, "member": 2, "directory": 2}
-        return PeerHello(**(facts | {"incarnation": 8} | changes))
+        return PeerHello(**(facts | {"incarnation": 8, "reads_format": FORMAT} | changes))
