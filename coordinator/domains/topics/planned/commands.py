@@ -15,8 +15,8 @@ from typing import Any, ClassVar, Final
 
 from msgspec import Struct
 
-from coordinator.domains.topics import before_6, leftovers, message_ids, model
-from coordinator.domains.topics.planned import records
+from coordinator.domains.topics import leftovers, message_ids, model
+from coordinator.domains.topics.planned import before_6, records
 from coordinator.domains.topics.planned.records import OVERDUE as OVERDUE
 from coordinator.domains.topics.planned.records import Delay, Due, PlannedRecord
 from coordinator.state.domain import DomainCommand, DomainTxn
