@@ -17,7 +17,7 @@ import pytest
 
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import DOMAIN, ServiceProbed
-from coordinator_sdk import Instance, Registration
+from coordinator_sdk import Instance, Registration, RetryPolicy
 from coordinator_sdk.protocol.services import (
     Probe,
     ServiceRegister,
@@ -58,6 +58,7 @@ class World:
     closed = closing = False
     hello = SimpleNamespace(features=["one-instance", "probing"])
     journal = SimpleNamespace(report=lambda *args, **facts: None)
+    policy = RetryPolicy()
     followed = 0
 
     def __init__(self) -> None:

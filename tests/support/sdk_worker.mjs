@@ -9,7 +9,8 @@ import { connect, CoordinatorError } from "coordinator-sdk";
 const WORK_MS = 30;
 
 const say = (...values) => console.log(JSON.stringify(values));
-const client = await connect({ endpoints: process.argv.slice(2), connectTimeoutMs: 60_000 });
+const login = { user: process.env.COORDINATOR_USER, password: process.env.COORDINATOR_PASSWORD };
+const client = await connect({ endpoints: process.argv.slice(2), connectTimeoutMs: 60_000, ...login });
 let held;
 let isStopping = false;
 let suffix = "";

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.support.nodejs import ROOT, install_client, node
+from tests.support.nodejs import ROOT, environment, install_client, node
 
 LANGUAGES = ("python", "typescript")
 
@@ -61,7 +61,7 @@ async def worker(language: str, folder: Path, urls: Sequence[str]) -> AsyncItera
         command = [node(), str(shutil.copy(Path(__file__).with_name("sdk_worker.mjs"), folder))]
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
-        *command, *urls, stdin=pipe, stdout=pipe, cwd=ROOT
+        *command, *urls, stdin=pipe, stdout=pipe, cwd=ROOT, env=environment()
     )
     started = Worker(process)
     reader = asyncio.create_task(started.read())
