@@ -97,3 +97,25 @@ async def test_empty_and_overlong_passwords_are_rejected() -> None:
         assert not await room.matches("ana", password, hash_password("x", SALT, COST))
     assert verify_password("\ud800", await room.hashed("\ud800"))
     room.close()
+
+
+async def test_concurrent_checks_share_one_computation(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only equal users, hashes and passwords share, and a caller that leaves disturbs nobody."""
+    computed = []
+
+    def counted(password: str, stored_hash: str) -> bool:
+        computed.append(password)
+        return verify_password(password, stored_hash)
+
+    monkeypatch.setattr(passwords, "verify_password", counted)
+    checker, stored = Passwords(COST), hash_password("right", SALT, COST)
+    changed = hash_password("new", SALT, COST)
+    cases = [("ana", "right", stored), ("ana", "wrong", stored), ("ana", "right", changed)]
+    first, *checks = [asyncio.create_task(checker.matches(*case)) for case in cases * 100]
+    await asyncio.sleep(0)
+    first.cancel()
+    assert await asyncio.gather(*checks) == ([True, False, False] * 100)[1:]
+    assert sorted(computed) == ["right", "right", "wrong"]
+    assert not await checker.matches("ana", "wrong", stored)
+    assert len(computed) == 4
+    checker.close()

@@ -12,6 +12,7 @@ import hmac
 import secrets
 from base64 import b64decode, b64encode
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from coordinator_sdk.errors import Exhausted, InvalidRequest
@@ -107,6 +108,8 @@ class Passwords:
         # A dummy hash for unknown users, so that they take as long as a wrong password.
         self._dummy_hash = f"{_SCHEME}${cost}${BLOCK}${PASSES}${'A' * 22}==${'A' * 43}="
         self._verified: dict[str, tuple[str, bytes]] = {}
+        self._checks: dict[tuple[str, bytes], asyncio.Future[bool]] = {}
+        """The checks in progress, by user and digest of the password and the stored hash."""
 
     async def hashed(self, password: str, client: int = 0, request: int = 0) -> str:
         """Hash a password.
@@ -134,6 +137,7 @@ class Passwords:
         An unknown user, whose ``stored_hash`` is empty, and a hash of an unknown scheme take as
         long as a wrong password. A correct password is cached as an HMAC under a secret of this
         process, so that the next check is fast; the entry is void once the password changes.
+        Concurrent checks with the same arguments share one computation.
 
         Raises:
             Exhausted: Too many hash computations are pending.
@@ -149,6 +153,19 @@ class Passwords:
             and hmac.compare_digest(cached[1], digest)
         ):
             return True
+        check = self._checks.get((user, digest))
+        if check is None:
+            check = asyncio.ensure_future(self._check(user, password, stored_hash, digest))
+            self._checks[user, digest] = check
+            check.add_done_callback(partial(self._end_check, user, digest))
+        return await asyncio.shield(check)  # Others may still wait when this caller has left.
+
+    def _end_check(self, user: str, digest: bytes, check: asyncio.Future[bool]) -> None:
+        del self._checks[user, digest]
+        if not check.cancelled():
+            check.exception()  # retrieved, so that asyncio does not log it if nobody waits
+
+    async def _check(self, user: str, password: str, stored_hash: str, digest: bytes) -> bool:
         is_known = stored_hash.startswith(f"{_SCHEME}$")
         is_correct = await self._run(
             verify_password, password, stored_hash if is_known else self._dummy_hash
