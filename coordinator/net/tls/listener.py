@@ -4,6 +4,10 @@ The event loop's TLS servers keep one context forever, and send no reply to plai
 listener accepts connections itself, peeks at the first byte, and hands those that start like TLS to
 the event loop with the current context. The application sees a connection only after its
 certificate has been admitted.
+
+A handshake costs milliseconds of the thread that also runs Raft and serves established clients. So
+handshakes wait in a queue, a few start in each turn of the loop, and further connections stay in
+the kernel's backlog until the queue is empty.
 """
 
 from __future__ import annotations
@@ -11,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import select
 import socket
 import ssl
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -23,6 +28,9 @@ if TYPE_CHECKING:
 HANDSHAKE: Final = b"\x16"
 """The first byte of TLS; neither HTTP nor our own peers begin like this."""
 _ACCEPTED_AT_ONCE: Final = 64
+HANDSHAKES_PER_TURN: Final = 4
+_HUNG_UP: Final = getattr(select, "POLLRDHUP", 0)
+"""Reports a closed connection before its data is read; only Linux has it."""
 _PAUSE_SECONDS: Final = 0.5
 """How long accepting pauses after the system ran out of descriptors or memory."""
 _LINGER_SECONDS: Final = 1.0
@@ -69,6 +77,9 @@ class TlsListener:
         self._backlog = backlog
         self._loop = asyncio.get_running_loop()
         self._pending: dict[_PendingConnection, None] = {}
+        self._queue: dict[_PendingConnection, None] = {}
+        """The pending connections whose handshake can start, oldest first."""
+        self._is_turn_scheduled = False
         self._pause: asyncio.TimerHandle | None = None
         self._is_closed = False
 
@@ -97,6 +108,8 @@ class TlsListener:
         """Return at once: nothing is left to wait for."""
 
     def _accept(self) -> None:
+        if self._queue:
+            return
         for _ in range(_ACCEPTED_AT_ONCE):
             try:
                 connection, address = self._listening.accept()
@@ -120,9 +133,32 @@ class TlsListener:
         self._pause = None
         self._loop.add_reader(self._listening, self._accept)
 
+    def enqueue(self, pending: _PendingConnection) -> None:
+        """Start a connection's handshake when its turn has come."""
+        self._queue[pending] = None
+        self._schedule_turn()
+
+    def _schedule_turn(self) -> None:
+        if self._queue and not self._is_turn_scheduled:
+            self._is_turn_scheduled = True
+            self._loop.call_soon(self._start_handshakes)
+
+    def _start_handshakes(self) -> None:
+        self._is_turn_scheduled, started = False, 0
+        while self._queue and started < HANDSHAKES_PER_TURN:
+            pending = next(iter(self._queue))
+            del self._queue[pending]
+            if pending.has_left():
+                pending.end()
+            else:
+                pending.start_handshake(self._handshake_s)
+                started += 1
+        self._schedule_turn()
+
     def discard(self, pending: _PendingConnection) -> None:
         """Stop tracking a connection whose handshake has ended."""
         self._pending.pop(pending, None)
+        self._queue.pop(pending, None)
 
     def report_rejected(self, address: str, reason: str) -> None:
         """Warn that a connection was rejected."""
@@ -143,9 +179,9 @@ class _PendingConnection:
     def begin(self, seconds: float) -> None:
         """Wait for the first byte."""
         self._timer = self._loop.call_later(seconds, self.end, "sent nothing in time")
-        self._loop.add_reader(self._socket, self._first_byte, seconds)
+        self._loop.add_reader(self._socket, self._first_byte)
 
-    def _first_byte(self, seconds: float) -> None:
+    def _first_byte(self) -> None:
         try:
             # Only peek: the event loop has to read this byte again.
             first = self._socket.recv(1, socket.MSG_PEEK)
@@ -157,11 +193,23 @@ class _PendingConnection:
         self._loop.remove_reader(self._socket)
         self._cancel_timer()
         if first == HANDSHAKE:
-            self._task = self._loop.create_task(self._shake_hands(seconds))
+            self._listener.enqueue(self)
             return
         if first:
             self._answer_plainly()
         self.end("does not speak TLS" if first else "")
+
+    def has_left(self) -> bool:
+        """Return whether the client has closed the connection, although its hello is unread."""
+        if not _HUNG_UP:
+            return False
+        poll = select.poll()
+        poll.register(self._socket, _HUNG_UP)
+        return bool(poll.poll(0))
+
+    def start_handshake(self, seconds: float) -> None:
+        """Hand the connection to the event loop, which does the handshake."""
+        self._task = self._loop.create_task(self._shake_hands(seconds))
 
     def _answer_plainly(self) -> None:
         with contextlib.suppress(OSError):

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
+import select
 import socket
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -15,7 +17,7 @@ import uvloop
 
 from coordinator.net.tls.credentials import TlsCredentials
 from coordinator.net.tls.issuing import CLIENT
-from coordinator.net.tls.listener import TlsListener
+from coordinator.net.tls.listener import HANDSHAKES_PER_TURN, TlsListener
 from tests.net.tls.authority import Authority
 
 HANGING_SECONDS = 10
@@ -239,5 +241,53 @@ def test_the_oldest_silent_connection_is_evicted(run: Run, tmp_path: Path) -> No
             assert await silent[1][0].read() == b""
             for _, two in [*silent, (reader, writer)]:
                 two.close()
+
+    run(scene())
+
+
+def greeted(one: House, count: int) -> list[socket.socket]:
+    """Connect clients and send their first TLS message, before the listener's loop runs again."""
+    clients, context = [], one.context()
+    for _ in range(count):
+        outgoing = ssl.MemoryBIO()
+        with pytest.raises(ssl.SSLWantReadError):
+            context.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="localhost").do_handshake()
+        clients.append(socket.create_connection(("127.0.0.1", one.port)))
+        clients[-1].sendall(outgoing.read())
+    return clients
+
+
+def test_a_burst_of_handshakes_is_spread_over_turns_of_the_loop(tmp_path: Path, run) -> None:
+    """Other work runs between a few handshakes at a time, and no waiting client is evicted."""
+
+    async def scene() -> None:
+        async with house(tmp_path, pending_max=200) as one:
+            clients, answered = greeted(one, 150), [0]
+            while answered[-1] < len(clients):
+                await asyncio.sleep(0)
+                answered.append(len(select.select(clients, [], [], 0)[0]))
+            steps = [after - before for before, after in itertools.pairwise(answered)]
+            # A loop may run its ready callbacks twice between two steps of a task.
+            assert max(steps) <= 2 * HANDSHAKES_PER_TURN
+            assert one.warnings == []
+            for client in clients:
+                client.close()
+
+    run(scene())
+
+
+def test_a_client_that_has_left_costs_no_handshake(tmp_path: Path, run) -> None:
+    """Its first message is still there to be read, but OpenSSL never sees it."""
+
+    async def scene() -> None:
+        async with house(tmp_path) as one:
+            hellos: list[str | None] = []
+            one.credentials.server.sni_callback = lambda _, name, __: hellos.append(name)
+            for client in greeted(one, 20):
+                client.close()
+            reader, writer = await one.dial(one.context())
+            await echo(reader, writer, b"still here")
+            writer.close()
+            assert (hellos, one.warnings) == ([None], [])
 
     run(scene())
