@@ -126,6 +126,8 @@ class Serving:
         """
         error = NoLeader("the member has lost the leader")
         for websocket in list(self.websockets):
+            if websocket.slot.is_standby:  # Its client may need it because the leader has failed.
+                continue
             if websocket.greeting is None or not websocket.greeting.stay():
                 websocket.send_away(error, "no leader")
         for stream in list(self.http_streams):

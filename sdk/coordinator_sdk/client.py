@@ -8,7 +8,7 @@ import random
 import warnings
 import weakref
 from functools import partial
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
 from ._base.arguments import check_seconds, to_seconds
 from ._base.unused_warnings import warn_if_unused
@@ -155,6 +155,7 @@ class Client:
         on_event: Callable[[ClientEvent], object] | None = None,
         telemetry: Sequence[Telemetry] = (),
         grace: Duration = DEFAULT_GRACE,
+        spread: Literal["given", "all", "none"] = "given",
     ) -> None:
         """Create a client without connecting.
 
@@ -180,6 +181,9 @@ class Client:
             telemetry: Collectors of traces and metrics; see `coordinator_sdk.telemetry`.
             grace: Seconds that running handlers, scheduled runs and jobs get to finish when the
                 client is closed or the process receives SIGTERM.
+            spread: The endpoints over which long-running clients spread out: the ``given`` ones, or
+                ``all``, including those learned from the cluster. With ``none``, a client leaves a
+                member only when that fails.
 
         Raises:
             InvalidRequest: An endpoint, a number or a credential is invalid.
@@ -187,6 +191,11 @@ class Client:
         connect_timeout = to_seconds(connect_timeout, "connect_timeout")
         if timeout is not None:
             timeout = check_seconds(timeout, "timeout")
+        if spread not in ("given", "all", "none"):
+            raise InvalidRequest(
+                f"spread: expected 'given', 'all' or 'none', got {spread!r}", field="spread"
+            )
+        self._spread = spread
         self._grace = to_seconds(grace, "grace")
         self._policy = RetryPolicy(deadline=timeout) if retry is None else retry
         self._connect_timeout = connect_timeout
@@ -229,7 +238,13 @@ class Client:
 
             kind = MeasuredConnection
         link = kind(
-            self._endpoints, self._policy, self._connect_timeout, self._trust, prover, self._journal
+            self._endpoints,
+            self._policy,
+            self._connect_timeout,
+            self._trust,
+            prover,
+            self._journal,
+            self._spread,
         )
         client = weakref.ref(self)
         link.make_successor = lambda: _dereference(client)._replace_link()

@@ -4481,6 +4481,7 @@ class Client:
         on_event: Callable[[ClientEvent], object] | None = None,
         telemetry: Sequence[Telemetry] = (),
         grace: Duration = 20.0,
+        spread: Literal["given", "all", "none"] = "given",
     ) -> None:
         """Create a client without connecting.
 
@@ -4506,6 +4507,9 @@ class Client:
             telemetry: Collectors of traces and metrics; see `coordinator_sdk.telemetry`.
             grace: Seconds that running handlers, scheduled runs and jobs get to finish when the
                 client is closed or the process receives SIGTERM.
+            spread: The endpoints over which long-running clients spread out: the ``given`` ones, or
+                ``all``, including those learned from the cluster. With ``none``, a client leaves a
+                member only when that fails.
 
         Raises:
             InvalidRequest: An endpoint, a number or a credential is invalid.

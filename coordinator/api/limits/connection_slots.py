@@ -3,6 +3,9 @@
 Up to a cap all are admitted. Some slots above the cap are reserved for clients on this machine and,
 while authentication is on, for root. A connection that gets one of root's slots may only log in as
 root; until it has, a newer connection may replace it.
+
+A *standby*, which a client keeps idle for failover, has no slot. It only uses a file descriptor
+that no connection needs, and is closed as soon as one does.
 """
 
 from __future__ import annotations
@@ -76,6 +79,29 @@ class ConnectionSlot:
                 limit="connections",
             )
 
+    @property
+    def is_standby(self) -> bool:
+        """Whether the connection has given up its slot to be a standby."""
+        return self in self.pool.standbys
+
+    def stand_by(self, caller: Caller) -> None:
+        """Give up the slot, and count the connection as a standby, unless it is one already.
+
+        Raises:
+            Exhausted: The member or the user has too many standbys, or the member is full.
+        """
+        if self.is_standby:
+            return
+        pool = self.pool
+        if pool.connections + len(pool.standbys) > pool.limits.connections:
+            raise Exhausted("standby connections: the member is full", limit="standbys")
+        use = QuotaUse(pool.quotas, pool.quotas.standbys, caller)
+        use.check(caller)
+        self.leave()
+        self.quota_use = use
+        use.hold(1)
+        pool.standbys[self] = None
+
     def leave(self) -> None:
         """Free the slot once the connection is closed; a second call has no effect."""
         self.quota_use.hold(0)
@@ -103,6 +129,8 @@ class ConnectionSlots:
         self._slots: set[ConnectionSlot] = set()
         self.awaiting_root: dict[ConnectionSlot, None] = {}
         """Reserved slots on which root has not logged in yet, the oldest first."""
+        self.standbys: dict[ConnectionSlot, None] = {}
+        """The standbys, the oldest first."""
 
     @property
     def connections(self) -> int:
@@ -121,6 +149,10 @@ class ConnectionSlots:
         if not is_free and not self._make_room(address):
             self.refused += 1
             return None
+        if self.standbys and count + len(self.standbys) >= limits.connections:
+            oldest = next(iter(self.standbys))
+            oldest.leave()
+            oldest.transport.abort()
         quota_use = QuotaUse(self.quotas, self.quotas.connections, Caller(origin=f"{address}:0"))
         quota_use.hold(1)
         slot = ConnectionSlot(self, address, transport, quota_use)
@@ -165,6 +197,7 @@ class ConnectionSlots:
 
     def leave(self, slot: ConnectionSlot) -> None:
         """Free the slot of a closed connection; a second call has no effect."""
+        self.standbys.pop(slot, None)
         if slot not in self._slots:
             return
         self._slots.discard(slot)

@@ -170,6 +170,7 @@ class Quotas:
         http_streams: Streams over plain HTTP, each of which occupies a connection.
         connections: Connections of each user. `coordinator.api.limits.connection_slots` limits
             all of them when they open, before their user is known.
+        standbys: Idle connections that clients keep for failover.
     """
 
     def __init__(self, node: Node, limits: Limits) -> None:
@@ -196,6 +197,13 @@ class Quotas:
             limits.connections_reserve,
             limits.connections_per_user,
             ("--max-connections", "--max-connections-per-user"),
+        )
+        self.standbys = Quota(
+            "standbys",
+            "standby connections",
+            limits.connections // 2,
+            0,
+            limits.connections_per_user // 2,
         )
 
     @property

@@ -35,7 +35,7 @@ from coordinator.node.clients.shares import AT_ONCE_MAX, FEW, SHARE
 from coordinator.server.http.protocol import CLOSE_GRACE_SECONDS, close_gracefully
 from coordinator.server.websocket.backlog import CREDENTIALS, Backlog, Message
 from coordinator.server.websocket.batch_proposals import propose_batch
-from coordinator.server.websocket.greeting import Greeting, greet, record_departure
+from coordinator.server.websocket.greeting import Greeting, check_standby, greet, record_departure
 from coordinator.server.websocket.handshake import (
     admit_upgrade,
     frame_head,
@@ -267,7 +267,13 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         limits = self.limits
         if self._is_closing:
             return
-        if not (self._is_greeted or (self.named is not None and self.named.has_result)):
+        if self.slot.is_standby:
+            try:
+                check_standby(self)
+            except CoordinatorError as error:
+                self.refuse(error)
+                return
+        elif not (self._is_greeted or (self.named is not None and self.named.has_result)):
             self.close(CloseCode.POLICY_VIOLATION, "no hello")
             return
         self._timer = self._loop.call_later(limits.ping_s, self._tick)

@@ -3,6 +3,9 @@
 The client is registered through the log. If there is no leader and the client supports it, the
 member answers without registering: the client can then read, and is registered on its next
 connection.
+
+A greeting with the feature ``standby`` registers nothing. The connection stays idle until an
+ordinary greeting promotes it.
 """
 
 from __future__ import annotations
@@ -17,20 +20,26 @@ from coordinator import __version__
 from coordinator.api.dispatch import refusal
 from coordinator.api.field_rules import invalid
 from coordinator.api.grants import NewGrants
+from coordinator.api.login.authentication import address_of
+from coordinator.api.login.authorization import authorize
 from coordinator.state.machine.commands import was_registered
 from coordinator_sdk.errors import (
     ClusterMismatch,
     CoordinatorError,
+    Exhausted,
     InvalidRequest,
+    NoLeader,
     NoSpace,
     OutcomeUnknown,
 )
+from coordinator_sdk.protocol.auth import AuthStatus
 from coordinator_sdk.protocol.cluster import (
     ALONE,
     CLIENT_FEATURES,
     GRANTS,
     PARTS,
     PROTOCOL_VERSION,
+    STANDBY,
     ClientRegister,
     Hello,
     HelloResult,
@@ -69,6 +78,12 @@ def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
     try:
         if type(request.body) is not Hello:
             raise InvalidRequest("the first request must be a hello", field="operation")
+        if STANDBY in request.body.features:
+            _check(connection, request.body)
+            _stand_by(connection, request.id)
+            return
+        if connection.slot.is_standby and not _promote(connection, request.id):
+            return
         _check(connection, request.body)
     except CoordinatorError as error:
         connection.fail(request.id, error)
@@ -81,6 +96,44 @@ def greet(connection: WebSocketConnection, request: Request[Any]) -> None:
         connection.grants = NewGrants(connection)
     if not (connection.node.cluster.leader_watch.is_leaderless and greeting.stay()):
         greeting.register()
+
+
+def check_standby(connection: WebSocketConnection) -> None:
+    """Check that a connection may be a standby.
+
+    Raises:
+        CoordinatorError: Authentication is on, and its credential is missing or no longer valid.
+    """
+    authorize(connection.node, connection.caller, AuthStatus())
+
+
+def _stand_by(connection: WebSocketConnection, id: int) -> None:
+    node = connection.node
+    check_standby(connection)
+    if not node.cluster.reaches_leader():  # The client may move here right after the answer.
+        raise NoLeader("the member has no leader")
+    connection.slot.stand_by(connection.caller)
+    result = HelloResult(
+        PROTOCOL_VERSION, 0, False, node.cluster_id, node.member_id, node.name, features=[STANDBY]
+    )
+    connection.answer(id, node.revision, result)
+
+
+def _promote(connection: WebSocketConnection, id: int) -> bool:
+    """Admit a standby like a new connection; if a limit forbids that, close it and return False."""
+    standby, caller = connection.slot, connection.caller
+    standby.leave()
+    try:
+        slot = standby.pool.admit(address_of(caller.origin), connection.transport)
+        if slot is None:
+            raise Exhausted("connections: the member's limit is reached", limit="connections")
+        connection.slot = slot
+        slot.take(caller)
+    except Exhausted as error:
+        connection.fail(id, error)
+        connection.refuse(error)
+        return False
+    return True
 
 
 def record_departure(connection: WebSocketConnection, core: ServerProtocol) -> None:

@@ -10,14 +10,16 @@ import asyncio
 import random
 import sys
 from contextlib import nullcontext
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from .._version import __version__
-from ..errors import CoordinatorError, Unauthenticated
+from ..errors import ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.auth import Login
 from ..protocol.codec import MSGPACK
 from .calls import BEAT, PendingCall, note_failure
 from .clock import now
+from .conversation import NEVER
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -67,7 +69,7 @@ class Authentication:
         """Send the proof and the greeting on a new connection; return the greeting's answer.
 
         Raises:
-            CoordinatorError: One of the two was refused.
+            CoordinatorError: One of the two was refused, or the connection broke.
         """
         prover = self._prover
         while True:
@@ -75,9 +77,12 @@ class Authentication:
             greeting: asyncio.Future[HelloResult] = _quiet_future()
             sent_at, call = now(), None
             if proof is not None:
-                call = PendingCall(proof, proof.decode_answer, BEAT, answer)
+                call = PendingCall(proof, proof.decode_answer, BEAT, answer, None, NEVER)
             floor, batch = self._conversation.hello(greeting, AGENT, sent_at, call)
             socket.send(MSGPACK.encode_requests(floor, batch))
+            # Other attempts share the conversation, so this one ends only its own calls.
+            end_calls = partial(self._end_calls, [id for id, _ in batch])
+            socket.lost.add_done_callback(end_calls)
             try:
                 with timeouts.login() if isinstance(proof, Login) else nullcontext():
                     is_done = proof is None or await self._await_proof(proof, answer, sent_at)
@@ -86,7 +91,14 @@ class Authentication:
             finally:
                 answer.cancel()
                 greeting.cancel()
+                socket.lost.remove_done_callback(end_calls)
+                end_calls(socket.lost)
             proof = await prover.proof(now())
+
+    def _end_calls(self, ids: list[int], lost: asyncio.Future[Exception]) -> None:
+        reason = lost.result() if lost.done() else "the attempt has ended"
+        for id in ids:
+            self._conversation.refuse(id, ConnectionLost(f"the connection broke: {reason}"))
 
     async def _await_proof(self, proof: Proof, answer: asyncio.Future[Any], sent_at: float) -> bool:
         """Wait for the answer to a proof; return False if another proof should be tried."""

@@ -12,21 +12,25 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
+ATTEMPT_SECONDS_MAX: Final = 20.0
+"""How long a connection that is established, but has no answer yet, stays open."""
 LOGIN_SECONDS_MAX: Final = 10.0
 """The most that logins add to one timeout."""
 
 
 class ConnectTimeouts:
-    """The running connect timeouts of one client.
-
-    Attributes:
-        is_logging_in: Whether a member is verifying the client's password.
-    """
+    """The running connect timeouts of one client."""
 
     def __init__(self) -> None:
-        self.is_logging_in = False
+        self._logins = 0
+        self._paused_at = 0.0
         self._deadlines: dict[asyncio.Timeout, tuple[float, float]] = {}
         """For each timeout, its deadline between logins, and its latest possible one."""
+
+    @property
+    def is_logging_in(self) -> bool:
+        """Whether a member is verifying the client's password."""
+        return self._logins > 0
 
     @asynccontextmanager
     async def after(self, seconds: float) -> AsyncIterator[None]:
@@ -44,16 +48,22 @@ class ConnectTimeouts:
     def login(self) -> Iterator[None]:
         """Pause the timeouts while a member verifies the password."""
         loop = asyncio.get_running_loop()
-        began, self.is_logging_in = loop.time(), True
+        if not self._logins:
+            self._paused_at = loop.time()
+        self._logins += 1
         for timeout, (_, latest) in self._deadlines.items():
             if not timeout.expired():
                 timeout.reschedule(latest)
         try:
             yield
         finally:
-            self.is_logging_in = False
-            for timeout, (deadline, latest) in self._deadlines.items():
-                extended = min(deadline + loop.time() - began, latest)
-                self._deadlines[timeout] = extended, latest
-                if not timeout.expired():
-                    timeout.reschedule(extended)
+            self._logins -= 1
+            if not self._logins:
+                self._extend(loop.time() - self._paused_at)
+
+    def _extend(self, seconds: float) -> None:
+        for timeout, (deadline, latest) in self._deadlines.items():
+            extended = min(deadline + seconds, latest)
+            self._deadlines[timeout] = extended, latest
+            if not timeout.expired():
+                timeout.reschedule(extended)

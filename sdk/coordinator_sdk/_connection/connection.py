@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthenticated, Unavailable
+from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthenticated
 from ..protocol.cluster import ClusterMembers, HelloResult, Ping
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from ..protocol.kv import LeaseKeepAlive
@@ -25,16 +25,15 @@ from .calls import (
     decode_nothing,
 )
 from .clock import now
-from .connect_timeouts import ConnectTimeouts
 from .conversation import Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
 from .events import Journal, Outage
-from .failures import TRANSIENT_ERRORS, connect_error
 from .framing import frame
 from .leader_search import Leaderless, LeaderSearch
 from .loop_bound import LoopBound
+from .reconnect import Connector
 from .renewal import LeaseRenewals
-from .tls import explain_tls_error
+from .standby import Spread, Standby
 from .websocket import WebSocket
 
 if TYPE_CHECKING:
@@ -54,10 +53,10 @@ LEASES_PER_RENEWAL = 1000
 """Most leases in one keepalive request; members refuse much larger ones."""
 CONNECT_SECONDS = 5.0
 """Connect timeout of a client that connects in the background."""
-ATTEMPT_SECONDS_MIN = 0.5
-"""Lower bound when a session that expires soon shortens the timeout of a connection attempt."""
 SILENCE_SECONDS_MAX = 10.0
 """How long a connection with pending calls, streams or leases may stay silent."""
+RENEWAL_ANSWER_SECONDS = 0.5
+"""How long after a renewal a member may stay silent before it is pinged."""
 TIMER_SECONDS_MIN = 0.002
 
 
@@ -72,6 +71,8 @@ class ClusterConnection(LoopBound):
         journal: Receives the client's events.
         hello: The last answer to a greeting.
         policy: The retry policy.
+        connector: Makes the connection attempts.
+        standby: The second connection, for failover.
         waits_for_cluster: Whether `start` waits for the cluster.
     """
 
@@ -83,6 +84,7 @@ class ClusterConnection(LoopBound):
         trust: Trust,
         prover: Prover,
         journal: Journal,
+        spread: Spread,
     ) -> None:
         super().__init__()
         self.conversation: Conversation = Conversation(policy, random.random)
@@ -91,29 +93,32 @@ class ClusterConnection(LoopBound):
         self._rotation = Rotation(endpoints)
         self.policy = policy
         self._connect_timeout = connect_timeout or CONNECT_SECONDS
-        self._timeouts = ConnectTimeouts()
         self.waits_for_cluster: bool = connect_timeout > 0
         self.trust = trust
         self.prover = prover
         self._authentication = Authentication(prover, self.conversation, policy, self.wake)
         self.journal = journal
+        self._outage = Outage(journal)
+        self.standby = Standby(self, self._rotation, spread)
+        self.connector = Connector(
+            self, self._rotation, self._authentication, self._outage, self._connect_timeout
+        )
+        backoff = self.connector.backoff
         self._leader_search = LeaderSearch(
-            self._rotation, trust, policy, self._backoff, self._reconnect_to, journal
+            self._rotation, self.standby, trust, policy, backoff, self._reconnect_to, journal
         )
         self.conversation.no_leader = self._leader_search.no_leader_error
         self.conversation.give_up = self._leader_search.give_up_error
         self._is_moving = False  # whether the client itself has dropped the connection, to switch
-        self._outage = Outage(journal)
         self._demand: asyncio.Future[None] | None = None
         self._socket: WebSocket | None = None
         self._flushing = False
         self._ticker: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self._ready: asyncio.Future[None] | None = None
-        self._lost: asyncio.Future[Exception] | None = None
         self._request_bytes_max = 1_572_864  # the server's default, until a greeting says otherwise
         self._received_at = 0.0
-        self._pinged_at = 0.0
+        self._pinged_at = self._renewed_at = 0.0
         self._members_version = 0
 
     @property
@@ -241,13 +246,8 @@ class ClusterConnection(LoopBound):
         try:
             header, items = MSGPACK.decode_frame(data)
         except DECODE_ERRORS as error:
-            self.abort(ConnectionLost(f"the server sent invalid data: {error}"))
-            return
-        try:
-            self.conversation.receive(header, items, at)
-        except ConnectionLost as error:
-            self.abort(error)
-            return
+            raise ConnectionLost(f"the server sent invalid data: {error}") from None
+        self.conversation.receive(header, items, at)
         if header.leaderless_ms or self._leader_search.since or self.conversation.is_forgotten:
             self._track_leader(header.leaderless_ms, at)
         if self.conversation.reauth.is_requested and self.conversation.greeted:
@@ -290,6 +290,11 @@ class ClusterConnection(LoopBound):
             self._rotation.choose(endpoint)
             self._is_moving = True
             self._socket.abort(ConnectionLost(f"the client is switching to {endpoint.url}"))
+
+    def move_to(self, endpoint: Endpoint) -> None:
+        """Leave a working member at once, so that no further call is sent to its closing socket."""
+        self._reconnect_to(endpoint)
+        self._on_disconnect(ConnectionLost(f"the client is switching to {endpoint.url}"))
 
     # ------------------------------------------------------------- time
 
@@ -341,6 +346,7 @@ class ClusterConnection(LoopBound):
         due = self.renewals.due(at)
         if not due:
             return
+        self._renewed_at = at
         ttl = self.renewals.shortest_ttl() or SILENCE_SECONDS_MAX
         for start in range(0, len(due), LEASES_PER_RENEWAL):
             leases = due[start : start + LEASES_PER_RENEWAL]
@@ -357,7 +363,9 @@ class ClusterConnection(LoopBound):
             return
         limit = min(SILENCE_SECONDS_MAX, (self.renewals.shortest_ttl() or 60.0) / 2)
         if self._pinged_at <= self._received_at:
-            if at - self._received_at > limit / 2:
+            # A renewal is due a third into the TTL, which leaves little time to fail over.
+            is_overdue = self._received_at < self._renewed_at < at - RENEWAL_ANSWER_SECONDS
+            if is_overdue or at - self._received_at > limit / 2:
                 self._pinged_at = at
                 conversation.submit(PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, limit))
         elif at - self._pinged_at > limit / 2:
@@ -407,14 +415,10 @@ class ClusterConnection(LoopBound):
             return
         self._outage.is_awaited = True
         try:
-            async with self._timeouts.after(self._connect_timeout):
+            async with self.connector.timeouts.after(self._connect_timeout):
                 await asyncio.shield(ready)
         except TimeoutError:
-            urls = [endpoint.url for endpoint in self._rotation.given]
-            last_errors = dict(self._outage.last_errors)
-            if self._timeouts.is_logging_in:
-                last_errors[self.endpoint.url] = Unavailable("it is still verifying the password")
-            raise connect_error(urls, last_errors) from self.conversation.last_error
+            raise self.connector.timeout_error() from self.conversation.last_error
         finally:
             self._outage.is_awaited = False
 
@@ -426,8 +430,10 @@ class ClusterConnection(LoopBound):
         return self._ready
 
     def _sever(self, reason: str) -> None:
-        if self._socket is not None:
-            self._socket.sever()
+        for socket in filter(
+            None, [self._socket, *self.connector.sockets, *self.standby.sockets()]
+        ):
+            socket.sever()
         self.conversation.abandon(ClientClosed(reason))
 
     async def stop(self) -> None:
@@ -445,13 +451,16 @@ class ClusterConnection(LoopBound):
             self._ticker.cancel()
         self.renewals.lose_all("the client was closed")
         self.conversation.fail_all(error)
+        self.connector.end_attempts()
+        self.standby.pause()
+        self.standby.close()
         self._authentication.stop()
         self._leader_search.pause()
         if self._ready is not None and not self._ready.done():
             self._ready.cancel()
-        if self._socket is not None and self._lost is not None:
+        if self._socket is not None:
             self._socket.close()
-            await asyncio.wait([self._lost], timeout=0.25)
+            await asyncio.wait([self._socket.lost], timeout=0.25)
             self.abort(error)
         if self._task is not None:
             self._task.cancel()
@@ -459,98 +468,47 @@ class ClusterConnection(LoopBound):
         await asyncio.sleep(0)  # an aborted transport closes its socket in the next turn
 
     async def _run(self) -> None:
-        rounds, refusals = 0, list[CoordinatorError]()
+        rounds = 0
         while not self.closed:
-            try:
-                await self.attempt()
-                rounds, refusals = 0, []
-                assert self._lost is not None
-                error: Exception = await self._lost
-            except (OSError, TimeoutError, ValueError, CoordinatorError) as failure:
-                error, is_refusal = explain_tls_error(failure, self.endpoint)
-                if self._is_final(error, is_refusal):
-                    is_refusal = True
-                    refusals.append(error)
-                self._outage.add(
-                    self.endpoint.url,
-                    error,
-                    now(),
-                    [endpoint.url for endpoint in self._rotation.all],
-                    is_refusal=is_refusal,
-                )
-            self._on_disconnect(error)
+            socket = await self.connector.connect(rounds)
+            self._on_disconnect(await socket.lost)
             if self._is_moving:
-                self._is_moving, refusals = False, []
+                self._is_moving, rounds = False, 0
                 if self._leader_search.rounds:  # Many clients waited for this leader: spread them.
                     await asyncio.sleep(self.policy.pause(1, random.random))
-            elif self._rotation.advance() or (rounds == 0 and self.conversation.cluster):
-                rounds += 1
-                if len(refusals) >= len(self._rotation.all):
-                    self._fail_refused(refusals[-1])
-                    if isinstance(refusals[-1], Unauthenticated):
-                        await self._wait_for_demand()
-                refusals = []
-                await asyncio.sleep(self._backoff(rounds))
+            else:
+                if self.standby.endpoint is None:
+                    self._rotation.advance()
+                else:
+                    self._rotation.choose(self.standby.endpoint)
+                rounds = 1
+                await asyncio.sleep(self.connector.backoff(rounds))
 
-    def _backoff(self, rounds: int) -> float:
-        """Return the pause before the next attempt; shorter when a session is about to expire."""
-        return self.policy.pause(rounds, random.random, self.renewals.longest_pause(now()))
-
-    def _is_final(self, error: Exception, is_tls_error: bool) -> TypeGuard[CoordinatorError]:
-        """Whether an endpoint's refusal is permanent, so that retrying is pointless."""
-        if is_tls_error:  # A client that was connected before waits for a fixed certificate.
-            return not self.conversation.client
-        return isinstance(error, CoordinatorError) and not (
-            error.retryable or isinstance(error, TRANSIENT_ERRORS)
-        )
-
-    async def _wait_for_demand(self) -> None:
-        """Wait for the next call, so that an idle client does not retry a refused credential."""
-        assert self._loop is not None
-        self._demand = self._loop.create_future()
-        await self._demand
-        self._demand = None
-
-    def _fail_refused(self, error: CoordinatorError) -> None:
-        """Fail all calls, because every endpoint has refused this client."""
-        self.conversation.fail_all(error)
-        if self._ready is not None and not self._ready.done():
-            self._ready.set_exception(error)
-            self._ready.exception()  # retrieved, so that asyncio does not log it if nobody waits
-
-    async def attempt(self) -> None:
-        """Connect to the current endpoint and exchange greetings."""
-        assert self._loop is not None
-        endpoint = self.endpoint
-        context, name = self.trust.context(endpoint), self.trust.name(endpoint)
-        proof = await self.prover.proof(now())
-        count = len(self._rotation.all)  # Endpoints share the timeout; each gets at least a second.
-        limit = max(self._connect_timeout / count, min(1.0, self._connect_timeout))
-        limit = min(limit, max(2 * self.renewals.longest_pause(now()), ATTEMPT_SECONDS_MIN))
-        self._lost = lost = self._loop.create_future()
+    def new_socket(self, endpoint: Endpoint) -> WebSocket:
+        """Return a socket for a connection attempt."""
 
         def on_lost(error: Exception) -> None:
-            if not lost.done():
-                lost.set_result(error)
             if self._socket is socket:
                 self._on_disconnect(error)
 
         socket = WebSocket(endpoint, self._on_message, on_lost, self.wake)
-        try:
-            async with self._timeouts.after(limit):
-                await socket.dial(context, name)
-                self._socket, self._received_at = socket, now()
-                result = await self._authentication.introduce(socket, proof, self._timeouts)
-        except BaseException as error:
-            socket.abort(ConnectionLost("the connection was not established"))
-            if isinstance(error, TimeoutError):
-                raise TimeoutError(f"{endpoint.url} did not respond within {limit:g} s") from None
-            raise
-        self._on_greeted(result)
+        return socket
 
-    def _on_greeted(self, result: HelloResult) -> None:
-        at = now()
-        self.conversation.greet(result, at)
+    async def on_refused(self, error: CoordinatorError) -> None:
+        """Fail all calls, because the cluster has refused this client."""
+        self.conversation.fail_all(error)
+        if self._ready is not None and not self._ready.done():
+            self._ready.set_exception(error)
+            self._ready.exception()  # retrieved, so that asyncio does not log it if nobody waits
+        if isinstance(error, Unauthenticated):
+            # Wait for the next call, so that an idle client does not retry a refused credential.
+            self._demand = self.own_loop.create_future()
+            await self._demand
+            self._demand = None
+
+    def on_greeted(self, socket: WebSocket, result: HelloResult) -> None:
+        """Start using the socket of a successful attempt."""
+        self._socket, at = socket, now()
         if result.leaderless_ms:
             self._leader_search.begin(result.leaderless_ms, at)
         else:
@@ -559,6 +517,7 @@ class ClusterConnection(LoopBound):
         self.hello = result
         self._request_bytes_max = result.max_request_bytes
         self._rotation.learn(result.endpoints)
+        self.standby.resume(result)
         self.renewals.resume(at)
         self._received_at, self._pinged_at = at, 0.0
         if self._ready is not None and not self._ready.done():
@@ -574,4 +533,5 @@ class ClusterConnection(LoopBound):
             self._outage.begin(error, now(), is_move=self._is_moving)
         self.conversation.disconnect(error)
         self._leader_search.pause()
+        self.standby.pause()
         self.renewals.suspend()

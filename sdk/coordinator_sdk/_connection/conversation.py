@@ -174,6 +174,10 @@ class Conversation:
         """Whether a stream is open."""
         return bool(self._streams or self._idle_streams)
 
+    def may_move(self) -> bool:
+        """Whether the client can change its member now without losing an answer or an item."""
+        return not self.busy() and all(stream.is_resumable for stream in self._streams.values())
+
     def wants_flush(self) -> bool:
         """Whether `take` may have something to send."""
         return bool(self.queue or self._to_resend or self._blocked)
@@ -474,7 +478,7 @@ class Conversation:
         )
         calls = [
             *([] if proof is None else [proof]),
-            PendingCall(hello, hello.decode_answer, BEAT, sink),
+            PendingCall(hello, hello.decode_answer, BEAT, sink, None, NEVER),
         ]
         for call in calls:
             call.id, call.sent_at = self._next_id, now

@@ -13,22 +13,26 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from ..errors import NoLeader
+from ..reaching import connect
+from .connect_timeouts import ATTEMPT_SECONDS_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from .endpoints import Endpoint, RetryPolicy, Rotation
     from .events import Journal
+    from .standby import Standby
     from .tls import Trust
 
 ANSWER_SECONDS_MAX = 1.0
-"""Timeout for asking another endpoint whether it has a leader."""
+"""How long a round waits for the endpoints' answers; a later answer counts in the next round."""
 
 PATIENCE_SECONDS = 5.0
 """How long a cluster may lack a leader before the calls of new clients fail at once."""
 ELECTION_SECONDS = 0.5
 """How long the current member gets to find a leader before others are asked."""
 NO_LEADER = "has no leader"
+_SILENT = "does not answer"
 _READY_REQUEST = b"GET /readyz HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n"
 
 
@@ -50,6 +54,7 @@ class LeaderSearch:
 
     Args:
         rotation: The endpoints.
+        standby: The client's second connection.
         trust: The TLS settings.
         policy: Its ``patience`` decides when calls fail early.
         pause: Returns the seconds to wait after a round.
@@ -64,6 +69,7 @@ class LeaderSearch:
     def __init__(
         self,
         rotation: Rotation,
+        standby: Standby,
         trust: Trust,
         policy: RetryPolicy,
         pause: Callable[[int], float],
@@ -72,6 +78,7 @@ class LeaderSearch:
     ) -> None:
         self.since = 0.0
         self._rotation = rotation
+        self._standby = standby
         self._trust = trust
         self._policy = policy
         self._pause = pause
@@ -81,6 +88,7 @@ class LeaderSearch:
         self.rounds = 0
         self._has_seen_leader = False
         self._task: asyncio.Task[None] | None = None
+        self._probes: dict[Endpoint, asyncio.Task[str]] = {}
 
     def begin(self, leaderless_ms: int, at: float) -> None:
         """Record that the current member has no leader, and start the search."""
@@ -95,6 +103,8 @@ class LeaderSearch:
         if self._task is not None:
             self._task.cancel()
             self._task = None
+        while self._probes:
+            self._probes.popitem()[1].cancel()
 
     def end(self) -> None:
         """Stop searching: the current member has a leader."""
@@ -142,7 +152,7 @@ class LeaderSearch:
         while True:
             current = self._rotation.current()
             others = [endpoint for endpoint in self._rotation.all if endpoint.url != current.url]
-            problems = await asyncio.gather(*map(self._probe, others))
+            problems = await asyncio.gather(*map(self._ask, others))
             if "" in problems:  # One of them has a leader.
                 self._task = None
                 self._go_to(others[problems.index("")])
@@ -161,22 +171,34 @@ class LeaderSearch:
                 )
             await asyncio.sleep(self._pause(self.rounds))
 
+    async def _ask(self, endpoint: Endpoint) -> str:
+        """Return an endpoint's answer for this round, without a second probe beside a slow one."""
+        if endpoint not in self._probes:
+            self._probes[endpoint] = asyncio.create_task(self._probe(endpoint))
+        probe = self._probes[endpoint]
+        await asyncio.wait([probe], timeout=ANSWER_SECONDS_MAX)
+        if not probe.done():
+            return _SILENT
+        self._probes.pop(endpoint, None)
+        return probe.result()
+
     async def _probe(self, endpoint: Endpoint) -> str:
         """Ask an endpoint whether it has a leader; return what is wrong, or an empty string."""
         writer: asyncio.StreamWriter | None = None
         try:
             async with asyncio.timeout(ANSWER_SECONDS_MAX):
                 context = self._trust.context(endpoint)
+                connection = await connect(endpoint.host, endpoint.port)
+            async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
                 reader, writer = await asyncio.open_connection(
-                    endpoint.host,
-                    endpoint.port,
+                    sock=connection,
                     ssl=context,
                     server_hostname=self._trust.name(endpoint) if context else None,
                 )
                 writer.write(_READY_REQUEST % endpoint.authority.encode())
                 status = (await reader.readline()).split()
         except TimeoutError:
-            return "does not answer"
+            return _SILENT
         except ConnectionRefusedError:
             return "refuses connections"
         except (OSError, ValueError) as error:

@@ -43,10 +43,13 @@ _TLS_ALERT = 0x15  # the first byte of a TLS alert record
 
 
 class WebSocket(asyncio.Protocol):
-    """A connection to one endpoint.
+    """A connection to one endpoint; it ends if ``on_message`` raises `ConnectionLost`.
 
     Attributes:
+        endpoint: Where it leads.
+        on_message: Receives each message.
         opened: Done when the handshake has ended; has an exception if it failed.
+        lost: Gets the reason when the connection has ended.
         can_send: Whether the transport accepts more data right now.
     """
 
@@ -63,8 +66,8 @@ class WebSocket(asyncio.Protocol):
             subprotocols=cast("Any", [SUBPROTOCOL_MSGPACK]),
             max_size=MESSAGE_BYTES_MAX,
         )
-        self._endpoint = endpoint
-        self._on_message = on_message
+        self.endpoint = endpoint
+        self.on_message = on_message
         self._on_lost = on_lost
         self._on_writable = on_writable
         self._transport: asyncio.Transport | None = None
@@ -74,15 +77,18 @@ class WebSocket(asyncio.Protocol):
         self._is_open = False
         self.can_send = True
         self.opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.lost: asyncio.Future[Exception] = asyncio.get_running_loop().create_future()
 
-    async def dial(self, context: ssl.SSLContext | None, name: str | None) -> None:
+    async def dial(self, context: ssl.SSLContext | None, name: str | None, tcp_s: float) -> None:
         """Connect, and return after the handshake.
 
         Args:
             context: The SSL context; None for plain text.
             name: The name expected in the server's certificate.
+            tcp_s: The timeout of the TCP connection, which costs a member nothing until it exists.
         """
-        connection = await connect(self._endpoint.host, self._endpoint.port)
+        async with asyncio.timeout(tcp_s):
+            connection = await connect(self.endpoint.host, self.endpoint.port)
         loop = asyncio.get_running_loop()
         await loop.create_connection(
             lambda: self, sock=connection, ssl=context, server_hostname=name if context else None
@@ -103,14 +109,15 @@ class WebSocket(asyncio.Protocol):
         if not self._is_open:
             self._handshake(data)
             return
-        if self._partial:
-            self._partial += data
-            used = self._read(self._partial, copy=True)
-            del self._partial[:used]
-            return
-        used = self._read(data, copy=False)
-        if used < len(data):
-            self._partial += memoryview(data)[used:]
+        try:
+            if self._partial:
+                self._partial += data
+                used = self._read(self._partial, copy=True)
+                del self._partial[:used]
+            elif (used := self._read(data, copy=False)) < len(data):
+                self._partial += memoryview(data)[used:]
+        except ConnectionLost as error:
+            self.abort(error)
 
     def eof_received(self) -> None:
         """Note the end of the stream; the transport closes itself."""
@@ -120,13 +127,15 @@ class WebSocket(asyncio.Protocol):
         """Notify the owner, once."""
         error = self._error or exc
         if not self._is_open and not self._partial and not isinstance(error, SSLError):
-            error = self._error or ConnectionLost(explain_silence(self._endpoint))
+            error = self._error or ConnectionLost(explain_silence(self.endpoint))
         if error is None:
             code, reason = self._core.close_code, self._core.close_reason
             error = ConnectionLost(f"the server closed the connection ({code}) {reason}".rstrip())
         if not self.opened.done():
             self.opened.set_exception(error)
             self.opened.exception()  # retrieved, so that asyncio does not log it if nobody waits
+        if not self.lost.done():
+            self.lost.set_result(error)
         on_lost, self._on_lost = self._on_lost, _ignore
         on_lost(error)
 
@@ -190,9 +199,9 @@ class WebSocket(asyncio.Protocol):
     # ------------------------------------------------------------- inside
 
     def _handshake(self, data: bytes) -> None:
-        if not self._partial and data[0] == _TLS_ALERT and not self._endpoint.secure:
-            url = f"https://{self._endpoint.authority}"
-            self.abort(ConnectionLost(f"{self._endpoint.url} speaks TLS: use {url}"))
+        if not self._partial and data[0] == _TLS_ALERT and not self.endpoint.secure:
+            url = f"https://{self.endpoint.authority}"
+            self.abort(ConnectionLost(f"{self.endpoint.url} speaks TLS: use {url}"))
             return
         self._partial += data
         end = self._partial.find(b"\r\n\r\n") + 4
@@ -256,7 +265,7 @@ class WebSocket(asyncio.Protocol):
             if stop > end:
                 break
             if data[at] == _BINARY_FINAL and not self._fragments:
-                self._on_message(bytes(data[start:stop]) if view is None else view[start:stop])
+                self.on_message(bytes(data[start:stop]) if view is None else view[start:stop])
             else:
                 self._read_by_core(bytes(data[at:stop]))
             at = stop
@@ -274,7 +283,7 @@ class WebSocket(asyncio.Protocol):
             if event.fin:
                 message = b"".join(self._fragments)
                 self._fragments.clear()
-                self._on_message(message)
+                self.on_message(message)
         self._write_core()
 
     def _write_core(self) -> None:

@@ -20,6 +20,8 @@ GRANTS = "grants"
 """The stream of an acquire or campaign also tells the client how the grant ended."""
 CLIENT_FEATURES = [ALONE, PARTS, GRANTS]
 """The optional features that a client can announce."""
+STANDBY = "standby"
+"""The greeting only asks the member to keep the connection open; a later one puts it to use."""
 
 
 class Hello(RepeatableRequest["HelloResult"], tag="hello"):

@@ -75,20 +75,20 @@ def cut_off(client: Client | sync.Client) -> Iterator[None]:
     inner: Client = unwrap(client)
     link = inner._link
     healed = asyncio.Event()
-    attempt: Any = link.attempt
+    attempt: Any = link.connector.try_endpoint
 
-    async def attempt_after_healing() -> None:
+    async def attempt_after_healing(*arguments: Any) -> None:
         await healed.wait()
-        await attempt()
+        await attempt(*arguments)
 
-    link.attempt = attempt_after_healing  # type: ignore[method-assign]
+    link.connector.try_endpoint = attempt_after_healing  # type: ignore[method-assign,assignment]
     _cut_off.add(link)
     _run_in_loop(link, partial(link.abort, ConnectionLost("no answer comes any more")))
     try:
         yield
     finally:
         _cut_off.discard(link)
-        del link.attempt
+        del link.connector.try_endpoint
         _run_in_loop(link, healed.set)
 
 

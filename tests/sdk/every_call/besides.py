@@ -126,6 +126,7 @@ def make_clients(telemetry: Telemetry) -> tuple[sdk.Client, sync.Client]:
         sdk.Client(
             "a",
             grace=1.5,
+            spread="all",
             tls=tls,
             auth=credentials[0],
             connect_timeout=0,

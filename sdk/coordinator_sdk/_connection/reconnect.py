@@ -1,0 +1,231 @@
+"""Connect and reconnect: try the endpoints in turn until one greets the client.
+
+An attempt that is slow may still succeed, and the member may already have paid for its handshake.
+So the client leaves it open, and tries the next endpoint beside it. With at most one open attempt
+for each endpoint, slow members get no additional load. docs/adr/0030 has the reasons.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from typing import TYPE_CHECKING, Final, Protocol, TypeGuard
+
+from ..errors import (
+    ClientError,
+    ClusterMismatch,
+    ConnectFailed,
+    ConnectionLost,
+    CoordinatorError,
+    Unavailable,
+)
+from .clock import now
+from .connect_timeouts import ATTEMPT_SECONDS_MAX, ConnectTimeouts
+from .failures import TRANSIENT_ERRORS, connect_error
+from .tls import explain_tls_error
+
+if TYPE_CHECKING:
+    from ..protocol.cluster import HelloResult
+    from .authentication import Authentication
+    from .conversation import Conversation
+    from .endpoints import Endpoint, RetryPolicy, Rotation
+    from .events import Outage
+    from .identity import Proof, Prover
+    from .renewal import LeaseRenewals
+    from .standby import Standby
+    from .tls import Trust
+    from .websocket import WebSocket
+
+PATIENCE_SECONDS_MIN: Final = 0.5
+"""Lower bound when a session that expires soon makes the client try the next endpoint earlier."""
+REPLACED_SECONDS: Final = 30.0
+"""How long a cluster must be unreachable before another one at a given endpoint replaces it."""
+
+_FAILURES: Final = (OSError, TimeoutError, ValueError, CoordinatorError)
+
+
+class Connection(Protocol):
+    """What `Connector` needs of the connection that it works for."""
+
+    conversation: Conversation
+    renewals: LeaseRenewals
+    policy: RetryPolicy
+    trust: Trust
+    prover: Prover
+    standby: Standby
+
+    def new_socket(self, endpoint: Endpoint) -> WebSocket:
+        """Return a socket for an attempt."""
+
+    def on_greeted(self, socket: WebSocket, result: HelloResult) -> None:
+        """Start using the socket of a successful attempt."""
+
+    async def on_refused(self, error: CoordinatorError) -> None:
+        """Handle the cluster's refusal of this client; the attempts resume when this returns."""
+
+
+class Connector:
+    """Makes the connection attempts of one client.
+
+    Attributes:
+        timeouts: The running connect timeouts.
+        sockets: The sockets of the open attempts.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        rotation: Rotation,
+        authentication: Authentication,
+        outage: Outage,
+        connect_timeout: float,
+    ) -> None:
+        self.timeouts = ConnectTimeouts()
+        self.sockets: set[WebSocket] = set()
+        self._connection = connection
+        self._rotation = rotation
+        self._authentication = authentication
+        self._outage = outage
+        self._connect_timeout = connect_timeout
+        self._attempts: dict[Endpoint, asyncio.Task[None]] = {}
+        self._refusals: dict[Endpoint, CoordinatorError] = {}
+        """The permanent refusals of this round."""
+        self._reached_at = 0.0
+        """When a member that may belong to the client's cluster last answered."""
+
+    def backoff(self, rounds: int) -> float:
+        """Return the pause after a round; shorter when a session is about to expire."""
+        longest = self._connection.renewals.longest_pause(now())
+        return self._connection.policy.pause(rounds, random.random, longest)
+
+    def timeout_error(self) -> ConnectFailed:
+        """Return the error for a caller whose connect timeout has passed."""
+        last_errors = dict(self._outage.last_errors)
+        if self.timeouts.is_logging_in:
+            url = self._rotation.current().url
+            last_errors[url] = Unavailable("it is still verifying the password")
+        return connect_error([endpoint.url for endpoint in self._rotation.given], last_errors)
+
+    async def connect(self, rounds: int) -> WebSocket:
+        """Try the endpoints until one greets the client, and return its socket.
+
+        Args:
+            rounds: How many rounds count as failed already, for the backoff.
+        """
+        winner: asyncio.Future[WebSocket] = asyncio.get_running_loop().create_future()
+        self._refusals, self._reached_at = {}, now()
+        try:
+            while not winner.done():
+                await self.try_endpoint(self._rotation.current(), winner)
+                if not winner.done() and self._rotation.advance():
+                    rounds += 1
+                    refusal, self._refusals = self._refusal(), {}
+                    if refusal is not None:
+                        await self._connection.on_refused(refusal)
+                    await asyncio.wait([winner], timeout=self.backoff(rounds))
+        finally:
+            self.end_attempts()
+        return winner.result()
+
+    async def try_endpoint(self, endpoint: Endpoint, winner: asyncio.Future[WebSocket]) -> None:
+        """Start an attempt unless one is open; return once it fails or is slow, or any succeeds."""
+        attempt = self._attempts.get(endpoint)
+        if attempt is None or attempt.done():
+            if attempt is not None:
+                attempt.result()  # Raises an error that no attempt expects.
+            try:
+                self._connection.trust.context(endpoint)
+                proof = await self._connection.prover.proof(now())
+            except _FAILURES as error:
+                if not winner.done():
+                    self._record_failure(endpoint, error)
+                return
+            if winner.done():
+                return
+            attempt = asyncio.create_task(self._attempt(endpoint, proof, winner))
+            self._attempts[endpoint] = attempt
+        longest = 2 * self._connection.renewals.longest_pause(now())
+        patience = min(self._share_of_timeout(), max(longest, PATIENCE_SECONDS_MIN))
+        try:
+            async with self.timeouts.after(patience):
+                await asyncio.wait([attempt, winner], return_when=asyncio.FIRST_COMPLETED)
+        except TimeoutError:
+            if not (attempt.done() or winner.done()):
+                self._record_failure(endpoint, _silence(endpoint, patience))
+
+    def _share_of_timeout(self) -> float:
+        """Return one endpoint's share of the connect timeout; each gets at least a second."""
+        return max(self._connect_timeout / len(self._rotation.all), min(1.0, self._connect_timeout))
+
+    async def _attempt(
+        self, endpoint: Endpoint, proof: Proof | None, winner: asyncio.Future[WebSocket]
+    ) -> None:
+        """Connect to an endpoint and exchange greetings; on success, end the other attempts."""
+        trust, standby = self._connection.trust, self._connection.standby.promote(endpoint)
+        socket = standby or self._connection.new_socket(endpoint)
+        self.sockets.add(socket)
+        began, share = now(), self._share_of_timeout()
+        try:
+            async with self.timeouts.after(max(share, ATTEMPT_SECONDS_MAX)):
+                if standby is None:
+                    await socket.dial(trust.context(endpoint), trust.name(endpoint), share)
+                result = await self._authentication.introduce(socket, proof, self.timeouts)
+            self._connection.conversation.greet(result, now())
+        except _FAILURES as error:
+            socket.abort(ConnectionLost("the connection was not established"))
+            is_timeout = isinstance(error, TimeoutError)
+            self._record_failure(
+                endpoint, _silence(endpoint, now() - began) if is_timeout else error
+            )
+            return
+        finally:
+            self.sockets.discard(socket)
+        del self._attempts[endpoint]
+        self.end_attempts()
+        self._rotation.choose(endpoint)
+        winner.set_result(socket)
+        self._connection.on_greeted(socket, result)
+
+    def end_attempts(self) -> None:
+        """Abandon all open attempts."""
+        # Abort the sockets at once: the conversation must get no frame from two members.
+        for socket in self.sockets:
+            socket.abort(ConnectionLost("the connection was not established"))
+        for attempt in self._attempts.values():
+            attempt.cancel()
+        self._attempts.clear()
+
+    def _record_failure(self, endpoint: Endpoint, failure: Exception) -> None:
+        error, is_refusal = explain_tls_error(failure, endpoint)
+        if self._is_final(error, is_refusal):
+            is_refusal = True
+            self._refusals[endpoint] = error
+        is_answer = isinstance(error, CoordinatorError) and not isinstance(error, ClientError)
+        if is_answer and not isinstance(error, ClusterMismatch):
+            self._reached_at = now()
+        urls = [each.url for each in self._rotation.all]
+        self._outage.add(endpoint.url, error, now(), urls, is_refusal=is_refusal)
+        self._connection.conversation.last_error = error
+
+    def _is_final(self, error: Exception, is_tls_error: bool) -> TypeGuard[CoordinatorError]:
+        """Whether an endpoint's refusal is permanent, so that retrying is pointless."""
+        if is_tls_error:  # A client that was connected before waits for a fixed certificate.
+            return not self._connection.conversation.client
+        return isinstance(error, CoordinatorError) and not (
+            error.retryable or isinstance(error, TRANSIENT_ERRORS)
+        )
+
+    def _refusal(self) -> CoordinatorError | None:
+        """Return the error with which calls fail after this round; None if they keep waiting."""
+        if all(endpoint in self._refusals for endpoint in self._rotation.all):
+            return [*self._refusals.values()][-1]
+        if now() - self._reached_at < REPLACED_SECONDS:
+            return None
+        # Machines that were lost with the old cluster never refuse. A learned address proves
+        # nothing, because an unrelated cluster may have taken it over.
+        given = (self._refusals.get(endpoint) for endpoint in self._rotation.given)
+        return next((error for error in given if isinstance(error, ClusterMismatch)), None)
+
+
+def _silence(endpoint: Endpoint, seconds: float) -> TimeoutError:
+    return TimeoutError(f"{endpoint.url} did not respond within {seconds:.2g} s")

@@ -1,0 +1,136 @@
+"""Real clients in virtual time, and model members whose handshakes take time, one after the other.
+
+Only the socket is replaced, so this also runs with the SDK of an earlier release: as a program, it
+prints how a fleet fares when its member fails.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from collections.abc import Awaitable, Callable
+from typing import Any
+from unittest.mock import patch
+
+from coordinator.server.websocket.handshake import frame_head
+from coordinator_sdk import Client
+from coordinator_sdk._connection import clock
+from coordinator_sdk._connection.websocket import WebSocket
+from coordinator_sdk.errors import ClusterMismatch
+from coordinator_sdk.protocol.cluster import Hello
+from tests.sdk.model import Cluster, ModelConnection
+from tests.simulation.clock import VirtualLoop, end_loop
+
+CLIENTS = 200
+HANDSHAKE_SECONDS = 0.03
+"""Ten times a real one, so that the fleet stands for one of ten times its size."""
+
+
+class Member:
+    """Does every handshake that it is sent, even for a client that has left.
+
+    Attributes:
+        is_down: Whether it refuses connections.
+        is_frozen: Whether it accepts connections, but answers nothing.
+        handshakes: How many handshakes were sent to it.
+    """
+
+    def __init__(self, number: int, cluster: Cluster) -> None:
+        self.url = f"http://m{number}:2379"
+        self.cluster = cluster
+        self.is_down = self.is_frozen = False
+        self.handshake_seconds = HANDSHAKE_SECONDS
+        self.handshakes = 0
+        self.transports: list[Transport] = []
+        self._busy_until = 0.0
+
+    async def accept(self, socket: WebSocket) -> None:
+        if self.is_down:
+            raise ConnectionRefusedError
+        loop = asyncio.get_running_loop()
+        self.handshakes += 1
+        if self.is_frozen:
+            await loop.create_future()
+        self._busy_until = max(self._busy_until, loop.time()) + self.handshake_seconds
+        await asyncio.sleep(self._busy_until - loop.time())
+        transport: Any = Transport(self, socket)
+        self.transports.append(transport)
+        socket._transport, socket._is_open = transport, True
+
+    def kill(self) -> None:
+        self.is_down = True
+        for transport in self.transports:
+            transport.abort()
+
+    def replace_cluster(self, cluster: Cluster) -> None:
+        """Come back as a member of another cluster, which refuses the clients of the old one."""
+        self.cluster, self.is_down = cluster, False
+        cluster.refuse = lambda body: (
+            ClusterMismatch("this member belongs to another cluster")
+            if isinstance(body, Hello) and body.cluster not in (0, cluster.id)
+            else None
+        )
+
+
+class Transport:
+    """Carries whole frames between a client's socket and a member."""
+
+    def __init__(self, member: Member, socket: WebSocket) -> None:
+        self._socket, self._model = socket, ModelConnection(member.cluster)
+        self._is_closed = False
+
+    def send(self, payload: bytes) -> None:
+        if not self._is_closed and (items := self._model.handle(payload) + self._model.pump()):
+            asyncio.get_running_loop().call_later(0.001, self._deliver, self._model.frame(items))
+
+    def _deliver(self, frame: bytes) -> None:
+        if not self._is_closed:
+            self._socket.data_received(frame_head(0x82, len(frame)) + frame)
+
+    def abort(self) -> None:
+        if not self._is_closed:
+            self._is_closed = True
+            asyncio.get_running_loop().call_soon(self._socket.connection_lost, ConnectionError())
+
+    def get_extra_info(self, name: str) -> None:
+        return None
+
+
+def play(scene: Callable[[list[Member]], Awaitable[Any]]) -> Any:
+    """Run a scene with three members, and return its result."""
+    loop, cluster, state = VirtualLoop(), Cluster(), random.getstate()
+    members = [Member(number, cluster) for number in range(3)]
+
+    async def dial(socket: WebSocket, *_: object) -> None:
+        endpoint = vars(socket).get("endpoint") or vars(socket)["_endpoint"]  # as in 0.6.0
+        await next(one for one in members if one.url == endpoint.url).accept(socket)
+
+    with (
+        patch.object(clock, "_read", loop.time),
+        patch.object(WebSocket, "dial", dial),
+        patch.object(WebSocket, "send", lambda socket, payload: socket._transport.send(payload)),
+        patch.object(WebSocket, "close", lambda socket: socket._transport.abort()),
+    ):
+        random.seed(1)
+        try:
+            return loop.run_until_complete(scene(members))
+        finally:
+            random.setstate(state)
+            end_loop(loop, [])
+
+
+async def fleet_loses_its_member(members: list[Member]) -> dict[str, int]:
+    """Kill the member of all clients, each of which has a session, and count 20 s later."""
+    clients = [await Client(*(one.url for one in members)).connect() for _ in range(CLIENTS)]
+    for client in clients:
+        await client.services.register("web", port=1)
+    members[0].kill()
+    await asyncio.sleep(20)
+    connected = sum(client.connected for client in clients)
+    await asyncio.gather(*(client.close() for client in clients))
+    return {"connected": connected, "handshakes": sum(one.handshakes for one in members[1:])}
+
+
+if __name__ == "__main__":
+    print(json.dumps(play(fleet_loses_its_member)))  # noqa: T201
