@@ -158,6 +158,11 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
     )
     gauge("coordinator_websockets", "Open WebSockets.", lambda: len(serving.websockets))
     gauge(
+        "coordinator_standby_connections",
+        "Idle WebSockets that clients keep for failover.",
+        lambda: len(serving.connection_slots.standbys),
+    )
+    gauge(
         "coordinator_requests_in_flight",
         "Unanswered WebSocket requests.",
         lambda: sum(websocket.in_flight for websocket in serving.websockets),
