@@ -85,6 +85,8 @@ class Cluster:
         members_version: What frames tell; another number when the members changed.
         gate: Who may come in; everybody without one.
         features: What its members tell a client that they know.
+        urls: The client URLs in its greetings.
+        has_standbys: Whether its members keep standby connections.
     """
 
     def __init__(self, cluster_id: int = 77) -> None:
@@ -107,6 +109,8 @@ class Cluster:
         self.members_version = 0
         self.gate: Gate | None = None
         self.features = [cluster.GRANTS]
+        self.urls: list[str] = []
+        self.has_standbys = True
 
     def new_id(self) -> int:
         """A fresh id."""
@@ -512,12 +516,23 @@ class ModelConnection:
                 self.token, answer = state.gate.prove(body)
                 return state.revision, answer
             state.gate.check(self.token)
+        if isinstance(body, cluster.Hello) and "standby" in body.features and state.has_standbys:
+            return state.revision, cluster.HelloResult(
+                1, 0, False, state.id, self.name, features=body.features
+            )
         if isinstance(body, cluster.Hello):
             resumed = body.client in state.clients
             self.client = body.client if resumed else state.new_id()
             state.clients.setdefault(self.client, Known())
+            urls = state.urls[self.name - 1 :] + state.urls[: self.name - 1]  # Its own is first.
             hello = cluster.HelloResult(
-                1, self.client, resumed, state.id, self.name, features=state.features
+                1,
+                self.client,
+                resumed,
+                state.id,
+                self.name,
+                features=state.features,
+                endpoints=urls,
             )
             return state.revision, hello
         if isinstance(body, kv.Credit):

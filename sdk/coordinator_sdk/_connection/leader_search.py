@@ -31,6 +31,8 @@ PATIENCE_SECONDS = 5.0
 """How long a cluster may lack a leader before the calls of new clients fail at once."""
 ELECTION_SECONDS = 0.5
 """How long the current member gets to find a leader before others are asked."""
+STANDBY_ONLY_SECONDS = 2.0
+"""How long a client with a standby asks only that; a fleet's handshakes would delay an election."""
 NO_LEADER = "has no leader"
 _SILENT = "does not answer"
 _READY_REQUEST = b"GET /readyz HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n"
@@ -149,6 +151,10 @@ class LeaderSearch:
     async def _search(self, delay: float) -> None:
         """Ask the other endpoints, round after round, until one has a leader."""
         await asyncio.sleep(delay)
+        if (standby := await self._wait_for_standby()) is not None:
+            self._task = None
+            self._go_to(standby)
+            return
         while True:
             current = self._rotation.current()
             others = [endpoint for endpoint in self._rotation.all if endpoint.url != current.url]
@@ -170,6 +176,16 @@ class LeaderSearch:
                     members=members,
                 )
             await asyncio.sleep(self._pause(self.rounds))
+
+    async def _wait_for_standby(self) -> Endpoint | None:
+        """Return the standby's endpoint once it has a leader; None if that takes too long."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(STANDBY_ONLY_SECONDS):
+                while self._standby.endpoint is not None:
+                    if await self._standby.has_leader():
+                        return self._standby.endpoint
+                    await asyncio.sleep(ELECTION_SECONDS)
+        return None
 
     async def _ask(self, endpoint: Endpoint) -> str:
         """Return an endpoint's answer for this round, without a second probe beside a slow one."""

@@ -11,6 +11,7 @@ fleet after its start and after a member's restart. docs/adr/0030 has the reason
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 from typing import TYPE_CHECKING, Final, Literal, Protocol
 
@@ -22,8 +23,6 @@ from ..protocol.frames import Failure, Result
 from .connect_timeouts import ATTEMPT_SECONDS_MAX
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from msgspec import Struct
 
     from .conversation import Conversation
@@ -45,7 +44,8 @@ CHECK_SECONDS: Final = 60.0
 """The longest pause before the client confirms its standby, or looks for a better one."""
 QUIET_POLL_SECONDS, QUIET_POLLS = 0.05, 40
 """How long a move waits for a moment without calls in flight."""
-_PROOF_ID, _HELLO_ID = 1, 2
+_PROOF_ID, _HELLO_ID = 2**52, 2**52 + 1
+"""No call has these ids, so an answer that arrives after the promotion is ignored."""
 
 
 class Connection(Protocol):
@@ -62,44 +62,87 @@ class Connection(Protocol):
         """Drop the connection, and connect to an endpoint."""
 
 
-class Standby:
-    """The standby connection of one client.
+class _StandbySocket:
+    """A socket whose frames bypass the conversation until it is promoted."""
 
-    Attributes:
-        socket: The standby; None while there is none.
-    """
+    def __init__(self, connection: Connection, endpoint: Endpoint) -> None:
+        self.socket = connection.new_socket(endpoint)
+        self._connection = connection
+        self._on_message, self.socket.on_message = self.socket.on_message, self._receive
+        self._answer: asyncio.Future[HelloResult | None] | None = None
+
+    async def greet(self) -> HelloResult | None:
+        """Ask the member to keep the connection as a standby; None if it declines.
+
+        A member without a leader declines. Only a cached token is presented, so that a standby
+        never causes a failed login.
+        """
+        if self._answer is None or self._answer.done():
+            self._answer = asyncio.get_running_loop().create_future()
+            token = self._connection.prover.token
+            proof: list[tuple[int, Struct]] = [(_PROOF_ID, Reauthenticate(token))] if token else []
+            hello = Hello(cluster=self._connection.conversation.cluster, features=[STANDBY])
+            self.socket.send(MSGPACK.encode_requests(0, [*proof, (_HELLO_ID, hello)]))
+        answer = self._answer
+        await asyncio.wait([answer, self.socket.lost], return_when=asyncio.FIRST_COMPLETED)
+        return answer.result() if answer.done() else None
+
+    def _receive(self, data: memoryview | bytes) -> None:
+        answer = self._answer
+        try:
+            for item in MSGPACK.decode_frame(data)[1]:
+                if answer is None or answer.done():
+                    return
+                if isinstance(item, Result) and item.id == _HELLO_ID:
+                    answer.set_result(Hello.decode_answer(item.result))
+                elif isinstance(item, Failure) and item.id == _HELLO_ID:
+                    answer.set_result(None)
+        except DECODE_ERRORS as error:
+            raise ConnectionLost(f"the server sent invalid data: {error}") from None
+
+    def promote(self) -> WebSocket:
+        """Pass all further frames to the conversation, and return the socket."""
+        self.socket.on_message = self._on_message
+        return self.socket
+
+    def close(self) -> None:
+        """Drop the connection."""
+        self.socket.abort(ConnectionLost("the standby is no longer needed"))
+
+
+class Standby:
+    """The standby connection of one client."""
 
     def __init__(self, connection: Connection, rotation: Rotation, spread: Spread) -> None:
-        self.socket: WebSocket | None = None
         self._connection = connection
         self._rotation = rotation
         self._spread = spread
         self._seed = str(random.getrandbits(64))
         self._has_waited = False
         """Whether the client has run long enough for its first standby."""
-        self._receive: Callable[[memoryview | bytes], None] | None = None
-        """The socket's handler of frames, once it is promoted."""
-        self._opening: WebSocket | None = None
-        """The socket whose greeting as a standby is not answered yet."""
+        self._ready: _StandbySocket | None = None
+        self._opening: _StandbySocket | None = None
         self._task: asyncio.Task[None] | None = None
 
     @property
     def endpoint(self) -> Endpoint | None:
         """Where the standby leads; None without one."""
-        return None if self.socket is None or self.socket.lost.done() else self.socket.endpoint
+        ready = self._ready
+        return None if ready is None or ready.socket.lost.done() else ready.socket.endpoint
+
+    async def has_leader(self) -> bool:
+        """Return whether there is a standby, and its member has a leader."""
+        return self._ready is not None and await self._ready.greet() is not None
 
     def promote(self, endpoint: Endpoint) -> WebSocket | None:
         """Hand the standby to a connection attempt, if it leads to that endpoint."""
-        if endpoint != self.endpoint:
+        if self._ready is None or endpoint != self.endpoint:
             return None
-        socket, self.socket = self.socket, None
-        assert socket is not None
-        assert self._receive is not None
-        socket.on_message = self._receive
-        return socket
+        ready, self._ready = self._ready, None
+        return ready.promote()
 
     def resume(self, greeting: HelloResult) -> None:
-        """Start looking after the standby, because the client has connected."""
+        """Start maintaining the standby, because the client has connected."""
         self.pause()
         self._task = asyncio.create_task(self._maintain(greeting), name="coordinator-standby")
 
@@ -108,17 +151,16 @@ class Standby:
         if self._task is not None:
             self._task.cancel()
             self._task = None
-        if self._opening is not None:  # An answer that is on its way would confuse an attempt.
-            self._discard(self._opening)
 
     def sockets(self) -> list[WebSocket]:
         """Return the open sockets."""
-        return [socket for socket in (self.socket, self._opening) if socket is not None]
+        return [one.socket for one in (self._ready, self._opening) if one is not None]
 
     def close(self) -> None:
         """Close the standby, if there is one."""
-        if self.socket is not None:
-            self._discard(self.socket)
+        if self._ready is not None:
+            self._ready.close()
+            self._ready = None
 
     async def _maintain(self, greeting: HelloResult) -> None:
         rotation, current, misses = self._rotation, self._rotation.current(), 0
@@ -126,8 +168,9 @@ class Standby:
         learned = set(rotation.all) - set(rotation.given)
         unsuitable = {current, *(one for one in learned if one.url in greeting.endpoints[:1])}
         while True:
-            delay = NEXT_SECONDS if self._has_waited else FIRST_SECONDS
-            await asyncio.sleep(random.uniform(*delay))
+            await asyncio.sleep(
+                random.uniform(*NEXT_SECONDS if self._has_waited else FIRST_SECONDS)
+            )
             self._has_waited = True
             ranking = self._ranking()
             wanted = [endpoint for endpoint in ranking if endpoint not in unsuitable]
@@ -138,10 +181,10 @@ class Standby:
                     break
             misses = 0 if wanted[:1] == [self.endpoint] else misses + 1
             pause = min(CHECK_SECONDS, misses * RETRY_STEP_SECONDS) if misses else CHECK_SECONDS
-            if self.socket is None:
+            if self._ready is None:
                 await asyncio.sleep(pause if wanted else CHECK_SECONDS)
             else:
-                await asyncio.wait([self.socket.lost], timeout=pause)
+                await asyncio.wait([self._ready.socket.lost], timeout=pause)
 
     def _homes(self) -> list[Endpoint]:
         """Return the endpoints to which the client may move while its connection works."""
@@ -161,67 +204,35 @@ class Standby:
             member: The id of the current member.
             unsuitable: Gets the endpoint if it leads to that member, or to one without standbys.
         """
-        connection, present = self._connection, self.socket if endpoint == self.endpoint else None
-        socket = self._opening = present or connection.new_socket(endpoint)
-        receive = self._receive if present else socket.on_message
+        if self._ready is not None and endpoint == self.endpoint:
+            return await self._confirm(self._ready)
+        new = self._opening = _StandbySocket(self._connection, endpoint)
         try:
             async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
-                if present is None:
-                    trust = connection.trust
-                    await socket.dial(trust.context(endpoint), trust.name(endpoint), TCP_SECONDS)
-                result = await self._greet(socket)
-            if result.member == member or STANDBY not in result.features:
+                trust = self._connection.trust
+                await new.socket.dial(trust.context(endpoint), trust.name(endpoint), TCP_SECONDS)
+                result = await new.greet()
+            if result is not None and (result.member == member or STANDBY not in result.features):
                 unsuitable.add(endpoint)
-            else:
-                if present is None:
-                    self.close()
-                self.socket, self._receive = socket, receive
-                return True
-        except (OSError, CoordinatorError, *DECODE_ERRORS):
+            elif result is not None:
+                self.close()
+                self._ready = new
+        except (OSError, ValueError, CoordinatorError):
             pass  # The client works without a standby, and reports the errors of real attempts.
-        except asyncio.CancelledError:
-            self._discard(socket)
-            raise
         finally:
             self._opening = None
-        self._discard(socket)
+            if self._ready is not new:
+                new.close()
+        return self._ready is new
+
+    async def _confirm(self, ready: _StandbySocket) -> bool:
+        """Renew the standby's credential; close it if its member is silent or declines."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
+                if await ready.greet() is not None:
+                    return True
+        self.close()
         return False
-
-    def _discard(self, socket: WebSocket) -> None:
-        socket.abort(ConnectionLost("the standby is no longer needed"))
-        if socket is self.socket:
-            self.socket = None
-
-    async def _greet(self, socket: WebSocket) -> HelloResult:
-        """Ask a member to keep a connection as a standby; only one with a leader agrees.
-
-        Only a cached token is presented, so that a standby never causes a failed login.
-        """
-        answer: asyncio.Future[Result | Failure] = asyncio.get_running_loop().create_future()
-
-        def receive(data: memoryview | bytes) -> None:
-            try:
-                _, items = MSGPACK.decode_frame(bytes(data))
-            except DECODE_ERRORS as error:
-                raise ConnectionLost(f"the server sent invalid data: {error}") from None
-            for item in items:
-                if (
-                    isinstance(item, Result | Failure)
-                    and item.id == _HELLO_ID
-                    and not answer.done()
-                ):
-                    answer.set_result(item)
-
-        socket.on_message = receive
-        token = self._connection.prover.token
-        proof: list[tuple[int, Struct]] = [(_PROOF_ID, Reauthenticate(token))] if token else []
-        hello = Hello(cluster=self._connection.conversation.cluster, features=[STANDBY])
-        socket.send(MSGPACK.encode_requests(0, [*proof, (_HELLO_ID, hello)]))
-        await asyncio.wait([answer, socket.lost], return_when=asyncio.FIRST_COMPLETED)
-        if not answer.done() or isinstance(item := answer.result(), Failure):
-            raise ConnectionLost("the member did not accept a standby")
-        result: HelloResult = hello.decode_answer(item.result)
-        return result
 
     async def _move_when_quiet(self, endpoint: Endpoint) -> None:
         for _ in range(QUIET_POLLS):

@@ -37,6 +37,7 @@ class Member:
     """
 
     def __init__(self, number: int, cluster: Cluster) -> None:
+        self.id = number + 1
         self.url = f"http://m{number}:2379"
         self.cluster = cluster
         self.is_down = self.is_frozen = False
@@ -60,8 +61,15 @@ class Member:
 
     def kill(self) -> None:
         self.is_down = True
-        for transport in self.transports:
+        for transport in list(self.transports):
             transport.abort()
+
+    def freeze(self) -> None:
+        self.is_frozen = True
+
+    @property
+    def connections(self) -> int:
+        return len(self.transports)
 
     def replace_cluster(self, cluster: Cluster) -> None:
         """Come back as a member of another cluster, which refuses the clients of the old one."""
@@ -77,10 +85,12 @@ class Transport:
     """Carries whole frames between a client's socket and a member."""
 
     def __init__(self, member: Member, socket: WebSocket) -> None:
-        self._socket, self._model = socket, ModelConnection(member.cluster)
-        self._is_closed = False
+        self._socket, self._model = socket, ModelConnection(member.cluster, member.id)
+        self._member, self._is_closed = member, False
 
     def send(self, payload: bytes) -> None:
+        if self._member.is_frozen:
+            return
         if not self._is_closed and (items := self._model.handle(payload) + self._model.pump()):
             asyncio.get_running_loop().call_later(0.001, self._deliver, self._model.frame(items))
 
@@ -91,6 +101,7 @@ class Transport:
     def abort(self) -> None:
         if not self._is_closed:
             self._is_closed = True
+            self._member.transports.remove(self)
             asyncio.get_running_loop().call_soon(self._socket.connection_lost, ConnectionError())
 
     def get_extra_info(self, name: str) -> None:
@@ -121,13 +132,15 @@ def play(scene: Callable[[list[Member]], Awaitable[Any]]) -> Any:
 
 
 async def fleet_loses_its_member(members: list[Member]) -> dict[str, int]:
-    """Kill the member of all clients, each of which has a session, and count 20 s later."""
+    """Kill the member of all clients, each of which has a session, and wait up to 20 s for them."""
     clients = [await Client(*(one.url for one in members)).connect() for _ in range(CLIENTS)]
     for client in clients:
         await client.services.register("web", port=1)
     members[0].kill()
-    await asyncio.sleep(20)
-    connected = sum(client.connected for client in clients)
+    for _ in range(20):
+        await asyncio.sleep(1)
+        if (connected := sum(client.connected for client in clients)) == CLIENTS:
+            break
     await asyncio.gather(*(client.close() for client in clients))
     return {"connected": connected, "handshakes": sum(one.handshakes for one in members[1:])}
 
