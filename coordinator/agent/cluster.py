@@ -96,10 +96,13 @@ class Cluster:
                 error = errors.exceptions[0]
                 assert isinstance(error, CoordinatorError)
                 self._report(error)
+                # A new client would abandon connection attempts that may still succeed.
+                keeps_client = error.retryable and not self._is_following
             self._is_following = False
             await asyncio.sleep(RETRY_SECONDS)
-            former, self.client = self.client, self._new_client()
-            await _internal.disconnect(former)
+            if not keeps_client:
+                former, self.client = self.client, self._new_client()
+                await _internal.disconnect(former)
 
     async def close(self) -> None:
         """Disconnect without ending the session, which would deregister the host's services."""
@@ -111,6 +114,7 @@ class Cluster:
             namespace=self._settings.namespace,
             connect_timeout=0,
             timeout=CALL_SECONDS,
+            spread=self._settings.spread,
         )
 
     async def _follow(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Literal
 
 
 @dataclass(frozen=True)
@@ -19,6 +20,7 @@ class Settings:
         datacenter: The name of the only datacenter.
         namespace: The namespace of the services.
         session_ttl: Seconds for which the host's instances outlast the agent.
+        spread: The endpoints over which agents spread out, as for the SDK's client.
     """
 
     data_dir: str
@@ -30,3 +32,4 @@ class Settings:
     datacenter: str
     namespace: str
     session_ttl: float
+    spread: Literal["given", "all", "none"]

@@ -53,6 +53,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     ):
         suffix = f" (default: {default})" if default else ""
         parser.add_argument(flag, metavar=metavar, default=default, help=text + suffix)
+    parser.add_argument(
+        "--spread",
+        choices=("given", "all", "none"),
+        default="given",
+        help="the endpoints over which agents spread out; all includes those learned from the "
+        "cluster, and none keeps the given order (default: given)",
+    )
 
 
 def settings_of(arguments: argparse.Namespace) -> Settings:
@@ -85,6 +92,7 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
         datacenter=arguments.datacenter,
         namespace=arguments.namespace,
         session_ttl=_session_ttl(arguments.session_ttl),
+        spread=arguments.spread,
     )
 
 

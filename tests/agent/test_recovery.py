@@ -1,0 +1,139 @@
+"""How the agent, and beside it an SDK client, treat slow and replaced members, in virtual time."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from unittest.mock import AsyncMock
+
+import pytest
+
+from coordinator.agent.catalog import Catalog
+from coordinator.agent.cluster import CALL_SECONDS, Cluster
+from coordinator.agent.definitions import parse_service
+from coordinator.agent.publisher import Publisher
+from coordinator.agent.registry import Registry
+from coordinator.agent.waiting import Waiters
+from coordinator.cli import serve
+from coordinator.cli.server.agent import settings_of
+from coordinator_sdk import Client, ClusterMismatch, _internal
+from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
+from coordinator_sdk._connection.standby import FIRST_SECONDS
+from tests.sdk import model
+from tests.sdk.connection.slow_members import Member, play
+
+pytestmark = pytest.mark.own_authentication  # The model members have no ports to secure.
+
+
+@contextlib.asynccontextmanager
+async def agent(members: list[Member], *flags: str) -> AsyncIterator[Cluster]:
+    """Run an agent without its disk and its HTTP server, with the instance `host:web`."""
+    endpoints = ",".join(member.url for member in members)
+    command = ["agent", f"--endpoints={endpoints}", "--node=host", "--advertise=10.0.0.1", *flags]
+    settings = settings_of(serve.build_parser().parse_args(command))
+    catalog, registry = Catalog(Waiters()), Registry(AsyncMock())
+    cluster = Cluster(settings, catalog)
+    publisher = Publisher(settings, registry, cluster, catalog)
+    loops = [asyncio.create_task(part.run()) for part in (cluster, publisher)]
+    try:
+        await registry.put(parse_service({"Name": "web"}), None)
+        yield cluster
+    finally:
+        for loop in loops:
+            loop.cancel()
+        await asyncio.wait(loops)
+        await cluster.close()
+    assert all(loop.cancelled() for loop in loops)
+
+
+@contextlib.asynccontextmanager
+async def registered(members: list[Member], given: int) -> AsyncIterator[Client]:
+    """Register through an agent and a client, which learn the endpoints that are not given."""
+    async with (
+        agent(members[:given]) as cluster,
+        Client(*(member.url for member in members[:given])) as client,
+    ):
+        await client.services.register("web", instance="sdk", port=1)
+        await asyncio.sleep(REPLACED_SECONDS)
+        assert instances(members[0].cluster) == ["host:web", "sdk"]
+        for one in (client, cluster.client):
+            _internal.connection_of(one)._rotation.learn(member.url for member in members)
+        yield client
+
+
+def instances(cluster: model.Cluster) -> list[str]:
+    return sorted(instance for _, instance in cluster.instances)
+
+
+@pytest.mark.parametrize(
+    ("given", "restored"),
+    [(3, [2]), (3, [0, 2]), (1, [0])],
+    ids=["one survivor", "two of three restored", "a new address behind a load balancer"],
+)
+def test_registrations_wait_for_their_cluster_and_then_move(given: int, restored: list[int]):
+    async def scene(members: list[Member]) -> None:
+        recovered = model.Cluster(78)
+        async with registered(members, given) as client:
+            for member in members:
+                member.kill()
+            for number in restored:
+                members[number].replace_cluster(recovered)
+            await asyncio.sleep(REPLACED_SECONDS - 1)
+            assert not recovered.clients
+            await asyncio.sleep(15)
+            assert instances(recovered) == ["host:web", "sdk"]
+            with pytest.raises(ClusterMismatch):
+                await client.kv.put("a", "1")
+
+    play(scene)
+
+
+@pytest.mark.parametrize(
+    ("given", "outage"),
+    [(1, 3 * REPLACED_SECONDS), (3, REPLACED_SECONDS - 10)],
+    ids=["at a learned endpoint", "during a short outage"],
+)
+def test_another_cluster_attracts_no_registration(given: int, outage: float):
+    async def scene(members: list[Member]) -> None:
+        stranger = model.Cluster(78)
+        async with registered(members, given) as client:
+            for member in members:
+                member.kill()
+            members[1].replace_cluster(stranger)
+            before = members[1].handshakes
+            await asyncio.sleep(outage)
+            members[0].is_down = False
+            await asyncio.sleep(REPLACED_SECONDS)
+            assert members[1].handshakes > before
+            assert not stranger.clients
+            assert instances(members[0].cluster) == ["host:web", "sdk"]
+            await client.kv.put("a", "1")
+
+    play(scene)
+
+
+def test_an_agent_does_not_abandon_slow_attempts():
+    async def scene(members: list[Member]) -> None:
+        for member in members:
+            member.handshake_seconds = 3 * CALL_SECONDS
+        async with agent(members) as cluster:
+            await asyncio.sleep(4 * CALL_SECONDS)
+            assert cluster.is_live
+            assert instances(members[0].cluster) == ["host:web"]
+            assert [member.handshakes for member in members] == [1, 1, 1]
+
+    play(scene)
+
+
+@pytest.mark.parametrize(("flags", "used"), [([], 3), (["--spread=none"], 1)])
+def test_agents_spread_over_their_endpoints(flags: list[str], used: int):
+    async def scene(members: list[Member]) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            agents = [
+                await stack.enter_async_context(agent(members, f"--node=host{number}", *flags))
+                for number in range(12)
+            ]
+            await asyncio.sleep(FIRST_SECONDS[1] + 5)
+            assert all(one.is_live for one in agents)
+            assert len({one.client.endpoint for one in agents}) == used
+
+    play(scene)
