@@ -189,6 +189,7 @@ export class Ticket {
       const op = KINDS[this.#kind].acquire;
       this.#stream = this.#session.connection.stream(op, params as () => Params<typeof op>, handlers, {
         timeoutMs: Infinity,
+        resumes: true,
       });
     });
   }
@@ -201,7 +202,8 @@ export class Ticket {
       ended: (error) => this.#onStreamEnd(error),
     };
     const params = { ...this.#place, ticket: this.#id, follow: true };
-    this.#stream = this.#session.connection.stream(`${this.#kind}.ticket`, params, handlers, { timeoutMs: Infinity });
+    const options = { timeoutMs: Infinity, resumes: true };
+    this.#stream = this.#session.connection.stream(`${this.#kind}.ticket`, params, handlers, options);
   }
 
   #onState({ state, token, reason }: TicketState): void {

@@ -21,6 +21,11 @@ export function builtin<K extends keyof Builtins>(name: K): Builtins[K] | undefi
   return process?.getBuiltinModule?.(name);
 }
 
+/** Whether this runs in a web page or its worker, whose sockets carry the page's origin. */
+export function hasOrigin(): boolean {
+  return Boolean((globalThis as { location?: { origin: string } }).location?.origin);
+}
+
 /** Describe this program for the operators who look at its sessions. */
 export function processFacts(): { application: string; host: string; pid: number } {
   return {

@@ -175,7 +175,7 @@ class ResumingStream<K extends Operation, T> implements Stream<T> {
       item: (item: Item<K>) => this.#onItem(item),
       ended: (error: CoordinatorError) => this.#onEnd(error, wasAccepted),
     };
-    this.#handle = this.#connection.stream(this.#source.op, params, handlers, { timeoutMs: Infinity });
+    this.#handle = this.#connection.stream(this.#source.op, params, handlers, { timeoutMs: Infinity, resumes: true });
   }
 
   #onItem(item: Item<K>): void {

@@ -49,7 +49,7 @@ function scripted(t: TestContext) {
         else {
           const resumed = cluster.knowsClient && request.params.client !== NO_ID;
           const limits = { max_in_flight: WINDOW_MAX, max_request_bytes: 1 << 20 };
-          answer({ client: "1", resumed, cluster: cluster.id, endpoints: [], ...limits, ...this.#leader });
+          answer({ client: "1", resumed, cluster: cluster.id, endpoints: [], features: [], ...limits, ...this.#leader });
         }
       }
     }

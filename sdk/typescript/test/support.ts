@@ -124,6 +124,8 @@ export class Proxy {
   url = "";
   /** What it forwards: everything, only requests, or nothing. With `down` it refuses connections. */
   mode: "open" | "deaf" | "hanging" | "down" = "open";
+  /** How many connections it has forwarded. */
+  accepted = 0;
   readonly #sockets = new Set<net.Socket>();
 
   static async start(t: TestContext, target = url): Promise<Proxy> {
@@ -148,6 +150,7 @@ export class Proxy {
 
   #accept(client: net.Socket, target: URL): void {
     if (this.mode === "down") return void client.destroy();
+    this.accepted++;
     const member = net.connect(Number(target.port), target.hostname);
     client.on("data", (data) => this.mode !== "hanging" && member.write(data));
     member.on("data", (data) => this.mode === "open" && client.write(data));

@@ -14,8 +14,8 @@ from tests.support import production
 from tests.support.nodejs import CLIENT, run_client_tests
 
 QUICK = ("protocol", "keys", "topics")
-SLOW = ("grants", "services", "exit")
-"""These wait for sessions to expire, or for a member that hangs."""
+SLOW = ("grants", "services", "exit", "fleet")
+"""These wait for sessions to expire or for a member that hangs, or simulate many clients."""
 
 
 @pytest.fixture(scope="module")
@@ -49,12 +49,14 @@ def test_failover() -> None:
 @pytest.mark.slow
 def test_failover_and_timeouts_with_each_credential(tmp_path: Path) -> None:
     with production.ProductionCluster(tmp_path) as cluster:
+        run_client_tests(["standby"], cluster.members, production.environment())
         run_client_tests(["credentials"], cluster.members, production.environment())
 
 
 def test_every_test_file_is_run() -> None:
     found = {path.name.removesuffix(".test.ts") for path in CLIENT.glob("test/*.test.ts")}
-    assert found == {*QUICK, *SLOW, "authentication", "failover", "credentials", "leaks"}
+    separate = {"authentication", "standby", "failover", "credentials", "leaks"}
+    assert found == {*QUICK, *SLOW, *separate}
 
 
 def test_errors_are_classified_as_in_python() -> None:

@@ -45,6 +45,11 @@ export class Authentication {
     return this.#credentials.token !== undefined || this.#credentials.user !== undefined;
   }
 
+  /** The last token that the cluster has accepted, unless it has expired. */
+  get token(): string | undefined {
+    return (now() < this.#expiresAt && this.#token) || undefined;
+  }
+
   /** Whether presenting the credential again could fix a refusal. */
   mayFix(error: CoordinatorError): boolean {
     if (error.code === "permission_denied") return this.#isAnonymous;
@@ -58,7 +63,7 @@ export class Authentication {
 
   /** Authenticate a new connection, with the cached token if the cluster still accepts it. */
   async introduce(send: Send): Promise<void> {
-    if (this.#token && now() < this.#expiresAt) {
+    if (this.token) {
       try {
         await send("auth.reauthenticate", { token: this.#token });
         return;

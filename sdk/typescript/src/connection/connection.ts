@@ -1,11 +1,13 @@
 /** A connection to the cluster that outlives any single socket: failover, retries and authentication. */
 
-import { CoordinatorError, hasCode, ignore } from "../errors.ts";
+import { CoordinatorError, hasCode, ignore, invalid } from "../errors.ts";
 import { CHANGES, SENT_ONCE } from "../generated/protocol.ts";
 import { after, backoff, checkDuration, now, type Timer } from "../time.ts";
 import { Authentication, type Credentials } from "./authentication.ts";
+import { Connector, LOGIN_MS, type Send } from "./connector.ts";
 import { type Call, Conversation, type Mode, type Request, WINDOW_MAX } from "./conversation.ts";
-import { Endpoints, LeaderSearch } from "./endpoints.ts";
+import { Endpoints } from "./endpoints.ts";
+import { Line, lost } from "./line.ts";
 import {
   type Header,
   type Item,
@@ -15,19 +17,12 @@ import {
   type Result,
   type ServerMessage,
 } from "./messages.ts";
-import { Socket } from "./socket.ts";
+import { type Spread, Standby } from "./standby.ts";
 
 const TICK_MS = 100;
 const CALL_TIMEOUT_MS = 30_000;
-/** The time for connecting and greeting. It is shorter while a session is at stake. */
-const ATTEMPT_MS = 2000;
-const ATTEMPT_MIN_MS = 500;
-/** The time for a login, as verifying a password is slow on purpose, and the most for any attempt. */
-const LOGIN_MS = 10_000;
 /** How long a member may be silent; it is pinged after half of that. */
 const SILENCE_MS = 6000;
-/** How long a member gets to find a leader before others are asked. */
-const ELECTION_MS = 500;
 /** If a cookie is refused this soon after the greeting, reconnecting will not help. */
 const COOKIE_RETRY_MS = 1000;
 /** What a member allows a message beyond the largest request in base64. */
@@ -42,6 +37,11 @@ export interface ConnectionOptions extends Credentials {
   endpoints: string | readonly string[];
   /** Whether to use the other members' URLs that the cluster announces. Default: true. */
   discoverMembers?: boolean | undefined;
+  /**
+   * The endpoints over which long-running clients spread out: the `given` ones, or `all`, including those learned
+   * from the cluster. With `none`, a client leaves a member only when that fails. Default: `given`.
+   */
+  spread?: Spread | undefined;
   /** How long a call is retried. Default: 30,000. */
   timeoutMs?: number | undefined;
   /** The name that this program reports to the cluster. */
@@ -93,24 +93,19 @@ export class Connection {
   readonly #options: ConnectionOptions;
   readonly #endpoints: Endpoints;
   readonly #conversation = new Conversation();
-  readonly #search = new LeaderSearch((endpoint) => this.#moveTo(endpoint));
+  readonly #connector: Connector;
+  readonly #standby: Standby;
   readonly #listeners = new Set<() => void>();
   readonly #ticker: Timer;
   #authentication: Authentication;
   #state: ConnectionState = "connecting";
   #error: CoordinatorError | undefined;
-  #socket: Socket | undefined;
+  #line: Line | undefined;
   #hello: Result<"hello"> | undefined;
   #header: Header | undefined;
   #client = NO_ID;
   #cluster = NO_ID;
   #revision = 0;
-  /** Limits the present attempt to connect, or starts the next. */
-  #timer: Timer | undefined;
-  #failures = 0;
-  #timeouts = 0;
-  /** The permanent refusals in this round of attempts. */
-  #refusals: CoordinatorError[] = [];
   /** These three are times of `performance.now`, which is never ahead of the member's clock. */
   #heardAt = 0;
   #pingedAt = 0;
@@ -121,11 +116,29 @@ export class Connection {
 
   constructor(options: ConnectionOptions) {
     checkDuration("timeoutMs", options.timeoutMs);
+    const { spread = "given" } = options;
+    if (!["given", "all", "none"].includes(spread)) throw invalid("spread", "must be given, all or none");
     this.#options = options;
     this.#endpoints = new Endpoints(options.endpoints);
     this.#authentication = new Authentication(options);
+    this.#connector = new Connector(this.#endpoints, {
+      shortestTtlMs: () => this.shortestTtlMs(),
+      open: (endpoint) => this.#openAttempt(endpoint),
+      greet: (send) => this.#greet(send),
+      greeted: (line, hello) => this.#onGreeted(line, hello),
+      failed: (error) => this.#disconnect(error),
+      refused: (error) => this.#onRefused(error),
+    });
+    this.#standby = new Standby(this.#endpoints, spread, {
+      shortestTtlMs: () => this.shortestTtlMs(),
+      open: (endpoint) => this.#openLine(endpoint),
+      cluster: () => this.#cluster,
+      token: () => this.#authentication.token,
+      mayMove: () => this.#conversation.mayMove,
+      moveTo: (endpoint) => this.#moveTo(endpoint),
+    });
     this.#ticker = setInterval(() => this.#tick(), TICK_MS);
-    this.#timer = after(0, () => this.#connect());
+    this.#connector.start(0);
   }
 
   get state(): ConnectionState {
@@ -194,7 +207,7 @@ export class Connection {
         else resolve();
       };
       const check = () => this.#state !== "connecting" && finish(this.#error);
-      const timer = after(timeoutMs, () => finish(this.#refusals[0] ?? this.obstacle));
+      const timer = after(timeoutMs, () => finish(this.#connector.refusal ?? this.obstacle));
       const unsubscribe = this.subscribe(check);
       check();
     });
@@ -209,8 +222,7 @@ export class Connection {
 
   /** Connect again at once, to the same endpoint. Streams end; calls are answered on the new connection. */
   reconnect(): void {
-    this.#failures = 0;
-    this.#refusals = [];
+    this.#standby.close(); // It has presented the former credential or cookie.
     this.#moveTo(this.endpoint);
   }
 
@@ -243,16 +255,20 @@ export class Connection {
     return answer.finally(() => signal.removeEventListener("abort", abort));
   }
 
-  /** Open a stream as soon as there is a connection. It ends with that connection at the latest. */
+  /**
+   * Open a stream as soon as there is a connection. It ends with that connection at the latest, so the client does
+   * not leave a working member while it is open, unless `resumes` says that the caller then opens it again.
+   */
   stream<K extends Operation>(
     op: K,
     params: ParamsSource<K>,
     handlers: StreamHandlers<K>,
-    options: Pick<CallOptions, "timeoutMs"> = {},
+    options: Pick<CallOptions, "timeoutMs"> & { resumes?: boolean } = {},
   ): StreamHandle {
     const call = this.#submit({
       ...this.#describe(op, params, options),
       mode: modeOf(op),
+      resumes: options.resumes,
       resolve: (result, revision) => handlers.opened?.(result as Result<K>, revision),
       item: (item) => handlers.item(item as Item<K>),
       reject: (error) => handlers.ended(error as CoordinatorError),
@@ -271,12 +287,14 @@ export class Connection {
     };
   }
 
-  /** Fail all calls and streams, and release the socket and all timers. */
+  /** Fail all calls and streams, and release the sockets and all timers. */
   close(): void {
     if (this.#state === "closed") return;
     const error = new CoordinatorError("client_closed", "the client has been closed");
     clearInterval(this.#ticker);
-    this.#dropSocket();
+    this.#connector.reset();
+    this.#dropLine();
+    this.#standby.close();
     this.#setState("closed", error);
     this.#conversation.failAll(error);
   }
@@ -300,20 +318,20 @@ export class Connection {
   #submit(request: Request): Call {
     const call = this.#conversation.add(request);
     if (this.#state === "closed") queueMicrotask(() => this.#conversation.fail(call, this.#error));
-    else if (this.#state === "refused") this.#connectAfter(backoff(this.#failures));
+    else if (this.#state === "refused") this.#connectAfter();
     this.#flushSoon();
     return call;
   }
 
-  /** Send a request ahead of all that wait; for the greeting and authentication. */
-  #sendNow<K extends Operation>(socket: Socket, op: K, params: Params<K>): Promise<Result<K>> {
+  /** Send a request ahead of all that wait; for pings and authentication. */
+  #sendNow<K extends Operation>(line: Line, op: K, params: Params<K>): Promise<Result<K>> {
     return new Promise((resolve, reject) => {
-      if (socket !== this.#socket) throw lost("the connection was lost");
+      if (line !== this.#line) throw lost("the connection was lost");
       const request = this.#describe(op, params, { timeoutMs: LOGIN_MS });
       const call = this.#conversation.add({ ...request, mode: "once", resolve: resolve as () => void, reject });
       const text = this.#conversation.encode(call, 0);
       this.#conversation.onSent(call);
-      socket.send(text);
+      line.socket?.send(text);
     });
   }
 
@@ -326,7 +344,7 @@ export class Connection {
   /** Send what is due, in as few messages as their size allows. */
   #flush(): void {
     this.#isFlushDue = false;
-    const [socket, hello, header, conversation] = [this.#socket, this.#hello, this.#header, this.#conversation];
+    const [socket, hello, header, conversation] = [this.#line?.socket, this.#hello, this.#header, this.#conversation];
     if (!socket || !hello || !header || this.#needsToken) return;
     const sentMs = header.clock_ms && header.clock_ms + Math.floor(performance.now() - this.#heardAt);
     const batchBytesMax = Math.min(BATCH_BYTES_MAX, hello.max_request_bytes);
@@ -361,22 +379,27 @@ export class Connection {
 
   // Receiving
 
+  /** Take what any member's message says about the cluster, whether or not the client is connected there. */
+  #observe(endpoint: string, message: ServerMessage): void {
+    const { header } = message;
+    if (header.cluster === this.#cluster) this.#revision = Math.max(this.#revision, header.revision);
+    if (message.type === "closing") this.#learn([endpoint, ...message.endpoints]);
+    this.#options.onHeader?.(header);
+  }
+
   #onMessage(message: ServerMessage): void {
-    const [previous, socket, { header }] = [this.#header, this.#socket, message];
+    const [previous, line, { header }] = [this.#header, this.#line, message];
     this.#heardAt = performance.now();
     this.#header = header;
-    if (header.cluster === this.#cluster) this.#revision = Math.max(this.#revision, header.revision);
-    this.#options.onHeader?.(header);
+    this.#observe(this.endpoint, message);
 
     if (message.type === "result") this.#conversation.onResult(message.id, message.result, message.revision);
     else if (message.type === "item") this.#conversation.onItem(message.id, message.item);
-    else if (message.type === "closing") this.#learn([this.endpoint, ...message.endpoints]);
-    else if (message.type === "error") {
+    else if (message.type === "error" && message.id !== null) {
       const { code, message: text, details } = message.error;
-      if (message.id === null) this.#onLost(lost(`${this.endpoint} rejected a message: ${text}`));
-      else this.#onError(message.id, new CoordinatorError(code, text, details));
+      this.#onError(message.id, new CoordinatorError(code, text, details));
     }
-    if (socket === this.#socket && previous) this.#onHeaderChange(previous, header);
+    if (line === this.#line && previous) this.#onHeaderChange(previous, header);
     this.#flushSoon();
   }
 
@@ -403,9 +426,9 @@ export class Connection {
     }
     if (header.leaderless_ms) return;
     if (this.#hello.leaderless_ms || (this.#conversation.isForgotten && !this.#conversation.awaitsChanges)) {
-      this.reconnect(); // Only a new greeting registers the client.
+      this.#moveTo(this.endpoint); // Only a new greeting registers the client.
     } else if (previous.leaderless_ms) {
-      this.#search.stop();
+      this.#standby.endSearch();
       this.#conversation.retryNow();
       this.#setState("connected", undefined);
     }
@@ -421,46 +444,37 @@ export class Connection {
     this.#conversation.expire(() => this.obstacle);
     if (!this.#hello) return;
     if (now() >= this.#authentication.renewAt) void this.#renewToken();
-    if ((this.#header?.leaderless_ms ?? 0) > 0) this.#searchForLeader();
+    const leaderlessMs = this.#header?.leaderless_ms;
+    if (leaderlessMs) this.#standby.search(leaderlessMs + performance.now() - this.#heardAt);
     else if (this.#conversation.checkStuck()) this.failOver();
+    else this.#standby.tick();
     this.#checkSilence();
     this.#flushSoon();
   }
 
-  #searchForLeader(): void {
-    if ((this.#header?.leaderless_ms ?? 0) + performance.now() - this.#heardAt < ELECTION_MS) return;
-    const others = this.endpoints.filter((endpoint) => endpoint !== this.endpoint);
-    this.#search.poll(others, this.#greeting(), this.#longestPause());
-  }
-
   /** Ping a silent member, and leave it if it does not answer. */
   #checkSilence(): void {
-    if (!this.#socket || !this.#hello) return;
+    if (!this.#line) return;
     const time = performance.now();
     const limit = Math.min(SILENCE_MS, this.shortestTtlMs() / 2) / 2;
     if (this.#pingedAt > this.#heardAt) {
       if (time - this.#pingedAt > limit) this.#onLost(lost(`${this.endpoint} has stopped responding`));
     } else if (time - this.#heardAt > limit) {
       this.#pingedAt = time;
-      this.#sendNow(this.#socket, "ping", {}).catch(ignore);
+      this.#sendNow(this.#line, "ping", {}).catch(ignore);
     }
-  }
-
-  /** The longest pause between attempts that still finds a member in time to save a session. */
-  #longestPause(): number {
-    return this.shortestTtlMs() / 16;
   }
 
   async #renewToken(): Promise<void> {
-    const socket = this.#socket;
-    if (!socket) return;
+    const line = this.#line;
+    if (!line) return;
     let failure: unknown;
     try {
-      await this.#authentication.renew((op, params) => this.#sendNow(socket, op, params));
+      await this.#authentication.renew((op, params) => this.#sendNow(line, op, params));
     } catch (error) {
       failure = error;
     }
-    if (socket !== this.#socket) return;
+    if (line !== this.#line) return;
     const isRefused = hasCode(failure, "unauthenticated");
     if (failure && !isRefused) return; // The calls wait for the next attempt.
     if (isRefused && this.#needsToken) this.#conversation.failWaiting(failure);
@@ -475,114 +489,87 @@ export class Connection {
     return { client: this.#client, cluster: this.#cluster, agent, features: ["alone", "grants"] };
   }
 
-  #connectAfter(pauseMs: number): void {
+  #connectAfter(pauseMs?: number): void {
     if (this.#state === "closed") return;
-    clearTimeout(this.#timer);
-    this.#timer = after(pauseMs, () => this.#connect());
+    this.#connector.start(pauseMs);
     this.#setState("connecting", this.#error);
   }
 
-  #connect(): void {
+  #openAttempt(endpoint: string): Line {
+    const line = this.#standby.promote(endpoint) ?? this.#openLine(endpoint);
+    line.onMessage = (message) => this.#observe(endpoint, message);
+    return line;
+  }
+
+  #openLine(endpoint: string): Line {
+    return new Line(endpoint, () => this.#conversation.takeId());
+  }
+
+  async #greet(send: Send): Promise<Result<"hello">> {
+    await this.#authentication.introduce(send);
     try {
-      const socket: Socket = new Socket(this.endpoint, {
-        opened: () => void this.#greet(socket),
-        received: (message) => this.#onMessage(message),
-        closed: (reason) => this.#onLost(lost(`${this.endpoint}: ${reason}`)),
-      });
-      this.#socket = socket;
-      this.#limitAttempt();
+      return await send("hello", this.#greeting());
     } catch (error) {
-      this.#onLost(lost(`${this.endpoint}: ${String(error)}`));
+      if (!hasCode(error, "cluster_mismatch") || !this.#options.followCluster) throw error;
+      this.#client = this.#cluster = NO_ID;
+      this.#revision = 0;
+      throw lost(error.message);
     }
   }
 
-  /** Limit the next step of connecting. The limit grows if all members are slow, as on a distant network. */
-  #limitAttempt(limitMs?: number): void {
-    const usual = Math.max(ATTEMPT_MIN_MS, Math.min(ATTEMPT_MS, this.shortestTtlMs() / 8));
-    const limit = limitMs ?? Math.min(usual * 2 ** Math.floor(this.#timeouts / this.endpoints.length), LOGIN_MS);
-    clearTimeout(this.#timer);
-    this.#timer = after(limit, () => {
-      this.#timeouts++;
-      this.#onLost(lost(`${this.endpoint} did not respond within ${limit} ms`));
-    });
-  }
-
-  async #greet(socket: Socket): Promise<void> {
-    const send = <K extends Operation>(op: K, params: Params<K>) => {
-      if (socket === this.#socket) this.#limitAttempt(op === "auth.login" ? LOGIN_MS : undefined);
-      return this.#sendNow(socket, op, params);
-    };
-    try {
-      this.#limitAttempt(LOGIN_MS); // A token function may be slow as well.
-      await this.#authentication.introduce(send);
-      const hello = await send("hello", this.#greeting());
-      if (socket === this.#socket) this.#onGreeted(hello);
-    } catch (caught) {
-      if (socket !== this.#socket) return;
-      const error = caught instanceof CoordinatorError ? caught : lost(String(caught));
-      if (error.code === "cluster_mismatch" && this.#options.followCluster) {
-        this.#client = this.#cluster = NO_ID;
-        this.#revision = 0;
-      } else if (!error.retryable && !hasCode(error, "exhausted", "outcome_unknown")) {
-        this.#refusals.push(error);
-      }
-      this.#onLost(error);
-    }
-  }
-
-  #onGreeted(hello: Result<"hello">): void {
-    clearTimeout(this.#timer);
+  #onGreeted(line: Line, hello: Result<"hello">): void {
+    line.onMessage = (message) => this.#onMessage(message);
+    line.onFailure = (error) => this.#onLost(error);
+    this.#line = line;
+    this.#header = line.header;
     this.#hello = hello;
     this.#cluster = hello.cluster;
-    this.#greetedAt = performance.now();
-    this.#failures = this.#timeouts = 0;
-    this.#refusals = [];
+    this.#greetedAt = this.#heardAt = performance.now();
     this.#learn(hello.endpoints);
+    this.#standby.resume(hello);
     if (!hello.leaderless_ms) {
       this.#conversation.onRegistered(hello.resumed && hello.client === this.#client);
       this.#client = hello.client;
     }
-    this.#conversation.retryNow();
+    this.#conversation.onGreeted();
     this.#setState("connected", undefined);
     this.#flushSoon();
   }
 
-  /** Try the next endpoint: at once, or after a pause if a whole round has failed. */
+  /** Fail over to the standby, or else to the next endpoint. */
   #onLost(error: CoordinatorError): void {
-    const wasConnected = this.#hello !== undefined;
-    const count = this.endpoints.length;
     this.#disconnect(error);
-    if (this.#state === "closed") return;
-    this.#endpoints.advance();
+    if (this.#standby.endpoint) this.#endpoints.current = this.#standby.endpoint;
+    else this.#endpoints.advance();
     // The short random pause spreads the clients that have lost the same member.
-    if (wasConnected) return this.#connectAfter(backoff(1));
-    if (++this.#failures % count) return this.#connectAfter(0);
-    // A member of another cluster does not speak for those that are unreachable.
-    const refusals = this.#refusals.splice(0);
-    const refusal = refusals.length >= count ? refusals[0] : refusals.find(({ code }) => code === "unauthenticated");
-    if (!refusal) return this.#connectAfter(backoff(this.#failures / count, this.#longestPause()));
-    this.#setState("refused", refusal);
-    this.#conversation.failAll(refusal);
+    this.#connectAfter(backoff(1));
+  }
+
+  #onRefused(error: CoordinatorError): void {
+    this.#standby.close();
+    this.#setState("refused", error);
+    this.#conversation.failAll(error);
   }
 
   #moveTo(endpoint: string): void {
     if (this.#state === "closed") return;
+    this.#connector.reset();
     this.#disconnect(lost(`the client is reconnecting to ${endpoint}`));
     this.#endpoints.current = endpoint;
     this.#connectAfter(0);
   }
 
   #disconnect(error: CoordinatorError): void {
-    this.#dropSocket();
+    this.#dropLine();
     this.#setState("connecting", error);
     this.#conversation.onDisconnect(lost(error.message));
   }
 
-  #dropSocket(): void {
-    clearTimeout(this.#timer);
-    this.#search.stop();
-    this.#socket?.close();
-    this.#socket = this.#hello = this.#header = undefined;
+  #dropLine(): void {
+    if (this.#line) this.#connector.reachedAt = now();
+    this.#standby.pause();
+    this.#line?.close();
+    this.#line = this.#hello = this.#header = undefined;
     this.#needsToken = false;
     this.#pingedAt = 0;
   }
@@ -598,10 +585,6 @@ export class Connection {
 
 function modeOf(op: Operation): Mode {
   return CHANGES.has(op) ? "change" : SENT_ONCE.has(op) ? "once" : "read";
-}
-
-function lost(message: string): CoordinatorError {
-  return new CoordinatorError("connection_lost", message);
 }
 
 /** Return an upper bound of a message's size. Throws if it is so large that the member would disconnect. */

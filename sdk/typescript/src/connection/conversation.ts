@@ -44,6 +44,8 @@ export interface Request {
   reject(error: unknown): void;
   /** Set if the request opens a stream. After `resolve`, `reject` reports the end of the stream. */
   item?(item: unknown): void;
+  /** Whether the owner of that stream continues it on the next connection. */
+  resumes?: boolean | undefined;
 }
 
 /**
@@ -109,11 +111,11 @@ export class Call {
 }
 
 export class Conversation {
-  /** The id of this connection's greeting; the member knows that lower ids may be retries. */
-  helloId = 0;
   /** Whether the cluster has forgotten this client, which must greet again before its next change. */
   isForgotten = false;
   #nextId = 1;
+  /** The first id after this connection's greeting; the member knows that lower ids may be retries. */
+  #firstId = 0;
   /** Every call that has not been answered. */
   readonly #pending = new Set<Call>();
   /** Those of them that a member may know. */
@@ -135,6 +137,22 @@ export class Conversation {
   /** Whether a change awaits its answer on this connection. */
   get awaitsChanges(): boolean {
     return this.#window.some((id) => this.#byId.get(id)?.isSent);
+  }
+
+  /** Whether a new connection would lose no answer and no item. */
+  get mayMove(): boolean {
+    return !this.#pending.size && [...this.#streams.values()].every((call) => call.request.resumes);
+  }
+
+  /** Return an id for a request that precedes the greeting of a connection. */
+  takeId(): number {
+    return this.#nextId++;
+  }
+
+  /** A new connection is ready. */
+  onGreeted(): void {
+    this.#firstId = this.#nextId;
+    this.retryNow();
   }
 
   /** Queue a request. */
@@ -180,7 +198,6 @@ export class Conversation {
   /** Record that the attempt that was just encoded is being sent. */
   onSent(call: Call): void {
     call.sentAt = now();
-    if (call.request.op === "hello") this.helloId = call.id;
     if (call.isChange && !call.isInDoubt) this.#window.push(call.id);
     if (call.request.mode === "notice") this.#enter(call, "ended");
     else this.#enter(call, call.isInDoubt ? "sentInDoubt" : "sent");
@@ -227,7 +244,7 @@ export class Conversation {
   onError(id: number, error: CoordinatorError, willReauthenticate: boolean): void {
     const call = this.#byId.get(id) ?? this.#streams.get(id);
     if (!call) return;
-    const isConclusive = id < this.helloId;
+    const isConclusive = id < this.#firstId;
     const isInDoubt = call.isInDoubt && !(isConclusive && error.message === OLD_AUTH_REVISION);
 
     if (call.state === "streaming" || !this.#isResent(call)) {

@@ -1,0 +1,202 @@
+/**
+ * The client's connections to other members while it is connected: for failover, spreading, and finding a leader.
+ *
+ * A fleet's TLS handshakes do not fit into one TTL. So a client that has run for a while opens a *standby* to
+ * another member, which only needs a greeting to become its connection. Only a member with a leader accepts one.
+ *
+ * Each client ranks its endpoints at random, and keeps the standby at the best one that it is not using. If that
+ * ranks above the current endpoint, the client moves there. This spreads a fleet, also after a member's restart.
+ */
+
+import { hasCode, ignore } from "../errors.ts";
+import { hasOrigin } from "../platform.ts";
+import { backoff, now } from "../time.ts";
+import type { Endpoints } from "./endpoints.ts";
+import type { Line } from "./line.ts";
+import type { Result } from "./messages.ts";
+
+export type Spread = "given" | "all" | "none";
+
+/** When a new client opens its first standby; a short-lived program never does. */
+export const FIRST_MS = [10_000, 25_000] as const;
+/** When it opens a later one, so that a fleet's handshakes are spread out. */
+const NEXT_MS = [3000, 10_000] as const;
+/** What each failure to reach the best endpoint adds to the pause before the next try. */
+const RETRY_STEP_MS = 5000;
+/** The longest pause before the client confirms its standby, or looks for a better one. */
+const CHECK_MS = 60_000;
+/** How long a move waits for a moment without calls in flight. */
+const QUIET_MS = 2000;
+/** How long a member gets to find a leader before others are asked. */
+const ELECTION_MS = 500;
+/** How long a client with a standby asks only that, so that an ordinary election causes no handshakes. */
+const LONG_ELECTION_MS = 5000;
+
+/** What `Standby` needs of the connection that it works for. */
+interface Host {
+  shortestTtlMs(): number;
+  open(endpoint: string): Line;
+  cluster(): string;
+  /** The cached token. Nothing else is presented, so that a standby never causes a failed login. */
+  token(): string | undefined;
+  /** Whether the client can change its member now without losing an answer or an item. */
+  mayMove(): boolean;
+  moveTo(endpoint: string): void;
+}
+
+export class Standby {
+  readonly #endpoints: Endpoints;
+  readonly #spread: Spread;
+  readonly #host: Host;
+  /** The last line that a member has accepted as a standby; it may have failed since. */
+  #line: Line | undefined;
+  /** The lines that no member has accepted yet, by endpoint. */
+  readonly #probes = new Map<string, Line>();
+  /** When each endpoint is next asked for a leader. */
+  readonly #search = new Map<string, { at: number; failures: number }>();
+  /** The answer to the greeting of the client's connection; undefined without one. */
+  #hello: Result<"hello"> | undefined;
+  /** The endpoints that lead to the current member, or to one without standbys. */
+  #unsuitable = new Set<string | undefined>();
+  #ranks = new Map<string, number>();
+  readonly #firstAt = now() + between(FIRST_MS);
+  /** When the standby is next looked after; infinite while that is in progress. */
+  #dueAt = Infinity;
+  #misses = 0;
+  #moveUntil = 0;
+
+  constructor(endpoints: Endpoints, spread: Spread, host: Host) {
+    this.#endpoints = endpoints;
+    this.#spread = spread;
+    this.#host = host;
+  }
+
+  /** Where the standby leads; undefined without one. */
+  get endpoint(): string | undefined {
+    return this.#line?.error ? undefined : this.#line?.endpoint;
+  }
+
+  /** Hand the standby to an attempt to connect, if it leads to that endpoint. */
+  promote(endpoint: string): Line | undefined {
+    if (endpoint !== this.endpoint) return undefined;
+    const line = this.#line;
+    this.#line = undefined;
+    return line;
+  }
+
+  /** Start looking after the standby, because the client has connected. */
+  resume(hello: Result<"hello">): void {
+    const { current, given } = this.#endpoints;
+    const own = hello.endpoints[0]; // The member lists its own URL first.
+    this.#hello = hello;
+    this.#unsuitable = new Set([current, own && given.includes(own) ? undefined : own]);
+    this.#misses = 0;
+    this.#dueAt = Math.max(this.#firstAt, now() + between(NEXT_MS));
+  }
+
+  /** Stop opening connections; the present standby stays, for the failover. */
+  pause(): void {
+    this.#hello = undefined;
+    this.#moveUntil = 0;
+    this.endSearch();
+  }
+
+  close(): void {
+    this.#line?.close();
+    this.#line = undefined;
+  }
+
+  /** Do what is due while the current member has a leader. */
+  tick(): void {
+    const { endpoint } = this;
+    if (now() >= this.#dueAt) void this.#maintain();
+    else if (endpoint && now() < this.#moveUntil && this.#host.mayMove()) this.#host.moveTo(endpoint);
+  }
+
+  /** Ask other members whether they have a leader, and move to the first that has. Some may hang. */
+  search(leaderlessMs: number): void {
+    if (leaderlessMs < ELECTION_MS) return;
+    const [{ all, current }, ttlMs] = [this.#endpoints, this.#host.shortestTtlMs()];
+    const isEarly = this.#line && leaderlessMs < Math.min(LONG_ELECTION_MS, ttlMs / 4);
+    for (const endpoint of all) {
+      const turn = this.#search.get(endpoint) ?? { at: 0, failures: 0 };
+      if (endpoint === current || (isEarly && endpoint !== this.endpoint) || now() < turn.at) continue;
+      this.#search.set(endpoint, turn);
+      turn.at = Infinity;
+      void this.#ask(endpoint).then((hasLeader) => {
+        turn.at = now() + backoff(++turn.failures, ttlMs / 16);
+        if (hasLeader && turn === this.#search.get(endpoint)) this.#host.moveTo(endpoint);
+      });
+    }
+  }
+
+  endSearch(): void {
+    for (const line of this.#probes.values()) line.close();
+    this.#probes.clear();
+    this.#search.clear();
+  }
+
+  async #maintain(): Promise<void> {
+    const [hello, { all, given, current }] = [this.#hello, this.#endpoints];
+    this.#dueAt = Infinity;
+    const homes = { given, all, none: [] }[this.#spread];
+    this.#ranks = new Map(homes.map((endpoint) => [endpoint, this.#ranks.get(endpoint) ?? Math.random()]));
+    const rank = (endpoint: string) => this.#ranks.get(endpoint) ?? 1;
+    // Members refuse the pages of other origins, unless they were configured to accept them.
+    const usable = hasOrigin() && this.#spread !== "all" ? given : all;
+    const wanted = usable.filter((endpoint) => !this.#unsuitable.has(endpoint));
+    wanted.sort((a, b) => rank(a) - rank(b));
+    for (const endpoint of wanted) {
+      const hasLeader = await this.#ask(endpoint);
+      if (hello !== this.#hello) return;
+      this.#probes.get(endpoint)?.close();
+      if (endpoint !== this.endpoint) continue;
+      if (hasLeader && rank(endpoint) < rank(current)) this.#moveUntil = now() + QUIET_MS;
+      break;
+    }
+    this.#misses = wanted[0] === this.endpoint ? 0 : this.#misses + 1;
+    this.#dueAt = now() + Math.min(CHECK_MS, this.#misses * RETRY_STEP_MS || CHECK_MS) + between(NEXT_MS);
+  }
+
+  /** Ask a member to keep a line as the standby; return whether it has a leader. An open line is used again. */
+  async #ask(endpoint: string): Promise<boolean> {
+    const known = endpoint === this.endpoint ? this.#line : this.#probes.get(endpoint);
+    const line = known && !known.error ? known : this.#host.open(endpoint);
+    if (line !== this.#line) this.#probes.set(endpoint, line);
+    const isOurs = () => line === this.#line || line === this.#probes.get(endpoint);
+    try {
+      const hello = await line.greet(() => {
+        const token = this.#host.token();
+        if (token) line.ask("auth.reauthenticate", { token }).catch(ignore);
+        // With `alone`, a member that does not know standbys answers even without a leader.
+        return line.ask("hello", { cluster: this.#host.cluster(), features: ["standby", "alone"] });
+      });
+      if (!isOurs()) return false;
+      if (hello.features.includes("standby") && hello.member !== this.#hello?.member) this.#keep(line);
+      else {
+        this.#unsuitable.add(endpoint);
+        line.close();
+      }
+    } catch (error) {
+      if (!isOurs() || hasCode(error, "no_leader")) return false;
+      line.close();
+      // The client can still log in there, and a member without room for standbys may have room for it.
+      const isFull = hasCode(error, "exhausted") && error.details.limit !== "connections";
+      if (!isFull && !hasCode(error, "unauthenticated")) return false;
+    }
+    return !line.header?.leaderless_ms;
+  }
+
+  #keep(line: Line): void {
+    if (line !== this.#line) this.close();
+    this.#probes.delete(line.endpoint);
+    this.#line = line;
+    line.onFailure = () => {
+      if (this.#dueAt < Infinity) this.#dueAt = Math.min(this.#dueAt, now() + between(NEXT_MS));
+    };
+  }
+}
+
+function between([low, high]: readonly [number, number]): number {
+  return low + Math.random() * (high - low);
+}

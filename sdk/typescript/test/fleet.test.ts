@@ -1,0 +1,318 @@
+/** How clients treat members that are slow, frozen, restarted or replaced, in virtual time. */
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { setImmediate } from "node:timers";
+import { Connection, type ConnectionOptions, NO_ID } from "../src/connection.ts";
+import { REPLACED_MS } from "../src/connection/connector.ts";
+import { GREETING_MS } from "../src/connection/line.ts";
+import { FIRST_MS } from "../src/connection/standby.ts";
+import { connect } from "../src/index.ts";
+
+const STEP_MS = 50;
+const SETTLED_MS = FIRST_MS[1] + 15_000;
+const turn = () => new Promise((resolve) => setImmediate(resolve));
+
+/** Does every handshake that it is sent, one after the other, even for a client that has left. */
+class Member {
+  readonly url: string;
+  readonly sockets = new Set<any>();
+  readonly registered: string[] = [];
+  cluster = "old";
+  state: "up" | "frozen" | "down" = "up";
+  leaderlessSince = 0;
+  hasStandbys = true;
+  handshakeMs = 1;
+  handshakes = 0;
+  busyUntil = 0;
+
+  constructor(name: string) {
+    this.url = `http://${name}.invalid`;
+  }
+
+  get clients(): number {
+    return [...this.sockets].filter((socket) => socket.isGreeted).length;
+  }
+
+  kill(): void {
+    this.state = "down";
+    for (const socket of this.sockets) socket.close();
+  }
+
+  replaceCluster(): void {
+    this.kill();
+    Object.assign(this, { state: "up", cluster: "new" });
+  }
+}
+
+/** Replace the clock, randomness and WebSocket. */
+function simulate(t: TestContext) {
+  const members = ["a", "b", "c"].map((name) => new Member(name)) as [Member, Member, Member];
+  const urls = members.map(({ url }) => url);
+  let [time, seed] = [performance.now(), 1];
+  const epoch = Date.now() - time;
+  const originals = [performance.now, Date.now, Math.random, globalThis.WebSocket] as const;
+  // The runner's mocks would record each of the many calls.
+  performance.now = () => time;
+  Date.now = () => epoch + time;
+  Math.random = () => (seed = (seed * 48_271) % 0x7fffffff) / 0x7fffffff;
+  t.mock.timers.enable({ apis: ["setTimeout", "setInterval"] });
+
+  globalThis.WebSocket = class {
+    static OPEN = 1;
+    static CLOSED = 3;
+    readyState = 1;
+    bufferedAmount = 0;
+    isGreeted = false;
+    member: Member;
+    onopen?: () => void;
+    onclose?: (event: object) => void;
+    onmessage?: (event: object) => void;
+
+    constructor(url: string) {
+      const member = (this.member = members.find((one) => one.url === `http://${new URL(url).host}`)!);
+      if (member.state === "down") {
+        queueMicrotask(() => this.close());
+        return;
+      }
+      member.handshakes++;
+      member.sockets.add(this);
+      member.busyUntil = Math.max(member.busyUntil, time) + member.handshakeMs;
+      if (member.state === "up") setTimeout(() => this.onopen?.(), member.busyUntil - time);
+    }
+
+    send(text: string) {
+      const { member } = this;
+      if (member.state !== "up") return;
+      const leaderless_ms = member.leaderlessSince && time - member.leaderlessSince + 1;
+      const header = { cluster: member.cluster, revision: 1, members: 1, clock_ms: 1, leaderless_ms };
+      for (const { id, op, params } of [JSON.parse(text)].flat()) {
+        const result = this.serve(op, params, leaderless_ms);
+        const answer = typeof result === "string" ? { type: "error", error: { code: result } } : { type: "result", result };
+        if (result) queueMicrotask(() => this.onmessage?.({ data: JSON.stringify({ id, header, ...answer }) }));
+      }
+    }
+
+    /** Return a result, the code of an error, or nothing for a request that stays unanswered. */
+    serve(op: string, params: any, leaderless_ms: number): object | string | undefined {
+      const { member } = this;
+      if (op === "services.register") member.registered.push(params.instance);
+      if (op === "kv.range") return undefined;
+      if (op !== "hello") return { session: member.cluster, ttl_ms: 10_000, ttls_ms: [10_000], revision: 1 };
+      if (![NO_ID, member.cluster].includes(params.cluster)) return "cluster_mismatch";
+      const isStandby = member.hasStandbys && params.features.includes("standby");
+      if (isStandby && leaderless_ms) return "no_leader";
+      this.isGreeted = !isStandby;
+      const facts = { cluster: member.cluster, member: member.url, endpoints: [member.url, ...urls], leaderless_ms };
+      const limits = { max_in_flight: 256, max_request_bytes: 1 << 20 };
+      return { client: "1", resumed: true, features: isStandby ? ["standby"] : [], ...facts, ...limits };
+    }
+
+    close() {
+      this.readyState = 3;
+      this.member.sockets.delete(this);
+      this.onclose?.({ reason: "" });
+    }
+  } as never;
+
+  const pass = async (ms: number) => {
+    for (const end = time + ms; time < end; ) {
+      time += STEP_MS;
+      t.mock.timers.tick(STEP_MS);
+      await turn();
+    }
+  };
+  const opened: { close(): unknown }[] = [];
+  t.after(async () => {
+    for (const one of opened) one.close();
+    await pass(2500);
+    [performance.now, Date.now, Math.random, globalThis.WebSocket] = originals;
+  });
+  const open = (options: Partial<ConnectionOptions> = {}) => {
+    const connection = new Connection({ endpoints: urls, ...options });
+    opened.push(connection);
+    return connection;
+  };
+  const fleet = (size: number, options?: Partial<ConnectionOptions>) => Array.from({ length: size }, () => open(options));
+  /** Return a client that has registered the instance `web`. */
+  const register = async (endpoints: string[]) => {
+    const client = await connect({ endpoints, connectTimeoutMs: 0 });
+    opened.push(client);
+    await Promise.all([client.services.register("web", { instance: "web" }), pass(500)]);
+    return client;
+  };
+  const count = (what: "handshakes" | "clients") => members.map((member) => member[what]);
+  /** Set whether members have a leader, and let their clients learn that. */
+  const setLeaderless = (affected: Member[], isLeaderless: boolean) => {
+    for (const member of affected) {
+      member.leaderlessSince = isLeaderless ? time : 0;
+      for (const socket of member.sockets) socket.send('{"id":0,"op":"ping"}');
+    }
+  };
+  return { members, urls, pass, open, fleet, register, count, setLeaderless };
+}
+
+test("a fleet recovers although handshakes queue up, with one handshake for each client and survivor", async (t) => {
+  const { members, pass, fleet, count } = simulate(t);
+  const clients = fleet(40);
+  for (const client of clients) client.shortestTtlMs = () => 10_000;
+  await pass(500);
+  for (const member of members) member.handshakeMs = 200;
+  members[0].kill();
+  await pass(9000);
+  assert.ok(clients.every(({ state }) => state === "connected"));
+  assert.ok(Math.max(...count("handshakes")) <= clients.length);
+});
+
+test("frozen members are passed over, and their attempts are closed once one succeeds", async (t) => {
+  const { members, pass, open } = simulate(t);
+  members[0].state = members[1].state = "frozen";
+  const client = open();
+  await pass(4500);
+  assert.deepEqual([client.state, client.endpoint], ["connected", members[2].url]);
+  assert.deepEqual(members.map(({ sockets }) => sockets.size), [0, 0, 1]);
+});
+
+test("an earlier attempt may still win", async (t) => {
+  const { members, pass, open, count } = simulate(t);
+  members[0].handshakeMs = 9000;
+  members[1].state = members[2].state = "frozen";
+  const client = open();
+  await pass(9500);
+  assert.deepEqual([client.state, client.endpoint, count("handshakes")], ["connected", members[0].url, [1, 1, 1]]);
+});
+
+test("an attempt that never ends is replaced", async (t) => {
+  const { members: [member], pass, open } = simulate(t);
+  member.state = "frozen";
+  const client = open({ endpoints: member.url });
+  await pass(GREETING_MS - 1000);
+  assert.equal(member.handshakes, 1);
+  member.state = "up";
+  await pass(7000);
+  assert.equal(client.state, "connected");
+});
+
+test("only a long-running client has a standby, fails over without a handshake, and closes it", async (t) => {
+  const { members, pass, open, count } = simulate(t);
+  const client = open({ spread: "none" });
+  await pass(FIRST_MS[0] - STEP_MS);
+  assert.deepEqual(count("handshakes"), [1, 0, 0]);
+  await pass(SETTLED_MS + 60_000);
+  assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 0], [1, 0, 0]]);
+  members[0].kill();
+  await pass(500);
+  assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 0], [0, 1, 0]]);
+  await pass(15_000);
+  assert.equal(members[2].sockets.size, 1);
+  client.close();
+  assert.deepEqual(members.map(({ sockets }) => sockets.size), [0, 0, 0]);
+});
+
+test("a standby does not outlive its credential", async (t) => {
+  const { members, pass, open } = simulate(t);
+  const client = open({ spread: "none" });
+  await pass(SETTLED_MS);
+  assert.equal(members[1].sockets.size, 1);
+  await Promise.all([client.login(), pass(500)]);
+  assert.equal(members[1].sockets.size, 0);
+});
+
+test("a member without standbys is asked once", async (t) => {
+  const { members, pass, open, count } = simulate(t);
+  for (const member of members) member.hasStandbys = false;
+  open();
+  await pass(SETTLED_MS + 80_000);
+  assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 1], [1, 0, 0]]);
+});
+
+test("clients spread over the given endpoints, and again after a restart", async (t) => {
+  const { members, pass, fleet, count } = simulate(t);
+  fleet(90);
+  await pass(SETTLED_MS);
+  const spread = count("clients");
+  assert.ok(Math.min(...spread) >= 20, String(spread));
+  members[1].kill();
+  await pass(15_000);
+  members[1].state = "up";
+  await pass(SETTLED_MS);
+  assert.deepEqual(count("clients"), spread);
+});
+
+for (const [spread, moves] of [["given", false], ["all", true]] as const) {
+  test(`with spread ${spread}, clients ${moves ? "also" : "do not"} move to learned endpoints`, async (t) => {
+    const { members, pass, fleet, count } = simulate(t);
+    fleet(15, { endpoints: members[0].url, spread });
+    await pass(SETTLED_MS);
+    assert.deepEqual(count("clients").map(Boolean), [true, moves, moves]);
+    assert.equal(members.reduce((sum, { sockets }) => sum + sockets.size, 0), 30);
+    assert.throws(() => fleet(1, { spread: "even" as never }), { code: "invalid_request" });
+  });
+}
+
+test("a client stays while a call is in flight, or a stream would not resume", async (t) => {
+  const { pass, fleet, count } = simulate(t);
+  for (const client of fleet(10)) client.call("kv.range", { key: "" }, { once: true, timeoutMs: Infinity }).catch(() => {});
+  for (const client of fleet(10)) client.stream("kv.watch", { key: "" }, { item() {}, ended() {} });
+  await pass(SETTLED_MS);
+  assert.deepEqual(count("clients"), [20, 0, 0]);
+});
+
+test("a web page opens no standby to a learned endpoint", async (t) => {
+  const { members, pass, open, count } = simulate(t);
+  Object.assign(globalThis, { location: { origin: members[0].url } });
+  t.after(() => Reflect.deleteProperty(globalThis, "location"));
+  open({ endpoints: members[0].url });
+  await pass(SETTLED_MS);
+  assert.deepEqual(count("handshakes"), [1, 0, 0]);
+});
+
+test("an election causes no handshake, and a client leaves a minority through its standby", async (t) => {
+  const { members, pass, open, count, setLeaderless } = simulate(t);
+  open({ spread: "none" });
+  await pass(SETTLED_MS);
+  setLeaderless(members, true);
+  await pass(1500);
+  setLeaderless(members.slice(1), false);
+  await pass(2000);
+  assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 0], [0, 1, 0]]);
+});
+
+test("a long search for a leader costs each member one handshake", async (t) => {
+  const { members, pass, open, count, setLeaderless } = simulate(t);
+  open({ spread: "none" });
+  await pass(SETTLED_MS);
+  setLeaderless(members, true);
+  await pass(4000);
+  assert.deepEqual(count("handshakes"), [1, 1, 0]);
+  await pass(30_000);
+  setLeaderless([members[2]], false);
+  await pass(6000);
+  assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 1], [0, 0, 1]]);
+});
+
+for (const [title, given] of [["two of three endpoints stay dead", 3], ["its only given endpoint is a load balancer", 1]] as const) {
+  test(`a registration waits for its cluster, and then moves to a new one, when ${title}`, async (t) => {
+    const { members, urls, pass, register } = simulate(t);
+    const client = await register(urls.slice(0, given));
+    await pass(REPLACED_MS);
+    for (const member of members) Object.assign(member, { registered: [] }).kill();
+    members[0].replaceCluster();
+    await pass(REPLACED_MS - 1000);
+    assert.deepEqual(members[0].registered, []);
+    await pass(15_000);
+    assert.deepEqual(members[0].registered, ["web"]);
+    await Promise.all([assert.rejects(client.kv.put("k", "v"), { code: "cluster_mismatch" }), pass(6000)]);
+  });
+}
+
+test("a learned endpoint that serves another cluster moves nothing", async (t) => {
+  const { members, pass, register } = simulate(t);
+  const client = await register([members[0].url]);
+  for (const member of members) member.kill();
+  members[1].replaceCluster();
+  await pass(2 * REPLACED_MS);
+  await Promise.all([assert.rejects(client.kv.put("k", "v"), { code: "connect_failed" }), pass(31_000)]);
+  assert.ok(members[1].handshakes);
+  assert.deepEqual(members[1].registered, []);
+});
