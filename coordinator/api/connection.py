@@ -194,6 +194,8 @@ class Connection(Responder):
         slot: Its connection slot; None where something else holds the slot.
         grants: The client's recent grants; None if the client does not follow its grants.
         gives_credit: Whether the client can send credit for an open stream.
+        renewed_ms: When it last asked for a renewal, on the replica's clock; 0 if it never has.
+        after_renewal: The work that waits for its pending periodic renewal; None without one.
     """
 
     gives_credit = True
@@ -216,6 +218,8 @@ class Connection(Responder):
         self.quota_use: QuotaUse | None = None
         self.slot: ConnectionSlot | None = None
         self.grants: RecentGrants | None = None
+        self.renewed_ms = 0
+        self.after_renewal: list[Callable[[], None]] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._expiry: asyncio.TimerHandle | None = None
         self._owner = ""  # The last user who was logged in on it.

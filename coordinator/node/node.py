@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from coordinator import __version__
 from coordinator.node.clients.connected_clients import ConnectedClients
 from coordinator.node.clients.freshness import Freshness
+from coordinator.node.clients.renewals import GatheredRenewals
 from coordinator.node.clients.shares import FairShares
 from coordinator.node.clients.turns import Turns
 from coordinator.node.clients.watch_catchup import WatchCatchup
@@ -153,6 +154,7 @@ class Node:
         self.catch_up = self._watch_catchup.catch_up
         self.cluster = self._make_cluster_view()
         self.cluster.leader_watch.containment = self.cluster.relay.containment = self.containment
+        self.renewals = GatheredRenewals(self.keepalive)
         self.shares = FairShares(self.replica, self.cluster.pending_commands)
         self._loop = TurnLoop(
             self.replica,

@@ -50,11 +50,13 @@ from coordinator_sdk.protocol.kv import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
+    from collections.abc import Awaitable, Callable
 
     from coordinator.node.node import Node
 
 LEASES_PER_RENEWAL = 10_000
+PERIODIC_RENEWAL_MS = 1000
+"""A renewal that comes this long after the connection's previous one may wait for others."""
 JSON_KEYS_MAX = 10_000
 """Keys in one answer in JSON."""
 LEASES_AT_ONCE = 250
@@ -302,13 +304,34 @@ def _check_keep_alive(op: LeaseKeepAlive) -> None:
 
 
 def _keep_alive(connection: Connection, id: int, op: LeaseKeepAlive) -> None:
-    def done(ttls: list[int] | CoordinatorError) -> None:
-        if isinstance(ttls, CoordinatorError):
-            connection.fail(id, ttls)
-        else:
-            connection.answer(id, connection.node.revision, LeaseKeepAliveResult(ttls))
+    node, previous_ms = connection.node, connection.renewed_ms
+    connection.renewed_ms = node.replica.now_ms
+    # The first renewal of a connection may follow a failover, and frequent ones may be awaited.
+    if previous_ms and connection.renewed_ms - previous_ms >= PERIODIC_RENEWAL_MS:
+        connection.after_renewal = followers = []
+        node.renewals.renew(op.leases, partial(_renewed_periodically, connection, id, followers))
+    else:
+        node.keepalive(op.leases, partial(_renewed, connection, id))
 
-    connection.node.keepalive(op.leases, done)
+
+def _renewed(connection: Connection, id: int, ttls: list[int] | CoordinatorError) -> None:
+    if isinstance(ttls, CoordinatorError):
+        connection.fail(id, ttls)
+    else:
+        connection.answer(id, connection.node.revision, LeaseKeepAliveResult(ttls))
+
+
+def _renewed_periodically(
+    connection: Connection,
+    id: int,
+    followers: list[Callable[[], None]],
+    ttls: list[int] | CoordinatorError,
+) -> None:
+    if connection.after_renewal is followers:
+        connection.after_renewal = None
+    _renewed(connection, id, ttls)
+    for work in followers:
+        work()
 
 
 async def _time_to_live(connection: Connection, id: int, op: LeaseTimeToLive) -> None:

@@ -10,9 +10,10 @@ from coordinator.api.changes import ChangeStream
 from coordinator.api.connection import Connection
 from coordinator.api.field_rules import invalid
 from coordinator.api.registry import Live, Operation
+from coordinator.node.clients.renewals import GATHER_MS
 from coordinator.state.keyspace import check, refusals
 from coordinator_sdk.errors import Unavailable
-from coordinator_sdk.protocol.kv import Cancel, Credit, Progress, Watch
+from coordinator_sdk.protocol.kv import JOINT_PROGRESS_MAX, Cancel, Credit, Progress, Watch
 
 if TYPE_CHECKING:
     from coordinator.state.keyspace.watch import WatchHub
@@ -24,7 +25,7 @@ def operations() -> dict[type[Any], Operation]:
         Watch: Live(_watch, check.check_watch, at_once=True),
         Credit: Live(_credit, _check_credit, authorizes_itself=True),
         Cancel: Live(_cancel, authorizes_itself=True),
-        Progress: Live(_progress, authorizes_itself=True),
+        Progress: Live(_progress, _check_progress, authorizes_itself=True),
     }
 
 
@@ -83,21 +84,39 @@ def _cancel(connection: Connection, id: int, op: Cancel) -> None:
     connection.answer(id, connection.node.revision, None)
 
 
+def _check_progress(op: Progress) -> None:
+    if len(op.others) >= JOINT_PROGRESS_MAX:
+        raise invalid("others", f"at most {JOINT_PROGRESS_MAX} watches at once")
+
+
 def _progress(connection: Connection, id: int, op: Progress) -> None:
     if op.max_staleness_ms:
-        done = partial(connection.after_read, id, partial(_send_progress, connection, id, op))
+        done = partial(connection.after_read, id, partial(_send_with_renewal, connection, id, op))
         connection.node.read(done, serializable=True, max_staleness_ms=op.max_staleness_ms)
     else:
         _send_progress(connection, id, op)
 
 
+def _send_with_renewal(connection: Connection, id: int, op: Progress) -> None:
+    """Send the progress in one frame with the answer to a pending renewal, unless it is urgent."""
+    if connection.after_renewal is None or op.max_staleness_ms < GATHER_MS:
+        _send_progress(connection, id, op)
+    else:
+        send = partial(_send_progress, connection, id, op)
+        connection.after_renewal.append(partial(connection.after_read, id, send, None))
+
+
 def _send_progress(connection: Connection, id: int, op: Progress) -> None:
-    stream = connection.streams.get(op.stream)
-    if not isinstance(stream, WatchStream) and not (
-        isinstance(stream, ChangeStream) and stream.source.sends_progress
-    ):
-        raise invalid("stream", "no such watch on this connection")
-    revision = stream.progress()
+    revision = min([_watch_of(connection, each).progress() for each in (op.stream, *op.others)])
     if op.max_staleness_ms and revision < connection.node.hub.revision:
         raise Unavailable("the watch has yet to catch up")
     connection.answer(id, connection.node.revision, None)
+
+
+def _watch_of(connection: Connection, id: int) -> WatchStream | ChangeStream:
+    stream = connection.streams.get(id)
+    if isinstance(stream, WatchStream) or (
+        isinstance(stream, ChangeStream) and stream.source.sends_progress
+    ):
+        return stream
+    raise invalid("stream", "no such watch on this connection")

@@ -68,6 +68,8 @@ WRITE_HIGH_BYTES = 262_144
 DECODED_PER_TURN = 64
 """Once this many requests have been decoded, further messages wait for a later turn."""
 _CLOSE = 0x88  # FIN, and the opcode.
+_PING, _PONG = b"\x89\x00", 0x8A
+"""A whole ping, and the first byte of a pong."""
 _CONTROL = 0x08  # Set in the opcodes of control frames.
 _frame_start = struct.Struct(">BBH").unpack_from
 """Opcode and length, and the two bytes after them, which may hold a longer length."""
@@ -119,6 +121,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         self._timer: asyncio.TimerHandle | None = None
         self._backlog = Backlog()
         self._waits_for_share = self._waits_to_decode = False
+        self._was_idle = True
+        """Whether no message was sent since the last tick."""
         self._has_undecoded = False
         """Whether the buffer holds whole frames that were left for later."""
         self._pieces: list[bytes] = []
@@ -294,8 +298,17 @@ class WebSocketConnection(asyncio.Protocol, Connection):
                 self._fail_core(CloseCode.POLICY_VIOLATION, "silent for too long")
                 return
         self._flush()  # So that an idle client also learns of membership changes.
-        self._core.send_ping(b"")
-        self._send_core()
+        if self._needs_ping() and not self.transport.is_closing():
+            self.transport.write(_PING)
+        self._was_idle = True
+
+    def _needs_ping(self) -> bool:
+        """Whether a ping is needed, to test the client or to keep proxies from timing out."""
+        limits = self.limits
+        if self._silence_s > limits.ping_s or self._silence_s + limits.ping_s >= limits.silence_s:
+            return True
+        # A standby is pinged only in every other interval, in which it has not answered a ping.
+        return self._was_idle and not self.slot.is_standby
 
     # ------------------------------------------------------------- reading
 
@@ -394,6 +407,8 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             self._control_frames += 1
             if self._control_frames > self.limits.control_frames:
                 self._fail_core(CloseCode.POLICY_VIOLATION, "too many control frames")
+                return
+            if first_byte == _PONG:  # Its arrival was all that mattered.
                 return
         core = self._core
         core.receive_data(frame)
@@ -708,7 +723,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
             messages = self.named.messages(header_of(self), items)
             head = b""
             body = b"".join([frame_head(self._first_byte, len(each)) + each for each in messages])
-        transport, size = self.transport, len(body)
+        transport, size, self._was_idle = self.transport, len(body), False
         if size <= SMALL_BYTES:
             transport.write(head + body)
         else:

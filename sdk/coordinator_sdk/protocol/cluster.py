@@ -18,7 +18,9 @@ PARTS = "parts"
 """The client reassembles items that are too large for one message."""
 GRANTS = "grants"
 """The stream of an acquire or campaign also tells the client how the grant ended."""
-CLIENT_FEATURES = [ALONE, PARTS, GRANTS]
+JOINT_PROGRESS = "joint_progress"
+"""One progress request can cover several watches."""
+CLIENT_FEATURES = [ALONE, PARTS, GRANTS, JOINT_PROGRESS]
 """The optional features that a client can announce."""
 STANDBY = "standby"
 """The greeting only asks the member to keep the connection open; a later one puts it to use."""

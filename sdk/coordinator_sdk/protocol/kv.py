@@ -264,15 +264,20 @@ class Cancel(RepeatableRequest[None], tag="stream.cancel"):
     stream: int
 
 
+JOINT_PROGRESS_MAX = 256
+"""The most watches that one `Progress` covers."""
+
+
 class Progress(RepeatableRequest[None], tag="watch.progress"):
     """Ask for a progress notice of a watch: its position, without waiting for a change.
 
     With ``max_staleness_ms``, the position includes every change older than that. For a watch of
-    services, the notice is an empty change.
+    services, the notice is an empty change. ``others`` are further watches that get a notice.
     """
 
     stream: int
     max_staleness_ms: int = 0
+    others: list[int] = []
 
 
 class WatchEvents(Struct, array_like=True, tag="events"):

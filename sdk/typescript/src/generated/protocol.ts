@@ -1748,6 +1748,7 @@ export interface ProbeParams {
 export interface Progress {
   stream: number;
   max_staleness_ms?: number;
+  others?: number[];
 }
 
 export interface Put {
