@@ -11,24 +11,16 @@ import random
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ..errors import ClientClosed, ConnectionLost, CoordinatorError, Unauthenticated
-from ..protocol.cluster import ClusterMembers, HelloResult, Ping
+from ..protocol.cluster import ClusterMembers, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
-from ..protocol.kv import LeaseKeepAlive
 from .authentication import Authentication
-from .calls import (
-    BEAT,
-    NOBODY,
-    PendingCall,
-    RenewalSink,
-    UncancellableSink,
-    call_for,
-    decode_nothing,
-)
+from .calls import BEAT, NOBODY, PendingCall, UncancellableSink, call_for
 from .clock import now
 from .conversation import Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
 from .events import Journal, Outage
 from .framing import frame
+from .heartbeat import Heartbeat
 from .leader_search import Leaderless, LeaderSearch
 from .loop_bound import LoopBound
 from .reconnect import Connector
@@ -49,14 +41,9 @@ __all__ = ["ClusterConnection", "now"]
 T = TypeVar("T")
 
 TICK_SECONDS = 0.25
-LEASES_PER_RENEWAL = 1000
-"""Most leases in one keepalive request; members refuse much larger ones."""
+"""How often timeouts are checked while calls are pending; an idle client has no tick."""
 CONNECT_SECONDS = 5.0
 """Connect timeout of a client that connects in the background."""
-SILENCE_SECONDS_MAX = 10.0
-"""How long a connection with pending calls, streams or leases may stay silent."""
-RENEWAL_ANSWER_SECONDS = 0.5
-"""How long after a renewal a member may stay silent before it is pinged."""
 TIMER_SECONDS_MIN = 0.002
 
 
@@ -66,6 +53,7 @@ class ClusterConnection(LoopBound):
     Attributes:
         conversation: Pending calls and open streams.
         renewals: The leases kept alive.
+        heartbeat: Renews the leases, polls for local copies, and tests the member.
         trust: The TLS settings.
         prover: The client's credential.
         journal: Receives the client's events.
@@ -89,6 +77,7 @@ class ClusterConnection(LoopBound):
         super().__init__()
         self.conversation: Conversation = Conversation(policy, random.random)
         self.renewals: LeaseRenewals = LeaseRenewals()
+        self.heartbeat: Heartbeat = Heartbeat(self.conversation, self.renewals, now)
         self.hello: HelloResult | None = None
         self._rotation = Rotation(endpoints)
         self.policy = policy
@@ -117,8 +106,7 @@ class ClusterConnection(LoopBound):
         self._task: asyncio.Task[None] | None = None
         self._ready: asyncio.Future[None] | None = None
         self._request_bytes_max = 1_572_864  # the server's default, until a greeting says otherwise
-        self._received_at = 0.0
-        self._pinged_at = self._renewed_at = 0.0
+        self._awaits_heartbeat = False
         self._members_version = 0
 
     @property
@@ -232,7 +220,7 @@ class ClusterConnection(LoopBound):
         at = now()
         batch = conversation.take(at)
         if batch is not None and socket is not None:
-            clock_ms = conversation.header.clock_after(int(1000 * (at - self._received_at)))
+            clock_ms = conversation.header.clock_after(int(1000 * (at - self.heartbeat.heard_at)))
             bytes_max = self._request_bytes_max
             if payload := frame(
                 *batch, clock_ms, bytes_max, conversation.refuse, conversation.put_back
@@ -242,7 +230,8 @@ class ClusterConnection(LoopBound):
                 self.wake()
 
     def _on_message(self, data: memoryview | bytes) -> None:
-        self._received_at = at = now()
+        at = now()
+        self.heartbeat.heard(at)
         try:
             header, items = MSGPACK.decode_frame(data)
         except DECODE_ERRORS as error:
@@ -259,8 +248,13 @@ class ClusterConnection(LoopBound):
         if self.conversation.announced_endpoints:
             self._rotation.learn(self.conversation.announced_endpoints)
             self.conversation.announced_endpoints = []
-        # Callers woken by these answers run before this flush, in the same turn of the loop.
-        self.wake()
+        if self._awaits_heartbeat and not (self.conversation.busy() or self.renewals.is_failing):
+            self._awaits_heartbeat = False  # The client is idle again: sleep until the next one.
+            self._cancel_timer()
+            self._schedule_next(at)
+        else:
+            # Callers woken by these answers run before this flush, in the same turn of the loop.
+            self.wake()
 
     def _track_leader(self, leaderless_ms: int, at: float) -> None:
         """Follow the member's leader state: changes are held back while it has no leader."""
@@ -301,7 +295,7 @@ class ClusterConnection(LoopBound):
     def _check_within(self, delay: float) -> None:
         """Make sure that `run_due` runs within ``delay`` seconds.
 
-        Retries, timeouts, renewals and the next login share one timer. Only this method arms it,
+        Retries, timeouts, heartbeats and the next login share one timer. Only this method arms it,
         and never for a later time, so that a distant deadline cannot hide a near one.
         """
         loop, ticker = self._loop, self._ticker
@@ -320,56 +314,39 @@ class ClusterConnection(LoopBound):
         self._check_within(min(moment - now(), TICK_SECONDS))
 
     def run_due(self) -> None:
-        """Run the retries, timeouts and renewals that are due, and set the timer for the next."""
+        """Run the retries, timeouts and heartbeat that are due, and set the timer for the next."""
+        self._cancel_timer()
+        at, conversation = now(), self.conversation
+        if conversation.busy():
+            conversation.tick(at)
+        self.renewals.expire(at)
+        if conversation.greeted:
+            self._authentication.prove_if_due(at)
+            if self.heartbeat.is_unanswered(at):
+                self.abort(ConnectionLost(f"{self.endpoint.url} has stopped responding"))
+                self.heartbeat.heard(at)  # The silence is dealt with, so it is no deadline.
+            self._leave_if_stuck(at)
+        if self.heartbeat.send_due(at):
+            self._awaits_heartbeat = True
+            self._flush()
+        elif conversation.wants_flush():
+            self.wake()
+        self._schedule_next(at)
+
+    def _schedule_next(self, at: float) -> None:
+        """Set the timer for the next deadline."""
+        conversation, renewals = self.conversation, self.renewals
+        deadlines = [renewals.next_at(), self.heartbeat.next_at(), self._authentication.next_at()]
+        # The loop's timers stop while the machine is suspended, so a lease at risk is polled.
+        if conversation.busy() or (renewals and not conversation.greeted):
+            deadlines += (conversation.next_at(), at + TICK_SECONDS)
+        if moment := min(filter(None, deadlines), default=0.0):
+            self._check_within(moment - at)
+
+    def _cancel_timer(self) -> None:
         if self._ticker is not None:
             self._ticker.cancel()
             self._ticker = None
-        at, conversation, renewals = now(), self.conversation, self.renewals
-        conversation.tick(at)
-        renewals.expire(at)
-        if conversation.greeted:
-            self._authentication.prove_if_due(at)
-            self._renew(at)
-            self._check_silence(at)
-            self._leave_if_stuck(at)
-        if conversation.wants_flush():
-            self.wake()
-        is_active = conversation.busy() or conversation.has_streams()
-        deadlines = (conversation.next_at(), renewals.next_at(), self._authentication.next_at())
-        moments = [moment for moment in deadlines if moment]
-        if is_active or len(renewals):
-            moments.append(at + TICK_SECONDS)
-        if moments:
-            self._check_within(min(moments) - at)
-
-    def _renew(self, at: float) -> None:
-        due = self.renewals.due(at)
-        if not due:
-            return
-        self._renewed_at = at
-        ttl = self.renewals.shortest_ttl() or SILENCE_SECONDS_MAX
-        for start in range(0, len(due), LEASES_PER_RENEWAL):
-            leases = due[start : start + LEASES_PER_RENEWAL]
-            beat = RenewalSink(self.renewals, leases, now)
-            body = LeaseKeepAlive(leases)
-            beat.call = PendingCall(body, body.decode_answer, BEAT, beat, None, ttl / 2)
-            self.conversation.submit(beat.call)
-
-    def _check_silence(self, at: float) -> None:
-        """Ping a silent member, and drop the connection if it does not answer."""
-        conversation = self.conversation
-        if not (conversation.busy() or conversation.has_streams() or len(self.renewals)):
-            self._pinged_at = 0.0
-            return
-        limit = min(SILENCE_SECONDS_MAX, (self.renewals.shortest_ttl() or 60.0) / 2)
-        if self._pinged_at <= self._received_at:
-            # A renewal is due a third into the TTL, which leaves little time to fail over.
-            is_overdue = self._received_at < self._renewed_at < at - RENEWAL_ANSWER_SECONDS
-            if is_overdue or at - self._received_at > limit / 2:
-                self._pinged_at = at
-                conversation.submit(PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, limit))
-        elif at - self._pinged_at > limit / 2:
-            self.abort(ConnectionLost(f"{self.endpoint.url} has stopped responding"))
 
     def _leave_if_stuck(self, at: float) -> None:
         """Move to another member, if there is one, when this one can't reach the cluster."""
@@ -519,7 +496,7 @@ class ClusterConnection(LoopBound):
         self._rotation.learn(result.endpoints)
         self.standby.resume(result)
         self.renewals.resume(at)
-        self._received_at, self._pinged_at = at, 0.0
+        self.heartbeat.heard(at)
         if self._ready is not None and not self._ready.done():
             self._ready.set_result(None)
         self.run_due()

@@ -112,16 +112,21 @@ class LeaseRenewals:
         """Stop renewing a lease."""
         self.by_lease.pop(lease, None)
 
-    def due(self, now: float) -> list[int]:
-        """Return the leases to renew now as one batch, including those that are due soon."""
+    def due(self, now: float, ahead: float = 0.0) -> list[int]:
+        """Return the leases to renew now as one batch, including those that are due soon.
+
+        Args:
+            now: The time.
+            ahead: Treat the leases as due that will be within so many seconds.
+        """
         if not self._connected:
             return []
         values = self.by_lease.values()
-        if not any(renewal.next_at <= now for renewal in values):
+        if not any(renewal.next_at <= now + ahead for renewal in values):
             return []
         batch: list[int] = []
         for renewal in values:
-            if renewal.next_at <= now + renewal.ttl / 12:
+            if renewal.next_at <= now + max(ahead, renewal.ttl / 12):
                 renewal.next_at = now + renewal.ttl / 3
                 batch.append(renewal.lease)
         return batch

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import math
-import random
 import time
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Self
@@ -19,7 +17,6 @@ from ..errors import (
     ClientClosed,
     ClusterMismatch,
     Compacted,
-    ConnectionLost,
     CoordinatorError,
     FutureRevision,
     InvalidRequest,
@@ -28,10 +25,11 @@ from ..errors import (
     UpgradeNeeded,
 )
 from ..picker import Picker
-from ..protocol.kv import KeyValue, Progress
-from ..protocol.services import PASSING, PROGRESS, WARNING, Instance
+from ..protocol.kv import KeyValue  # noqa: TC001 - importable from here in earlier releases
+from ..protocol.services import PASSING, WARNING, Instance
 from ._copy import CopyScope, LocalCopy
 from ._copy_file import CopyFile, StoredCopy, boot_id
+from ._polls import PeriodicPoll, progress_requests
 
 if TYPE_CHECKING:
     import os
@@ -43,11 +41,12 @@ if TYPE_CHECKING:
 
 __all__ = ["Cache"]
 
-CONFIRM_SECONDS: Final = 2.0
-"""How often the cluster is asked to confirm that the copy is up to date."""
-STALENESS_MS: Final = 500
-"""How stale a confirmation may be. Members therefore ask the leader twice a second, however many
-clients poll them."""
+CONFIRM_SECONDS: Final = 2.5
+"""How often the cluster is asked to confirm that the copy is up to date. A session with the default
+TTL needs a heartbeat just as often."""
+STALENESS_MS: Final = 200
+"""How stale a confirmation may be. With `CONFIRM_SECONDS` and the time for the answer, it must stay
+below the documented age of 3 s."""
 OPEN_SECONDS: Final = 5.0
 """How long `Cache.open` waits for the cluster if there is no copy on disk."""
 DISK_OPEN_SECONDS: Final = 1.0
@@ -63,8 +62,6 @@ RETRY_SECONDS_MAX: Final = 0.5
 _RETAIN_SECONDS: Final = 30.0
 """How long instances have to register with a cluster that has replaced theirs, before the copy
 drops them. Time during which the new cluster is unreachable does not count."""
-_PHASE: Final = random.random()
-"""Offset of the polls: the copies of one process poll in one frame, while processes spread out."""
 _FIRST_REVISION: Final = 1
 _NO_INSTANCES: Final[dict[str, Instance]] = {}
 
@@ -461,7 +458,8 @@ class Cache(WarnsIfUnused):
         for stream in copy.streams:
             stream.wake = wakeup.set
             link.open(stream)
-        due_at = _next_due() if self._is_confirmed else 0.0
+        periodic = PeriodicPoll(link.here(), copy, CONFIRM_SECONDS, STALENESS_MS, self._on_poll)
+        periodic.start()
         asked_at, backoff = 0.0, doubling(RETRY_SECONDS, RETRY_SECONDS_MAX)
         try:
             while True:
@@ -474,24 +472,36 @@ class Cache(WarnsIfUnused):
                         link.grant(stream, credit)
                 self._wake_waiters()
                 has_waiters = any(not waiter.future.done() for waiter in self._waiters)
-                is_due = has_waiters or now() >= due_at
-                ask_at = min(due_at, asked_at + CATCH_UP_SECONDS) if is_uneven else due_at
-                if is_due or now() >= ask_at:
+                is_due = has_waiters or not self._is_confirmed
+                ask_at = asked_at + CATCH_UP_SECONDS
+                if is_due or (is_uneven and now() >= ask_at):
                     asked_at = now()
-                    if not await self._poll_progress(is_due):
+                    if await self._poll_progress(is_due):
+                        backoff.reset()
+                    else:
                         self._is_confirmed = False
                         await backoff.sleep()
-                        continue
-                    backoff.reset()
-                    if is_due:
-                        due_at = _next_due()
                 else:
                     with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(ask_at - now()):
+                        async with asyncio.timeout(ask_at - now() if is_uneven else None):
                             await wakeup.wait()
         finally:
+            periodic.stop()
             for stream in copy.streams:
                 link.close_stream(stream)
+
+    def _on_poll(self, confirmed_at: float | None) -> None:
+        """Handle the result of a periodic poll; `_watch` wakes only if it has work to do."""
+        if confirmed_at is None:
+            if self._is_confirmed:
+                self._is_confirmed = False
+                self._wakeup.set()
+            return
+        if any(stream.items for stream in self._copy.streams):
+            self._wakeup.set()  # Applying them earns the member credit.
+        self._copy.advance()
+        self._confirm(confirmed_at)
+        self._wake_waiters()
 
     async def _poll_progress(self, is_due: bool) -> bool:
         """Ask every watch for its progress; return whether all answered.
@@ -503,13 +513,8 @@ class Cache(WarnsIfUnused):
         # Waiters need the tightest bound, 1 ms; 0 asks for no confirmation at all.
         staleness_ms = (1 if self._waiters else STALENESS_MS) if is_due else 0
         try:
-            self._check_member()
-            await asyncio.gather(
-                *(
-                    link.call_once(Progress(stream.id, staleness_ms), CONFIRM_SECONDS)
-                    for stream in copy.streams
-                )
-            )
+            requests = progress_requests(link, copy, staleness_ms)
+            await asyncio.gather(*(link.call_once(each, CONFIRM_SECONDS) for each in requests))
         except ClientClosed:
             raise
         except CoordinatorError as error:
@@ -530,22 +535,6 @@ class Cache(WarnsIfUnused):
                         )
                     )
         return True
-
-    def _check_member(self) -> None:
-        """Check that the current member can report the progress of the watches.
-
-        Raises:
-            ConnectionLost: There is no connection, or not all watches are open yet.
-            UpgradeNeeded: The member's release cannot report progress.
-        """
-        hello = self._link.hello
-        if hello is None or not all(stream.id for stream in self._copy.streams):
-            raise ConnectionLost("the watches are being opened")
-        if PROGRESS not in hello.features:
-            raise UpgradeNeeded(
-                f"member {hello.member_name} must be upgraded to confirm local copies",
-                members=[hello.member_name],
-            )
 
     def _confirm(self, at: float) -> None:
         """Record that the copy was up to date at time ``at``, and store it if that is due."""
@@ -605,11 +594,6 @@ class Cache(WarnsIfUnused):
             if not self._stored_at:  # Warn only on the first attempt.
                 _log.warning("the local copy cannot be kept in %s: %s", self._file.path, error)
         self._stored_revision, self._stored_at, self._store_task = stored.revision, at, None
-
-
-def _next_due() -> float:
-    """Return when the copies of this process are next to be confirmed."""
-    return (math.floor(now() / CONFIRM_SECONDS - _PHASE) + 1 + _PHASE) * CONFIRM_SECONDS
 
 
 # Names of earlier releases, which programs may still use.

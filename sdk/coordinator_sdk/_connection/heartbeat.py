@@ -1,0 +1,148 @@
+"""The one periodic exchange of a client: it renews leases, confirms copies and tests the member.
+
+Pure: time is an argument. A heartbeat is due when a lease needs renewal, when a local copy needs
+confirmation, or when the member has been silent for a while. Whichever comes first takes along the
+renewals that could not wait for the next one, so an idle client sends a single frame per interval.
+Any frame from the member shows that it is alive, so a ping is sent only if there is nothing else to
+ask, or if the answer is late.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Protocol
+
+from ..protocol.cluster import Ping
+from ..protocol.kv import LeaseKeepAlive
+from .calls import BEAT, NOBODY, PendingCall, RenewalSink, decode_nothing
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from .conversation import Conversation
+    from .renewal import LeaseRenewals
+
+LEASES_PER_RENEWAL: Final = 1000
+"""Most leases in one keepalive request; members refuse much larger ones."""
+QUIET_SECONDS_MAX: Final = 5.0
+"""How long a member may be silent before it is tested, and then again before it is left."""
+ANSWER_SECONDS: Final = 0.5
+"""How long after a heartbeat a member may stay silent before it is pinged."""
+EARLY_SECONDS: Final = 0.01
+"""How early a heartbeat may be sent, so that an imprecise timer need not fire twice."""
+
+
+class Poller(Protocol):
+    """Adds requests to heartbeats, as a local copy does.
+
+    Attributes:
+        due_at: When it needs the next heartbeat.
+    """
+
+    due_at: float
+
+    def poll(self, at: float) -> None:
+        """Queue its requests in the conversation, and advance `due_at`."""
+
+
+class Heartbeat:
+    """Decides when a client sends a heartbeat, and when it gives up on a silent member.
+
+    Args:
+        conversation: Takes the requests.
+        renewals: The leases to renew.
+        now: The clock, for the sinks of renewals.
+
+    Attributes:
+        pollers: The pollers; after adding one, make sure that the connection's timer is set.
+        heard_at: When the member sent its last frame.
+    """
+
+    def __init__(
+        self, conversation: Conversation, renewals: LeaseRenewals, now: Callable[[], float]
+    ) -> None:
+        self.pollers: list[Poller] = []
+        self.heard_at = 0.0
+        self._conversation = conversation
+        self._renewals = renewals
+        self._now = now
+        self._asked_at = 0.0
+        """When the first heartbeat since the member's last frame was sent; 0 if none was."""
+        self._leave_at = 0.0
+        """When the member is given up; 0 unless a ping is unanswered."""
+
+    def heard(self, at: float) -> None:
+        """Record a sign of life from the member."""
+        self.heard_at, self._asked_at, self._leave_at = at, 0.0, 0.0
+
+    def send_due(self, at: float) -> bool:
+        """Queue the heartbeat if it is due; return whether anything was queued."""
+        conversation, soon = self._conversation, at + EARLY_SECONDS
+        queued, quiet = len(conversation.queue), self._quiet_seconds()
+        pollers = [poller for poller in self.pollers if poller.due_at <= soon]
+        is_watching = self._is_watching()
+        if not is_watching:
+            self._asked_at = self._leave_at = 0.0
+        is_quiet = is_watching and not self._asked_at and soon >= self.heard_at + quiet
+        if conversation.greeted:  # The renewal goes first, so that the polls share its answer.
+            self._renew(at, quiet if pollers or is_quiet else 0.0)
+        for poller in pollers:
+            poller.poll(at)
+        if len(conversation.queue) > queued:
+            self._asked_at = self._asked_at or at
+        elif is_quiet:
+            self._ping(at, quiet)
+        if is_watching and self._asked_at and not self._leave_at:
+            ping_at, waited = self._ping_time(quiet)
+            if at >= ping_at:
+                self._ping(at, quiet - waited)
+        return len(conversation.queue) > queued
+
+    def is_unanswered(self, at: float) -> bool:
+        """Whether the member has been silent for so long that the client should leave it."""
+        return 0 < self._leave_at <= at
+
+    def next_at(self) -> float | None:
+        """Return when a poll, a ping or leaving the member is due next; None for never."""
+        moments = [poller.due_at for poller in self.pollers]
+        if self._is_watching():
+            quiet = self._quiet_seconds()
+            test_at = self._ping_time(quiet)[0] if self._asked_at else self.heard_at + quiet
+            moments.append(self._leave_at or test_at)
+        return min(moments, default=None)
+
+    def _is_watching(self) -> bool:
+        """Whether there is a member on which leases, streams or calls depend."""
+        conversation = self._conversation
+        return conversation.greeted and (
+            conversation.has_streams() or bool(self._renewals) or conversation.busy()
+        )
+
+    def _quiet_seconds(self) -> float:
+        """Return the tolerated silence; twice as much still leaves half a TTL to fail over."""
+        ttl = self._renewals.shortest_ttl()
+        return QUIET_SECONDS_MAX if ttl is None else min(QUIET_SECONDS_MAX, ttl / 4)
+
+    def _ping_time(self, quiet: float) -> tuple[float, float]:
+        """Return when to ping after an unanswered heartbeat, and how long it was suspect by then.
+
+        A heartbeat also needs the leader, so only a ping shows whether this member is at fault.
+        """
+        suspect_at = min(self.heard_at + quiet, self._asked_at + ANSWER_SECONDS)
+        suspect_at = max(suspect_at, self._asked_at)
+        ping_at = max(suspect_at, self._asked_at + min(ANSWER_SECONDS, quiet / 5))
+        return ping_at, ping_at - suspect_at
+
+    def _ping(self, at: float, patience: float) -> None:
+        self._asked_at, self._leave_at = self._asked_at or at, at + patience
+        ping = PendingCall(Ping(), decode_nothing, BEAT, NOBODY, None, 2 * patience)
+        self._conversation.submit(ping)
+
+    def _renew(self, at: float, ahead: float) -> None:
+        renewals = self._renewals
+        due = renewals.due(at, ahead)
+        for start in range(0, len(due), LEASES_PER_RENEWAL):
+            leases = due[start : start + LEASES_PER_RENEWAL]
+            sink, body = RenewalSink(renewals, leases, self._now), LeaseKeepAlive(leases)
+            limit = (renewals.shortest_ttl() or 0.0) / 2
+            sink.call = PendingCall(body, body.decode_answer, BEAT, sink, None, limit)
+            self._conversation.submit(sink.call)

@@ -1,0 +1,131 @@
+"""Ask the member how far the watches of a local copy have progressed."""
+
+from __future__ import annotations
+
+import math
+import random
+from typing import TYPE_CHECKING, Final
+
+from .._connection.calls import BEAT, PendingCall, Sink, decode_nothing
+from .._connection.clock import now
+from ..errors import ConnectionLost, CoordinatorError, UpgradeNeeded
+from ..protocol.cluster import JOINT_PROGRESS
+from ..protocol.kv import JOINT_PROGRESS_MAX, Progress
+from ..protocol.services import PROGRESS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from .._connection.connection import ClusterConnection
+    from ._copy import LocalCopy
+
+_PHASE: Final = random.random()
+"""Offset of the polls: the copies of one process poll in one frame, while processes spread out."""
+
+
+def progress_requests(
+    link: ClusterConnection, copy: LocalCopy, staleness_ms: int
+) -> list[Progress]:
+    """Return the requests that make every watch of a copy report its progress.
+
+    Raises:
+        ConnectionLost: There is no connection, or not all watches are open yet.
+        UpgradeNeeded: The member's release cannot report progress.
+    """
+    hello, ids = link.hello, [stream.id for stream in copy.streams]
+    if hello is None or not all(ids):
+        raise ConnectionLost("the watches are being opened")
+    if PROGRESS not in hello.features:
+        raise UpgradeNeeded(
+            f"member {hello.member_name} must be upgraded to confirm local copies",
+            members=[hello.member_name],
+        )
+    step = JOINT_PROGRESS_MAX if JOINT_PROGRESS in hello.features else 1
+    return [
+        Progress(ids[start], staleness_ms, ids[start + 1 : start + step])
+        for start in range(0, len(ids), step)
+    ]
+
+
+class PeriodicPoll:
+    """Has a copy confirmed in the heartbeats of a connection, without a task or timer of its own.
+
+    Args:
+        link: The connection.
+        copy: The copy.
+        interval: Seconds between polls.
+        staleness_ms: How stale a confirmation may be.
+        on_result: Gets the time at which the copy was up to date, or None if a poll has failed.
+
+    Attributes:
+        due_at: When the next poll is due.
+        is_stopped: Whether `stop` was called.
+    """
+
+    def __init__(
+        self,
+        link: ClusterConnection,
+        copy: LocalCopy,
+        interval: float,
+        staleness_ms: int,
+        on_result: Callable[[float | None], None],
+    ) -> None:
+        self._link = link
+        self._copy = copy
+        self._interval = interval
+        self._staleness_ms = staleness_ms
+        self._on_result = on_result
+        self._phase = _PHASE
+        self.is_stopped = False
+        self.due_at = self._due_after(now())
+
+    def start(self) -> None:
+        """Join the heartbeats."""
+        self._link.heartbeat.pollers.append(self)
+        self._link.schedule_check_by(self.due_at)
+
+    def stop(self) -> None:
+        """Leave the heartbeats, and ignore answers that are still on their way."""
+        self.is_stopped = True
+        self._link.heartbeat.pollers.remove(self)
+
+    def poll(self, at: float) -> None:
+        """Queue the requests of one poll."""
+        # The poll may be a little early, and must then not be due again at once.
+        self.due_at = self._due_after(max(at, self.due_at + self._interval / 2))
+        try:
+            requests = progress_requests(self._link, self._copy, self._staleness_ms)
+        except CoordinatorError:
+            self.report(None)
+            return
+        sink = _Answers(self, len(requests), at - self._staleness_ms / 1000)
+        for request in requests:
+            call = PendingCall(request, decode_nothing, BEAT, sink, None, self._interval)
+            self._link.conversation.submit(call)
+
+    def report(self, confirmed_at: float | None) -> None:
+        """Pass on the result of a poll."""
+        if not self.is_stopped:
+            self._on_result(confirmed_at)
+
+    def _due_after(self, at: float) -> float:
+        return (math.floor(at / self._interval - self._phase) + 1 + self._phase) * self._interval
+
+
+class _Answers(Sink):
+    """Collects the answers to the requests of one poll."""
+
+    def __init__(self, poll: PeriodicPoll, count: int, confirms_at: float) -> None:
+        self._poll, self._missing, self._confirms_at = poll, count, confirms_at
+
+    def done(self) -> bool:
+        return not self._missing
+
+    def set_result(self, result: None, /) -> None:
+        self._missing -= 1
+        if not self._missing:
+            self._poll.report(self._confirms_at)
+
+    def set_exception(self, exception: BaseException, /) -> None:
+        self._missing = 0
+        self._poll.report(None)
