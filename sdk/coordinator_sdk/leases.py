@@ -111,7 +111,7 @@ class Leases(ClientPart):
         Args:
             ttl: Seconds from its last renewal until it expires.
             lease: The id to use; 0 lets the cluster choose.
-            keepalive: Whether to renew it in the background, three times per TTL.
+            keepalive: Whether to renew it in the background, three or four times per TTL.
 
         Returns:
             The lease. Await it, or use it in ``async with`` to revoke it on exit.

@@ -334,7 +334,8 @@ class Sessions:
                     ...
 
         Args:
-            ttl: Seconds from its last renewal until it expires. It is renewed three times per TTL.
+            ttl: Seconds from its last renewal until it expires. It is renewed three or four times
+                per TTL.
             metadata: Shown to operators.
 
         Returns:

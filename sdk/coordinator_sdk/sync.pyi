@@ -1952,7 +1952,7 @@ class Leases:
         Args:
             ttl: Seconds from its last renewal until it expires.
             lease: The id to use; 0 lets the cluster choose.
-            keepalive: Whether to renew it in the background, three times per TTL.
+            keepalive: Whether to renew it in the background, three or four times per TTL.
 
         Returns:
             The lease. Await it, or use it in ``with`` to revoke it on exit.
@@ -2013,7 +2013,8 @@ class Sessions:
                     ...
 
         Args:
-            ttl: Seconds from its last renewal until it expires. It is renewed three times per TTL.
+            ttl: Seconds from its last renewal until it expires. It is renewed three or four times
+                per TTL.
             metadata: Shown to operators.
 
         Returns:

@@ -78,7 +78,7 @@ async def test_renewals_are_split_to_fit_the_members_limit(
     link, asked = client._link, list[list[int]]()
     opened = [Session(link, n, 60.0, now(), client.sessions._live_sessions) for n in range(1, 2501)]
     monkeypatch.setattr(link.conversation, "submit", lambda call: asked.append(call.body.leases))
-    link._renew(now() + 40.0)
+    link.heartbeat._renew(now() + 40.0, 0.0)
     monkeypatch.undo()
     assert [len(leases) for leases in asked] == [1000, 1000, 500]
     assert [lease for leases in asked for lease in leases] == [each.id for each in opened]
