@@ -124,6 +124,7 @@ def test_an_agent_does_not_abandon_slow_attempts():
     play(scene)
 
 
+@pytest.mark.spreads
 @pytest.mark.parametrize(("flags", "used"), [([], 3), (["--spread=none"], 1)])
 def test_agents_spread_over_their_endpoints(flags: list[str], used: int):
     async def scene(members: list[Member]) -> None:

@@ -154,7 +154,7 @@ function simulate(t: TestContext) {
 
 test("a fleet recovers although handshakes queue up, with one handshake for each client and survivor", async (t) => {
   const { members, pass, fleet, count } = simulate(t);
-  const clients = fleet(40);
+  const clients = fleet(40, { spread: "none" });
   for (const client of clients) client.shortestTtlMs = () => 10_000;
   await pass(500);
   for (const member of members) member.handshakeMs = 200;
@@ -167,7 +167,7 @@ test("a fleet recovers although handshakes queue up, with one handshake for each
 test("frozen members are passed over, and their attempts are closed once one succeeds", async (t) => {
   const { members, pass, open } = simulate(t);
   members[0].state = members[1].state = "frozen";
-  const client = open();
+  const client = open({ spread: "none" });
   await pass(4500);
   assert.deepEqual([client.state, client.endpoint], ["connected", members[2].url]);
   assert.deepEqual(members.map(({ sockets }) => sockets.size), [0, 0, 1]);
@@ -177,7 +177,7 @@ test("an earlier attempt may still win", async (t) => {
   const { members, pass, open, count } = simulate(t);
   members[0].handshakeMs = 9000;
   members[1].state = members[2].state = "frozen";
-  const client = open();
+  const client = open({ spread: "none" });
   await pass(9500);
   assert.deepEqual([client.state, client.endpoint, count("handshakes")], ["connected", members[0].url, [1, 1, 1]]);
 });
@@ -221,7 +221,7 @@ test("a standby does not outlive its credential", async (t) => {
 test("a member without standbys is asked once", async (t) => {
   const { members, pass, open, count } = simulate(t);
   for (const member of members) member.hasStandbys = false;
-  open();
+  open({ spread: "none" });
   await pass(SETTLED_MS + 80_000);
   assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 1], [1, 0, 0]]);
 });
@@ -229,9 +229,10 @@ test("a member without standbys is asked once", async (t) => {
 test("clients spread over the given endpoints, and again after a restart", async (t) => {
   const { members, pass, fleet, count } = simulate(t);
   fleet(90);
-  await pass(SETTLED_MS);
+  await pass(500);
   const spread = count("clients");
   assert.ok(Math.min(...spread) >= 20, String(spread));
+  await pass(SETTLED_MS);
   members[1].kill();
   await pass(15_000);
   members[1].state = "up";
@@ -251,9 +252,13 @@ for (const [spread, moves] of [["given", false], ["all", true]] as const) {
 }
 
 test("a client stays while a call is in flight, or a stream would not resume", async (t) => {
-  const { pass, fleet, count } = simulate(t);
-  for (const client of fleet(10)) client.call("kv.range", { key: "" }, { once: true, timeoutMs: Infinity }).catch(() => {});
-  for (const client of fleet(10)) client.stream("kv.watch", { key: "" }, { item() {}, ended() {} });
+  const { members, pass, fleet, count } = simulate(t);
+  members[1].state = members[2].state = "down";
+  const [callers, watchers] = [fleet(10), fleet(10)];
+  await pass(500);
+  for (const client of callers) client.call("kv.range", { key: "" }, { once: true, timeoutMs: Infinity }).catch(() => {});
+  for (const client of watchers) client.stream("kv.watch", { key: "" }, { item() {}, ended() {} });
+  members[1].state = members[2].state = "up";
   await pass(SETTLED_MS);
   assert.deepEqual(count("clients"), [20, 0, 0]);
 });

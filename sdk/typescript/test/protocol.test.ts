@@ -134,7 +134,7 @@ test("a forgotten client resends only what was certainly not applied", async (t)
 test("a client moves from a member without a leader to one that has one", async (t) => {
   const { cluster, next } = scripted(t);
   cluster.leaderless.add(A);
-  const client = await open(t, { endpoints: [A, B] });
+  const client = await open(t, { endpoints: [A, B], spread: "none" });
   client.kv.put("k", "v").catch(() => {});
   assert.equal((await next("kv.put")).socket.endpoint, B);
 });

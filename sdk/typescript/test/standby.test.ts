@@ -7,18 +7,20 @@ import { hold, members, open, Proxy, take, unique, until } from "./support.ts";
 
 const ttlMs = 600_000;
 
-/** Let the client's first standby become due. Of the endpoints that it then ranks, the last is the best. */
+/** Let the client's first standby become due. */
 function age(t: TestContext): void {
   const [monotonic, wall] = [performance.now.bind(performance), Date.now];
   t.mock.method(performance, "now", () => monotonic() + FIRST_MS[1]);
   t.mock.method(Date, "now", () => wall() + FIRST_MS[1]);
-  let random = 1;
-  t.mock.method(Math, "random", () => (random *= 0.9));
 }
 
 test("a client moves through its standby, and keeps its streams, its lock and its place in a queue", async (t) => {
   const [first, second] = [await Proxy.start(t, members[0]!.url), await Proxy.start(t, members[1]!.url)];
+  let random = 1;
+  t.mock.method(Math, "random", () => (random *= 0.9)); // The second endpoint gets the better rank.
+  second.mode = "down";
   const [client, other] = [await open(t, { endpoints: [first.url, second.url] }), await open(t)];
+  second.mode = "open";
   const [held, awaited, order] = [unique(), unique(), [] as string[]];
   const [own, blocker] = [await hold(client, held, { ttlMs }), await hold(other, awaited, { ttlMs })];
   const waits = [];

@@ -4,8 +4,9 @@
  * A fleet's TLS handshakes do not fit into one TTL. So a client that has run for a while opens a *standby* to
  * another member, which only needs a greeting to become its connection. Only a member with a leader accepts one.
  *
- * Each client ranks its endpoints at random, and keeps the standby at the best one that it is not using. If that
- * ranks above the current endpoint, the client moves there. This spreads a fleet, also after a member's restart.
+ * Each client ranks its endpoints at random, starts with the best, and keeps the standby at the best one that it is
+ * not using. If that ranks above the current endpoint, the client moves there, so a restarted member gets its
+ * clients back.
  */
 
 import { hasCode, ignore } from "../errors.ts";
@@ -69,6 +70,7 @@ export class Standby {
     this.#endpoints = endpoints;
     this.#spread = spread;
     this.#host = host;
+    endpoints.current = this.#ranking()[0] ?? endpoints.current;
   }
 
   /** Where the standby leads; undefined without one. */
@@ -136,22 +138,30 @@ export class Standby {
     this.#search.clear();
   }
 
+  /** Return all endpoints, the best first. Those to which the client does not spread keep their order, at the end. */
+  #ranking(): string[] {
+    const { all, given } = this.#endpoints;
+    const homes = { given, all, none: [] }[this.#spread];
+    this.#ranks = new Map(homes.map((endpoint) => [endpoint, this.#ranks.get(endpoint) ?? Math.random()]));
+    return all.toSorted((a, b) => this.#rank(a) - this.#rank(b));
+  }
+
+  #rank(endpoint: string): number {
+    return this.#ranks.get(endpoint) ?? 1;
+  }
+
   async #maintain(): Promise<void> {
     const [hello, { all, given, current }] = [this.#hello, this.#endpoints];
     this.#dueAt = Infinity;
-    const homes = { given, all, none: [] }[this.#spread];
-    this.#ranks = new Map(homes.map((endpoint) => [endpoint, this.#ranks.get(endpoint) ?? Math.random()]));
-    const rank = (endpoint: string) => this.#ranks.get(endpoint) ?? 1;
     // Members refuse the pages of other origins, unless they were configured to accept them.
     const usable = hasOrigin() && this.#spread !== "all" ? given : all;
-    const wanted = usable.filter((endpoint) => !this.#unsuitable.has(endpoint));
-    wanted.sort((a, b) => rank(a) - rank(b));
+    const wanted = this.#ranking().filter((endpoint) => usable.includes(endpoint) && !this.#unsuitable.has(endpoint));
     for (const endpoint of wanted) {
       const hasLeader = await this.#ask(endpoint);
       if (hello !== this.#hello) return;
       this.#probes.get(endpoint)?.close();
       if (endpoint !== this.endpoint) continue;
-      if (hasLeader && rank(endpoint) < rank(current)) this.#moveUntil = now() + QUIET_MS;
+      if (hasLeader && this.#rank(endpoint) < this.#rank(current)) this.#moveUntil = now() + QUIET_MS;
       break;
     }
     this.#misses = wanted[0] === this.endpoint ? 0 : this.#misses + 1;
