@@ -308,7 +308,8 @@ def _keep_alive(connection: Connection, id: int, op: LeaseKeepAlive) -> None:
     connection.renewed_ms = node.replica.now_ms
     # The first renewal of a connection may follow a failover, and frequent ones may be awaited.
     if previous_ms and connection.renewed_ms - previous_ms >= PERIODIC_RENEWAL_MS:
-        connection.after_renewal = followers = []
+        followers: list[Callable[[], None]] = []
+        connection.after_renewal = followers
         node.renewals.renew(op.leases, partial(_renewed_periodically, connection, id, followers))
     else:
         node.keepalive(op.leases, partial(_renewed, connection, id))

@@ -211,7 +211,9 @@ async def agent(
         listen("127.0.0.1", 0) as listener,
     ):
         host, port = listener.getsockname()
-        settings = Settings("", host, port, (cluster.url,), NODE, host, "dc1", "default", 60.0)
+        settings = Settings(
+            "", host, port, (cluster.url,), NODE, host, "dc1", "default", 60.0, "given"
+        )
         running, stop = program._Agent(settings, store), asyncio.Event()
         serving = asyncio.create_task(running.serve(listener, stop, lambda: None))
         await until(

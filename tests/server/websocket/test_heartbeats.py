@@ -116,7 +116,7 @@ async def test_one_progress_request_covers_several_watches(member: Running) -> N
         ids = await open_watches(socket, member.node.revision)
         revision = (await socket.call(Put(b"elsewhere", b""), PutResult)).revision
         await socket.send(Progress(ids[0], 200, ids[1:]))
-        reported = {}
+        reported: dict[int, list[object]] = {}
         while isinstance(item := await socket.item(), Stream):
             reported |= dict.fromkeys(item.ids, MSGPACK.decode_value(item.item, list)[:2])
         assert isinstance(item, Result)
