@@ -2,6 +2,7 @@
 
 import gc
 import os
+import random
 from collections.abc import AsyncIterator, Generator, Iterator
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ from hypothesis import HealthCheck, settings
 
 from coordinator.node.containment import Containment
 from coordinator_sdk import Client
+from coordinator_sdk._connection import standby
 from coordinator_sdk.testing import CoordinatorProcess, running
 from tests.engines.contract import differences
 from tests.support import forked, production
@@ -102,6 +104,18 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         for number, path in enumerate(files):
             places[path] = FIRST.get(path.parent.name, number / len(files))
     items.sort(key=lambda item: places[item.path])
+
+
+@pytest.fixture(autouse=True)
+def repeatable_endpoint_order(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Let the clients of this process rank their endpoints as given, so that tests are repeatable.
+
+    With the mark ``spreads``, they rank them at random as usual, but from a fixed seed.
+    """
+    is_random = request.node.get_closest_marker("spreads")
+    shuffled = standby._shuffled if is_random else lambda endpoints, seed: list(endpoints)
+    with patch.multiple(standby, _shuffled=shuffled, _random=random.Random(0)):
+        yield
 
 
 @pytest.fixture(autouse=True)

@@ -467,6 +467,7 @@ class Context:
             connect_timeout=self.dial_timeout if waits else 0,
             timeout=self.command_timeout,
             namespace=self.namespace,
+            spread="none",  # Commands such as `status` report on the first member that answers.
         )
         _internal.connection_of(client).workers.handles_sigterm = False  # `Signals` does.
         return client

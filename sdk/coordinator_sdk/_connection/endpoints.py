@@ -95,10 +95,9 @@ class Rotation:
         everything = self.all
         return everything[self._index % len(everything)]
 
-    def advance(self) -> bool:
-        """Move to the next endpoint; return whether that starts a new round."""
+    def advance(self) -> None:
+        """Move to the next endpoint."""
         self._index = (self._index + 1) % len(self.all)
-        return self._index == 0
 
     def choose(self, endpoint: Endpoint) -> None:
         """Make an endpoint the current one."""

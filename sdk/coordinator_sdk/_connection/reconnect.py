@@ -8,8 +8,9 @@ for each endpoint, slow members get no additional load. docs/adr/0030 has the re
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
-from typing import TYPE_CHECKING, Final, Protocol, TypeGuard
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeGuard
 
 from ..errors import (
     ClientError,
@@ -41,6 +42,7 @@ PATIENCE_SECONDS_MIN: Final = 0.5
 REPLACED_SECONDS: Final = 30.0
 """How long a cluster must be unreachable before another one at a given endpoint replaces it."""
 
+_INSTANT_SECONDS: Final = 0.01
 _FAILURES: Final = (OSError, TimeoutError, ValueError, CoordinatorError)
 
 
@@ -113,12 +115,15 @@ class Connector:
             rounds: How many rounds count as failed already, for the backoff.
         """
         winner: asyncio.Future[WebSocket] = asyncio.get_running_loop().create_future()
-        self._refusals, self._reached_at = {}, now()
+        self._refusals, self._reached_at, tried = {}, now(), 0
         try:
             while not winner.done():
                 await self.try_endpoint(self._rotation.current(), winner)
-                if not winner.done() and self._rotation.advance():
-                    rounds += 1
+                if winner.done():
+                    break
+                self._rotation.advance()
+                if (tried := tried + 1) >= len(self._rotation.all):
+                    rounds, tried = rounds + 1, 0
                     refusal, self._refusals = self._refusal(), {}
                     if refusal is not None:
                         await self._connection.on_refused(refusal)
@@ -128,7 +133,7 @@ class Connector:
         return winner.result()
 
     async def try_endpoint(self, endpoint: Endpoint, winner: asyncio.Future[WebSocket]) -> None:
-        """Start an attempt unless one is open; return once it fails or is slow, or any succeeds."""
+        """Start an attempt unless one is open; return once it fails or stalls, or any succeeds."""
         attempt = self._attempts.get(endpoint)
         if attempt is None or attempt.done():
             if attempt is not None:
@@ -146,12 +151,18 @@ class Connector:
             self._attempts[endpoint] = attempt
         longest = 2 * self._connection.renewals.longest_pause(now())
         patience = min(self._share_of_timeout(), max(longest, PATIENCE_SECONDS_MIN))
-        try:
-            async with self.timeouts.after(patience):
-                await asyncio.wait([attempt, winner], return_when=asyncio.FIRST_COMPLETED)
-        except TimeoutError:
-            if not (attempt.done() or winner.done()):
-                self._record_failure(endpoint, _silence(endpoint, patience))
+        outcomes: list[asyncio.Future[Any]] = [attempt, winner]
+        left = patience
+        while left > _INSTANT_SECONDS:
+            with contextlib.suppress(TimeoutError):
+                async with self.timeouts.after(left):
+                    await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)
+            if attempt.done() or winner.done():
+                return
+            # A member that has answered a step is alive, and another attempt would only add load.
+            steps = (one.stepped_at for one in self.sockets if one.endpoint == endpoint)
+            left = max(steps, default=float("-inf")) + patience - now()
+        self._record_failure(endpoint, _silence(endpoint, patience))
 
     def _share_of_timeout(self) -> float:
         """Return one endpoint's share of the connect timeout; each gets at least a second."""

@@ -3,9 +3,9 @@
 A fleet's TLS handshakes do not fit into one TTL. So a client that has run for a while opens a
 *standby* to another member, which only needs a greeting to become its connection.
 
-Each client ranks its endpoints at random, and keeps the standby at the best one that it is not
-using. If that ranks above the current endpoint, the client moves there. This one rule spreads a
-fleet after its start and after a member's restart. docs/adr/0030 has the reasons.
+Each client ranks its endpoints at random, starts with the best, and keeps the standby at the best
+one that it is not using. If that ranks above the current endpoint, the client moves there, so a
+restarted member gets its clients back. docs/adr/0030 has the reasons.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol
 
 from ..errors import ConnectionLost, CoordinatorError
 from ..protocol.auth import Reauthenticate
@@ -46,6 +46,8 @@ QUIET_POLL_SECONDS, QUIET_POLLS = 0.05, 40
 """How long a move waits for a moment without calls in flight."""
 _PROOF_ID, _HELLO_ID = 2**52, 2**52 + 1
 """No call has these ids, so an answer that arrives after the promotion is ignored."""
+_random: random.Random = random.SystemRandom()
+"""Not the shared generator: a fleet whose program seeds that would act in unison."""
 
 
 class Connection(Protocol):
@@ -84,7 +86,8 @@ class _StandbySocket:
             hello = Hello(cluster=self._connection.conversation.cluster, features=[STANDBY])
             self.socket.send(MSGPACK.encode_requests(0, [*proof, (_HELLO_ID, hello)]))
         answer = self._answer
-        await asyncio.wait([answer, self.socket.lost], return_when=asyncio.FIRST_COMPLETED)
+        outcomes: list[asyncio.Future[Any]] = [answer, self.socket.lost]
+        await asyncio.wait(outcomes, return_when=asyncio.FIRST_COMPLETED)
         return answer.result() if answer.done() else None
 
     def _receive(self, data: memoryview | bytes) -> None:
@@ -117,12 +120,13 @@ class Standby:
         self._connection = connection
         self._rotation = rotation
         self._spread = spread
-        self._seed = str(random.getrandbits(64))
+        self._seed = str(_random.getrandbits(64))
         self._has_waited = False
         """Whether the client has run long enough for its first standby."""
         self._ready: _StandbySocket | None = None
         self._opening: _StandbySocket | None = None
         self._task: asyncio.Task[None] | None = None
+        rotation.choose(self._ranking()[0])
 
     @property
     def endpoint(self) -> Endpoint | None:
@@ -169,7 +173,7 @@ class Standby:
         unsuitable = {current, *(one for one in learned if one.url in greeting.endpoints[:1])}
         while True:
             await asyncio.sleep(
-                random.uniform(*NEXT_SECONDS if self._has_waited else FIRST_SECONDS)
+                _random.uniform(*NEXT_SECONDS if self._has_waited else FIRST_SECONDS)
             )
             self._has_waited = True
             ranking = self._ranking()
@@ -194,7 +198,7 @@ class Standby:
         """Return all endpoints, the best first; the order does not depend on the current one."""
         homes = self._homes()
         others = [endpoint for endpoint in self._rotation.all if endpoint not in homes]
-        return sorted(homes, key=lambda one: random.Random(self._seed + one.url).random()) + others
+        return _shuffled(homes, self._seed) + others
 
     async def _open(self, endpoint: Endpoint, member: int, unsuitable: set[Endpoint]) -> bool:
         """Open the standby at an endpoint, or confirm it there; return whether that worked.
@@ -242,3 +246,8 @@ class Standby:
                 self._connection.move_to(endpoint)
                 return
             await asyncio.sleep(QUIET_POLL_SECONDS)
+
+
+def _shuffled(endpoints: list[Endpoint], seed: str) -> list[Endpoint]:
+    """Return endpoints in a random order that does not change when others are added or removed."""
+    return sorted(endpoints, key=lambda endpoint: random.Random(seed + endpoint.url).random())

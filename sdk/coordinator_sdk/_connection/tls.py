@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import ssl
 import time
@@ -84,16 +85,16 @@ class Trust:
     def _make_context(self) -> ssl.SSLContext:
         tls = self._tls
         try:
-            if tls.ca is not None:
-                dialling_context(tls.ca)
-        except (ssl.SSLError, OSError):
-            raise InvalidRequest(
-                f"tls.ca: {os.fspath(tls.ca or '')!r} contains no PEM certificate", field="tls.ca"
-            ) from None
-        try:
             return tls.context()
         except (ssl.SSLError, OSError) as error:
-            raise _unusable(tls, str(getattr(error, "reason", None) or "")) from None
+            reason = str(getattr(error, "reason", None) or "")
+        with contextlib.suppress(ssl.SSLError, OSError):
+            if tls.cert is not None:
+                dialling_context(tls.ca)  # If this succeeds, the client's certificate is at fault.
+                raise _unusable(tls, reason)
+        raise InvalidRequest(
+            f"tls.ca: {os.fspath(tls.ca or '')!r} contains no PEM certificate", field="tls.ca"
+        )
 
 
 def _unusable(tls: TLS, reason: str) -> InvalidRequest:

@@ -22,6 +22,7 @@ from websockets.uri import parse_uri
 from ..errors import ConnectionLost
 from ..protocol.frames import SUBPROTOCOL_MSGPACK, WEBSOCKET_PATH
 from ..reaching import connect
+from .clock import now
 from .tls import explain_silence
 
 try:
@@ -51,6 +52,7 @@ class WebSocket(asyncio.Protocol):
         opened: Done when the handshake has ended; has an exception if it failed.
         lost: Gets the reason when the connection has ended.
         can_send: Whether the transport accepts more data right now.
+        stepped_at: When the TLS handshake or the WebSocket handshake last succeeded.
     """
 
     def __init__(
@@ -76,6 +78,7 @@ class WebSocket(asyncio.Protocol):
         self._error: Exception | None = None
         self._is_open = False
         self.can_send = True
+        self.stepped_at = float("-inf")
         self.opened: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.lost: asyncio.Future[Exception] = asyncio.get_running_loop().create_future()
 
@@ -99,7 +102,7 @@ class WebSocket(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Send the handshake."""
-        self._transport = cast("asyncio.Transport", transport)
+        self._transport, self.stepped_at = cast("asyncio.Transport", transport), now()
         request = self._core.connect()
         self._core.send_request(request)
         self._write_core()
@@ -219,7 +222,7 @@ class WebSocket(asyncio.Protocol):
             return
         self._core.events_received()
         self._partial.clear()
-        self._is_open = True
+        self._is_open, self.stepped_at = True, now()
         if not self.opened.done():
             self.opened.set_result(None)
         if rest:

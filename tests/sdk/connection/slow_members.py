@@ -42,6 +42,7 @@ class Member:
         self.cluster = cluster
         self.is_down = self.is_frozen = False
         self.handshake_seconds = HANDSHAKE_SECONDS
+        self.greeting_seconds = 0.0
         self.handshakes = 0
         self.transports: list[Transport] = []
         self._busy_until = 0.0
@@ -58,6 +59,8 @@ class Member:
         transport: Any = Transport(self, socket)
         self.transports.append(transport)
         socket._transport, socket._is_open = transport, True
+        socket.stepped_at = clock.now()
+        await asyncio.sleep(self.greeting_seconds)
 
     def kill(self) -> None:
         self.is_down = True

@@ -52,12 +52,13 @@ def test_endpoints_come_from_the_environment(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_endpoints_are_tried_in_order() -> None:
-    """Endpoints are tried in order; the end of each round is signalled."""
+    """Endpoints are tried in order, round after round."""
     rotation = Rotation([parse_endpoint(f"http://db{number}") for number in (1, 2)])
     seen = []
     for _ in range(4):
-        seen.append((rotation.current().host, rotation.advance()))
-    assert seen == [("db1", False), ("db2", True), ("db1", False), ("db2", True)]
+        seen.append(rotation.current().host)
+        rotation.advance()
+    assert seen == ["db1", "db2", "db1", "db2"]
 
 
 def test_learned_endpoints_come_last() -> None:

@@ -65,6 +65,15 @@ def test_an_earlier_attempt_may_still_win() -> None:
     play(scene)
 
 
+def test_a_member_that_makes_progress_causes_no_second_attempt() -> None:
+    async def scene(members: list[Member]) -> None:
+        members[0].handshake_seconds = members[0].greeting_seconds = 1.5
+        async with Client(*urls(members)):
+            assert [member.handshakes for member in members] == [1, 0, 0]
+
+    play(scene)
+
+
 def test_an_attempt_that_never_ends_is_replaced() -> None:
     """A proxy may accept a connection and lose it, while new ones work."""
 

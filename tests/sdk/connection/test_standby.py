@@ -18,6 +18,7 @@ from tests.support.waiting import until
 
 SETTLED_SECONDS = standby.FIRST_SECONDS[1] + standby.NEXT_SECONDS[1] + 5
 virtual = pytest.mark.own_authentication  # The model members have no ports to secure.
+pytestmark = pytest.mark.spreads
 
 
 async def fleet(members: list[Member], count: int, **options: Any) -> list[Client]:
@@ -40,7 +41,8 @@ def test_a_short_lived_program_opens_one_connection():
         await asyncio.sleep(standby.FIRST_SECONDS[0] - 1)
         await close(clients)
         await asyncio.sleep(SETTLED_SECONDS)
-        assert [member.handshakes for member in members] == [20, 0, 0]
+        assert sum(member.handshakes for member in members) == 20
+        assert all(member.handshakes for member in members)
 
     play(scene)
 
@@ -73,9 +75,9 @@ def test_failover_needs_no_handshake(failure: str):
 def test_clients_spread_and_return_gradually_after_a_restart():
     async def scene(members: list[Member]) -> None:
         clients = await fleet(members, 300)
-        await asyncio.sleep(SETTLED_SECONDS)
         assert busiest_to_mean(clients, members) < 1.2
         homes = [client.endpoint for client in clients]
+        await asyncio.sleep(SETTLED_SECONDS)
         members[1].kill()
         await asyncio.sleep(5)
         members[1].is_down = False
@@ -134,7 +136,7 @@ def test_members_without_standbys_are_asked_only_once():
         async with Client(*(member.url for member in members)):
             await asyncio.sleep(600)
             assert [member.handshakes for member in members] == [1, 1, 1]
-            assert [member.connections for member in members] == [1, 0, 0]
+            assert sum(member.connections for member in members) == 1
 
     play(scene)
 
