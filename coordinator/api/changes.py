@@ -9,9 +9,11 @@ revision that a failover lost.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import groupby
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from coordinator.api.reading import NowView, at_once, in_turns, joined
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
     from coordinator.state.keyspace import Steps
     from coordinator.state.keyspace.watcher import EncodedBatch
     from coordinator_sdk.protocol.kv import Event, Watch
+
+_revision_of = attrgetter("kv.mod_revision")
 
 
 @dataclass(frozen=True)
@@ -89,7 +93,10 @@ class ChangeStream:
         connection.open_stream(self._id, self, self._request)
         connection.answer(self._id, view.revision, None)
         if self._next_revision > 1:  # The client resumes, and has the state.
-            self._watch()
+            self._join_hub()
+            if self._hub.is_lagging:
+                # Streams that resume in one turn, as after a failover, share a pass over history.
+                connection.node.soon(connection.node.catch_up)
             return
         gathered = at_once(connection.node, self._gather)
         if gathered is None:
@@ -128,17 +135,20 @@ class ChangeStream:
     def _watch(self) -> None:
         if self._credit == 0 or self._is_watching or self._is_closed or self._is_sending_state:
             return
-        self._is_watching = True
-        self._hub.watch(self, 0, self.source.watch(self._request, self._next_revision))
+        self._join_hub()
         if self._hub.is_lagging:
             self._connection.node.catch_up()
+
+    def _join_hub(self) -> None:
+        self._is_watching = True
+        self._hub.watch(self, 0, self.source.watch(self._request, self._next_revision))
 
     def deliver(self, ids: list[int], revision: int, batch: EncodedBatch) -> None:
         """Receive the changes of one or more revisions, or the end of the kept history."""
         item = batch.item
         try:
             if isinstance(item, WatchEvents):
-                self._send_changes(item.events, revision)
+                self._send_changes(batch, item.events, revision)
             elif isinstance(item, WatchProgress):
                 self._connection.send([self._id], self.source.change(revision, []))
             elif isinstance(item, WatchCancelled):
@@ -147,19 +157,26 @@ class ChangeStream:
         except Exception as error:
             self._connection.break_off([self._id], error)
 
-    def _send_changes(self, events: Iterable[Event], revision: int) -> None:
+    def _send_changes(self, batch: EncodedBatch, events: list[Event], revision: int) -> None:
+        """Send an item for each revision; it is built once for all streams that get the batch."""
+        connection = self._connection
         for at, changed in groupby(events, _revision_of):
             if at < self._next_revision:
                 continue  # Already part of the initial state.
             if self._credit == 0:
                 break
-            self._connection.send([self._id], self.source.change(at, list(changed)))
+            form = self.source.change, connection.codec.name, at
+            encoded = batch.encoded(form, partial(self._encode_change, at, changed))
+            connection.deliver([self._id], 0, encoded)
             self._next_revision = at + 1
             self._spend_credit()
         else:
             self._next_revision = max(self._next_revision, revision + 1)
         if self._credit == 0:
             self._pause()
+
+    def _encode_change(self, revision: int, events: Iterator[Event], _: object) -> bytes:
+        return self._connection.codec.encode_value(self.source.change(revision, list(events)))
 
     def _pause(self) -> None:
         self._hub.remove(self)
@@ -198,7 +215,3 @@ class ChangeStream:
         self._is_closed = True
         if self._is_watching:
             self._pause()
-
-
-def _revision_of(event: Event) -> int:
-    return event.kv.mod_revision

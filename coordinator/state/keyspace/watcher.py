@@ -8,7 +8,7 @@ watcher knows the count at which its credit ends.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Any, Final, NamedTuple, Protocol
@@ -41,21 +41,21 @@ class EncodedBatch:
 
     def __init__(self, item: WatchItem) -> None:
         self.item = item
-        self._encoded: dict[str, bytes] = {}
+        self._encoded: dict[Hashable, bytes] = {}
 
-    def encoded(self, codec: str, encode: Callable[[WatchItem], bytes]) -> bytes:
+    def encoded(self, form: Hashable, encode: Callable[[WatchItem], bytes]) -> bytes:
         """The encoded item.
 
         Args:
-            codec: A name for ``encode``; two functions with one name must encode alike.
+            form: A name for ``encode``; two functions with one name must encode alike.
             encode: Encodes the item, called once for each name.
 
         Returns:
             The bytes from ``encode``.
         """
-        done = self._encoded.get(codec)
+        done = self._encoded.get(form)
         if done is None:
-            done = self._encoded[codec] = encode(self.item)
+            done = self._encoded[form] = encode(self.item)
         return done
 
 

@@ -117,6 +117,7 @@ async def test_an_observer_resumes_after_a_revision(small):
     leader.ask(ElectionProclaim(NS, NAME, 1, "o1", first, b"b"))
     leader.ask(ElectionResign(NS, NAME, 1, "o1", first))
     id = observer.send_request(ElectionObserve(NS, NAME, start_revision=first))
+    await turns()
     assert seen(observer, id) == [("proclaimed", b"b"), ("vacant", None)]
     now = observer.send_request(ElectionObserve(NS, NAME, start_revision=small.node.revision))
     assert observer.raw.get(now) is None

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from coordinator.domains.services import model
+from coordinator.state.keyspace import catchup
 from coordinator_sdk.errors import Compacted, FutureRevision, InvalidRequest, NoLeader, Unavailable
 from coordinator_sdk.protocol.elections import ElectionObserve
 from coordinator_sdk.protocol.kv import Progress
@@ -131,6 +134,7 @@ async def test_a_watch_resumes_after_a_revision(small):
     register(connection, "b")
     connection.ask(ServiceDeregister(NS, "orders", "a"))
     id = watcher.send_request(ServiceWatch(NS, "orders", then))
+    await turns()
     assert changes_of(watcher, id) == [(["b"], []), ([], ["a"])]
     assert len(items(watcher, id)) == 2
 
@@ -293,3 +297,31 @@ async def test_every_operation_has_its_route(small):
         wrong = await http.post(path, json={**body, "port": 70_000})
         assert wrong.status_code == 400
         assert wrong.json()["error"]["details"]["field"] == "port"
+
+
+async def test_a_change_is_decoded_once_for_all_watchers(small, monkeypatch):
+    """The work for a change of a service is not repeated for each client that watches it."""
+    watchers = [small.connect() for _ in range(30)]
+    ids = [watcher.send_request(ServiceWatch(NS, "orders")) for watcher in watchers]
+    view = Mock(wraps=model.instance_view)
+    monkeypatch.setattr(model, "instance_view", view)
+    register(small.connect(), "a")
+    assert view.call_count == 1
+    for watcher, id in zip(watchers, ids, strict=True):
+        assert changes_of(watcher, id) == [(["a"], [])]
+
+
+async def test_watches_that_resume_together_share_a_pass_over_the_history(small, monkeypatch):
+    """After a failover, the missed revisions are not searched again for each stream."""
+    connection, watcher = small.connect(), small.connect()
+    register(connection, "a")
+    then, missed = small.node.revision, [f"i{number}" for number in range(10)]
+    for name in missed:
+        register(connection, name)
+    match = Mock(wraps=catchup._match_revision)
+    monkeypatch.setattr(catchup, "_match_revision", match)
+    ids = [watcher.send_request(ServiceWatch(NS, "orders", then)) for _ in range(30)]
+    await turns()
+    assert match.call_count == len(missed)
+    for id in ids:
+        assert changes_of(watcher, id) == [([name], []) for name in missed]
