@@ -17,6 +17,7 @@ from typing import Any
 
 _TEXT = b"\x02"
 _NUMBER = b"\x15"
+_NEXT_TEXT = b"\x00" + _TEXT
 _DOMAIN_AND_KIND = re.compile(rb"\x00\x02[^\x00]*\x00(?:\x02[^\x00]*)?")
 
 number: Callable[[Any], bytes] = partial(struct.Struct(">cQ").pack, _NUMBER)
@@ -77,6 +78,9 @@ def unpack(key: bytes) -> tuple[Part, ...]:
     Raises:
         ValueError: ``key`` is not a packed tuple.
     """
+    if key[:1] == _TEXT and key[-1] == 0 and key.count(0) == key.count(_NEXT_TEXT) + 1:
+        # Most keys have only text, without escapes, and so can be split in one step.
+        return tuple(key[1:-1].decode("utf-8", "surrogatepass").split("\x00\x02"))
     parts: list[Part] = []
     at, size = 0, len(key)
     while at < size:

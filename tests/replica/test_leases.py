@@ -1,5 +1,7 @@
 """Lease timing at the leader: no lease expires early, is revived or is overlooked."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from coordinator.replica.expiry.deadlines import CHECK_MS, DEFERRED_TICKS_MAX, RETRY_MS, WORK_MAX
@@ -7,6 +9,7 @@ from coordinator.state.domain import Meta
 from coordinator.state.keyspace.records import SYSTEM, USER
 from coordinator.state.machine.entry import EntryTxn, granted_at
 from coordinator.state.machine.machine import HOOKS_PER_ENTRY
+from coordinator.wire import systemkey
 from coordinator.wire.command import LeaseContinue, LeaseExpire
 from coordinator_sdk.protocol.kv import LeaseGrant, LeaseRevoke, Put, Txn
 from coordinator_sdk.protocol.locks import LockAcquire
@@ -295,3 +298,17 @@ def test_rolled_back_entries_leave_lease_deadlines_alone():
     member.advance(1000 + TICK_MS)
     assert member.machine.keyspace.leases.get(5) is None
     assert [body.lease for body in expiries(member)] == [5]
+
+
+def test_deferred_records_are_not_decoded_one_by_one(monkeypatch):
+    """The entry that ends a very large session decodes the keys of the hooks that it runs."""
+    member = SteppedMember((PROBE,))
+    member.open_session(6, 60_000)
+    count = 4 * HOOKS_PER_ENTRY
+    for start in range(0, count, 500):
+        member.execute(Do(puts=[f"{number:05}" for number in range(start, start + 500)], lease=6))
+    unpack = Mock(wraps=systemkey.unpack)
+    monkeypatch.setattr(systemkey, "unpack", unpack)
+    member.execute(SessionClose(6))
+    assert len(member.machine.hooks) == count - HOOKS_PER_ENTRY
+    assert unpack.call_count < 2 * HOOKS_PER_ENTRY

@@ -36,3 +36,9 @@ def test_a_foreign_key_is_rejected_by_unpack():
     """A key that was not packed as a system key is rejected."""
     with pytest.raises(ValueError, match="unknown type byte"):
         systemkey.unpack(b"plain")
+
+
+@given(st.lists(st.text(st.sampled_from("\0\x02\x15a\ud800")) | NUMBERS, min_size=1, max_size=4))
+def test_texts_with_type_bytes_unpack_unchanged(parts: list[str | int]):
+    """Bytes within an element are not mistaken for the boundary between two elements."""
+    assert systemkey.unpack(systemkey.pack(*parts)) == tuple(parts)

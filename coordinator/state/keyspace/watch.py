@@ -161,8 +161,11 @@ class WatchHub:
             self._call_listeners()
 
     def _call_listeners(self) -> None:
-        """Call as many of the due listeners as this turn allows."""
-        if self.listeners.due:
+        """Call as many of the due listeners as this turn allows.
+
+        A backlog that needs several turns is left to `catch_up`, so that writes don't wait for it.
+        """
+        if 0 < len(self.listeners.due) <= DELIVERIES_TO_FEW_MAX:
             self._deliveries += self.listeners.call_due(DELIVERIES_TO_FEW_MAX - self._deliveries)
 
     def _deliver_all(self, events: Events) -> None:

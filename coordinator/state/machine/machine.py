@@ -598,16 +598,19 @@ class Machine:
     def end_lease_hooks(self, txn: EntryTxn, records: Iterator[KeyValue]) -> None:
         """Call ``on_lease_end`` for an ended lease's records; defer those over the limit."""
         budget = HOOKS_PER_ENTRY
+        prefix, hook = b"", None
         for record in records:
-            domain = self.domains.get(str(systemkey.unpack(record.key)[1]))
-            if domain is None or domain.on_lease_end is None:
-                continue
-            if removal.is_frozen_key(self, record.key):
+            # The records are sorted, so long runs of them share a namespace and a domain.
+            if not (prefix and record.key.startswith(prefix)):
+                namespace, name = systemkey.unpack(record.key)[:2]
+                prefix, domain = systemkey.pack(namespace, name), self.domains.get(str(name))
+                hook = None if domain is None or namespace in self.removing else domain.on_lease_end
+            if hook is None:
                 continue
             if budget:
                 budget -= 1
                 try:
-                    domain.on_lease_end(txn, record)
+                    hook(txn, record)
                 except Exception as error:
                     mark_culprit(error, record.key)
                     raise

@@ -154,10 +154,13 @@ class Rights:
 
     def may(self, action: str, namespace: str = "", name: str = "") -> bool:
         """Return whether an action is allowed on the object with this name."""
-        return self.is_root or any(
-            matches(permission.namespace, namespace) and matches(permission.name, name)
-            for permission in self._permissions_for(action)
-        )
+        if self.is_root:
+            return True
+        # A loop is faster than `any`, and every member runs this for every command.
+        for permission in self._permissions_for(action):
+            if matches(permission.namespace, namespace) and matches(permission.name, name):
+                return True
+        return False
 
     def may_all(self, action: str, namespace: str, prefix: str) -> bool:
         """Return whether an action is allowed on all names with a prefix."""

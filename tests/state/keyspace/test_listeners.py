@@ -61,11 +61,14 @@ def test_no_way_of_publishing_misses_a_listener(way: str) -> None:
 
 
 def test_a_crowd_of_listeners_is_served_in_several_turns() -> None:
-    """Those beyond the limit of a turn catch up later, unless they are removed meanwhile."""
+    """No write waits for them: they catch up later, unless they are removed meanwhile."""
     world = World()
     *crowd, removed = [Listener(world, b"a") for _ in range(DELIVERIES_TO_FEW_MAX + 100)]
     world.write(b"a", space=SYSTEM)
-    assert sum(listener.calls for listener in crowd) == DELIVERIES_TO_FEW_MAX
+    world.write(b"b", space=SYSTEM)
+    assert not any(listener.calls for listener in crowd)
+    world.hub.catch_up(DELIVERIES_TO_FEW_MAX)
+    assert 0 < sum(listener.calls for listener in crowd) < len(crowd)
     assert world.hub.has_unstalled_lagging
     world.hub.listeners.remove(removed)
     world.catch_up()
