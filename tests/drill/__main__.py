@@ -26,6 +26,7 @@ from tests.drill.deploys import deploys
 from tests.drill.etcd_engine import etcd_engine
 from tests.drill.etcd_log import etcd_log
 from tests.drill.failover import failover
+from tests.drill.fleet.scenario import SCENARIOS, fleet
 from tests.drill.fuzz.scenario import fuzz
 from tests.drill.languages import languages
 from tests.drill.partition import partition
@@ -46,6 +47,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "etcd-engine": etcd_engine,
     "etcd-log": etcd_log,
     "failover": failover,
+    "fleet": fleet,
     "fuzz": fuzz,
     "languages": languages,
     "partition": partition,
@@ -64,9 +66,15 @@ def main(argv: list[str]) -> int:
     parser.add_argument("--check", action="store_true", help="exit 1 if it did not pass")
     parser.add_argument("--seconds", type=float, help="trouble for so long instead")
     parser.add_argument("--seed", type=int, help="choose other faults")
+    of_fleet = parser.add_argument_group("fleet")
+    of_fleet.add_argument("--clients", type=int, help="the size of the fleet")
+    of_fleet.add_argument("--scenarios", nargs="+", choices=SCENARIOS, help="run only these")
+    flag: dict[str, Any] = {"action": "store_true", "default": None}
+    of_fleet.add_argument("--light", **flag, help="use 10,000 clients without streams")
+    of_fleet.add_argument("--baseline", **flag, help="compare the idle CPU use with 0.6.0")
     arguments = parser.parse_args(argv)
     drill = DRILLS[arguments.name]
-    chosen = {"seconds": arguments.seconds, "seed": arguments.seed}
+    chosen = {key: value for key, value in vars(arguments).items() if key not in ("name", "check")}
     options = {name: value for name, value in chosen.items() if value is not None}
     if unknown := options.keys() - inspect.signature(drill).parameters.keys():
         parser.error(f"{arguments.name} takes no --{min(unknown)}")
@@ -82,7 +90,7 @@ def main(argv: list[str]) -> int:
             **asyncio.run(drill(directory, **options)),
             "seconds": round(time.time() - began, 1),
         }
-    path = RESULTS / f"{arguments.name}.json"
+    path = RESULTS / f"{arguments.name}{'-light' if arguments.light else ''}.json"
     path.write_text(json.dumps(report, indent=2) + "\n")
     print(json.dumps(report, indent=2))
     print(f"written to {path}")

@@ -1,0 +1,158 @@
+"""The parts of the manual that the fleet benchmark writes."""
+
+from __future__ import annotations
+
+import math
+from pathlib import Path
+from typing import Any
+
+from coordinator_sdk.sessions import DEFAULT_TTL
+from tests.bench.fleet.comparisons import AFTERMATH_SECONDS
+from tests.bench.fleet.discovery import CALLERS, ROUNDS
+from tests.bench.report import ROOT, number
+
+SIZING = ROOT / "docs" / "howto" / "sizing.md"
+BENCHMARKS = ROOT / "tests" / "bench" / "README.md"
+BUSY_MAX = 0.5
+"""The share of a core that a member may use in ordinary times."""
+GROWTH = 10
+
+Result = dict[str, Any]
+
+
+def _part(name: str, result: Result, *lines: str) -> str:
+    machine = result["machine"]
+    facts = (
+        f"Measured on {result['taken_at'][:10]}, with servers and clients sharing "
+        f"{machine['cores']} cores of {machine['cpu']} ({machine['python']})."
+    )
+    begin = f"<!-- {name}: written by `python -m tests.bench.fleet` -->"
+    return "\n".join([begin, "", *lines, "", facts, "", f"<!-- end of {name} -->"])
+
+
+def _line(*cells: str) -> str:
+    return f"| {' | '.join(cells)} |"
+
+
+def _table(*titles: str) -> list[str]:
+    return [_line(*titles), _line(*["---"] * len(titles))]
+
+
+def clusters_for(small: Result, large: Result, processes: int) -> tuple[int, Result]:
+    """Return how many clusters a larger fleet needs, and the figures of each.
+
+    The figures lie on the line through both measured rows. No cluster is larger than the larger
+    row, and none is smaller than the smaller one.
+    """
+    clusters = math.ceil(processes / large["processes"])
+    while True:
+        each = processes / clusters
+        share = (each - small["processes"]) / (large["processes"] - small["processes"])
+        figures = {
+            name: small[name] + share * (large[name] - small[name])
+            for name in ("leader", "follower", "memory_mb", "changes", "writes")
+        }
+        if share <= 0 or max(figures["leader"], figures["follower"]) <= BUSY_MAX:
+            return clusters, figures
+        clusters += 1
+
+
+def _sizing_line(processes: int, clusters: int, row: Result, basis: str) -> str:
+    return _line(
+        f"{processes:,}",
+        f"{clusters * row['changes']:,.0f}",
+        f"{clusters * row['writes']:,.0f}",
+        f"{clusters} × 3",
+        f"leader {row['leader']:.0%}, others {row['follower']:.0%}",
+        f"{row['memory_mb']:,.0f} MB",
+        basis,
+    )
+
+
+def sizing(result: Result) -> str:
+    """Return the table of fleets and their clusters."""
+    titles = ("Changes/s", "Writes/s", "Clusters × members", "CPU (one core)", "Memory", "Basis")
+    lines = _table("Processes", *titles)
+    for row in result["sizing"]:
+        basis = "Measured"
+        if row["copies"] < row["processes"]:
+            basis += f" with {row['copies']:,} local copies; the others are extrapolated"
+        lines.append(_sizing_line(row["processes"], 1, row, basis))
+    small, large = result["sizing"]
+    processes = GROWTH * large["processes"]
+    lines.append(_sizing_line(processes, *clusters_for(small, large, processes), "Extrapolated"))
+    return _part("sizing", result, *lines)
+
+
+def delivery(result: Result) -> str:
+    """Return the paragraph about a change in a large registry."""
+    text = (
+        f"With {result['instances']:,} instances registered, one change reaches all of "
+        f"{result['watchers']:,} watching clients in {number(result['median_ms'])} ms (the median "
+        f"of {ROUNDS} changes; the slowest took {number(result['slowest_ms'])} ms). The largest "
+        f"member uses {result['memory_mb']:,.0f} MB. Sessions lost during the whole run: "
+        f"{result['sessions_lost']:,}."
+    )
+    return _part("fleet delivery", result, text)
+
+
+def consul(result: Result) -> str:
+    """Return the comparison with Consul."""
+    rows = (
+        (f"Registrations per second, {CALLERS} connections", "registrations_per_s", ""),
+        ("Server CPU time per registration", "server_us_per_registration", " µs"),
+        (f"Time until {result['watchers']:,} watchers see a change, median", "median_ms", " ms"),
+        (f"The same, slowest of {ROUNDS}", "slowest_ms", " ms"),
+    )
+    lines = _table("Three servers", "Coordinator", f"Consul {result['version']}")
+    for title, figure, unit in rows:
+        lines.append(_line(title, *(number(result[s][figure]) + unit for s in ("ours", "peer"))))
+    return _part("fleet and Consul", result, *lines)
+
+
+def _renewed(side: Result) -> str:
+    return "not all" if side["renewed_s"] is None else f"{side['renewed_s']:.1f} s"
+
+
+def etcd(result: Result) -> str:
+    """Return the comparison with etcd."""
+    sides = result["ours"], result["peer"]
+    title = f"{result['clients']:,} clients, TTL {DEFAULT_TTL:g} s"
+    return _part(
+        "fleet and etcd",
+        result,
+        *_table(title, "Coordinator", f"etcd {result['version']}"),
+        _line("Sessions or leases lost before the kill", *(f"{s['lost_before']:,}" for s in sides)),
+        _line("Lost after the leader is killed", *(f"{side['lost']:,}" for side in sides)),
+        _line("Time until all are renewed again", *map(_renewed, sides)),
+        _line(
+            f"Cores used by the two survivors in the next {AFTERMATH_SECONDS:g} s",
+            *(f"{side['cores']:.2f}" for side in sides),
+        ),
+    )
+
+
+def failure(result: Result) -> str:
+    """Return the paragraph about the cost of a member's failure."""
+    ours = result["ours"]
+    text = (
+        f"When the leader was killed under {result['clients']:,} clients with a session each, "
+        f"{ours['lost']:,} sessions were lost. "
+    )
+    if ours["renewed_s"] is not None:
+        text += f"All were renewed again within {_renewed(ours)}. "
+    text += (
+        f"In the {AFTERMATH_SECONDS:g} s after the kill, each of the other members used "
+        f"{ours['cores'] / 2:.0%} of a core on average."
+    )
+    return _part("failure", result, text)
+
+
+def parts_of(name: str, result: Result) -> list[tuple[Path, str]]:
+    """Return what one part of the benchmark writes, and into which page."""
+    writers = {
+        "scale": [(SIZING, sizing), (BENCHMARKS, delivery)],
+        "consul": [(BENCHMARKS, consul)],
+        "etcd": [(SIZING, failure), (BENCHMARKS, etcd)],
+    }
+    return [(page, write(result)) for page, write in writers[name]]

@@ -1,1 +1,0 @@
-"""What a cluster has to be like for a fleet: a model of the costs, and what it is made of."""

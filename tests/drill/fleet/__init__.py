@@ -1,0 +1,1 @@
+"""A fleet of clients on three members, shared by the fleet drill and the fleet benchmark."""
