@@ -156,7 +156,11 @@ def _register_clients(metrics: Metrics, serving: Serving) -> None:
         ),
         ("what",),
     )
-    gauge("coordinator_websockets", "Open WebSockets.", lambda: len(serving.websockets))
+    gauge(
+        "coordinator_websockets",
+        "Open WebSockets, including standbys.",
+        lambda: len(serving.websockets),
+    )
     gauge(
         "coordinator_standby_connections",
         "Idle WebSockets that clients keep for failover.",
