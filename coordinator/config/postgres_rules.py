@@ -10,6 +10,7 @@ from urllib.parse import quote, unquote, unquote_plus, urlencode, urlsplit
 
 RULE: Final = "expected postgresql://USER@HOST:PORT/DATABASE, with optional libpq parameters"
 
+_HOST_LIST: Final = re.compile(r"[^/?#]*//(?:[^/?#]*@)?([^/?#]*)")
 _PASSED_TO_DRIVER: Final = frozenset(
     (
         *("user", "password", "dbname", "passfile", "service", "application_name", "options"),
@@ -96,6 +97,10 @@ def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -
     Raises:
         ValueError: It is invalid. The message does not quote it, as it may hold a password.
     """
+    # Recent versions of urlsplit reject a list of hosts with an IPv6 address, so it never sees one.
+    host_list = ""
+    if match := _HOST_LIST.match(url):
+        host_list, url = match[1].strip(), url[: match.start(1)] + url[match.end(1) :]
     try:
         parts = urlsplit(url)
     except ValueError:
@@ -108,7 +113,7 @@ def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -
     if parts.fragment:
         raise ValueError(f"{RULE}; in a user or password, # is written %23, / is %2F, ? is %3F")
     parameters = _parameters(parts.query, is_from_sqlalchemy=bool(driver))
-    credentials, _, host_list = parts.netloc.rpartition("@")
+    credentials = parts.netloc.removesuffix("@")
     hosts = _overridden_hosts(host_list, parameters.pop("host", None), parameters.pop("port", None))
     for name, value in parameters.items():
         _check(name, value, name)
