@@ -37,6 +37,7 @@ def test_permissions_are_checked_when_a_write_is_applied(member: AnyMembers):
 
 
 @pytest.mark.guarantee("apply-time-authorization")
+@pytest.mark.own_authentication
 async def test_revoking_a_permission_ends_its_streams(size: int, tmp_path: Path):
     """Revoking a permission ends the streams that needed it, and no others."""
     async with serving(size, tmp_path) as members:

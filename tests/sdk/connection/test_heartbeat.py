@@ -23,6 +23,8 @@ from tests.sdk.connection import slow_members
 from tests.sdk.connection.slow_members import Member
 from tests.sdk.model import DECODER, ModelConnection
 
+pytestmark = pytest.mark.own_authentication  # The model members have no ports to secure.
+
 PREFIXES = ("a/", "b/", "c/")
 
 
