@@ -1,8 +1,8 @@
 """Connect and reconnect: try the endpoints in turn until one greets the client.
 
 An attempt that is slow may still succeed, and the member may already have paid for its handshake.
-So the client leaves it open, and tries the next endpoint beside it. With at most one open attempt
-for each endpoint, slow members get no additional load. docs/adr/0030 has the reasons.
+So the client leaves it open, and tries the next endpoint beside it. The open attempts are limited,
+so slow members get no additional load. docs/adr/0030 has the reasons.
 """
 
 from __future__ import annotations
@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 
 PATIENCE_SECONDS_MIN: Final = 0.5
 """Lower bound when a session that expires soon makes the client try the next endpoint earlier."""
+BALANCER_ATTEMPTS_MAX: Final = 4
+"""The open attempts at an endpoint that may lead to several members; any other gets one."""
 REPLACED_SECONDS: Final = 30.0
 """How long a cluster must be unreachable before another one at a given endpoint replaces it."""
 
@@ -89,7 +91,7 @@ class Connector:
         self._authentication = authentication
         self._outage = outage
         self._connect_timeout = connect_timeout
-        self._attempts: dict[Endpoint, asyncio.Task[None]] = {}
+        self._attempts: dict[asyncio.Task[None], Endpoint] = {}
         self._refusals: dict[Endpoint, CoordinatorError] = {}
         """The permanent refusals of this round."""
         self._reached_at = 0.0
@@ -133,11 +135,14 @@ class Connector:
         return winner.result()
 
     async def try_endpoint(self, endpoint: Endpoint, winner: asyncio.Future[WebSocket]) -> None:
-        """Start an attempt unless one is open; return once it fails or stalls, or any succeeds."""
-        attempt = self._attempts.get(endpoint)
-        if attempt is None or attempt.done():
-            if attempt is not None:
-                attempt.result()  # Raises an error that no attempt expects.
+        """Start an attempt within the limit; return once it fails or stalls, or any succeeds."""
+        for ended in [attempt for attempt in self._attempts if attempt.done()]:
+            del self._attempts[ended]
+            ended.result()  # Raises an error that no attempt expects.
+        attempts = [attempt for attempt, target in self._attempts.items() if target == endpoint]
+        if len(attempts) >= self._attempts_max(endpoint):
+            attempt = attempts[-1]
+        else:
             try:
                 self._connection.trust.context(endpoint)
                 proof = await self._connection.prover.proof(now())
@@ -148,7 +153,7 @@ class Connector:
             if winner.done():
                 return
             attempt = asyncio.create_task(self._attempt(endpoint, proof, winner))
-            self._attempts[endpoint] = attempt
+            self._attempts[attempt] = endpoint
         longest = 2 * self._connection.renewals.longest_pause(now())
         patience = min(self._share_of_timeout(), max(longest, PATIENCE_SECONDS_MIN))
         outcomes: list[asyncio.Future[Any]] = [attempt, winner]
@@ -163,6 +168,12 @@ class Connector:
             steps = (one.stepped_at for one in self.sockets if one.endpoint == endpoint)
             left = max(steps, default=float("-inf")) + patience - now()
         self._record_failure(endpoint, _silence(endpoint, patience))
+
+    def _attempts_max(self, endpoint: Endpoint) -> int:
+        # A sole endpoint may be a load balancer that has passed the attempt to a frozen member.
+        # A session would expire before that attempt times out.
+        may_balance = self._rotation.given == [endpoint]
+        return BALANCER_ATTEMPTS_MAX if may_balance and self._connection.renewals else 1
 
     def _share_of_timeout(self) -> float:
         """Return one endpoint's share of the connect timeout; each gets at least a second."""
@@ -191,19 +202,19 @@ class Connector:
             return
         finally:
             self.sockets.discard(socket)
-        del self._attempts[endpoint]
         self.end_attempts()
         self._rotation.choose(endpoint)
         winner.set_result(socket)
         self._connection.on_greeted(socket, result)
 
     def end_attempts(self) -> None:
-        """Abandon all open attempts."""
+        """Abandon all open attempts, except the one that calls this."""
         # Abort the sockets at once: the conversation must get no frame from two members.
         for socket in self.sockets:
             socket.abort(ConnectionLost("the connection was not established"))
-        for attempt in self._attempts.values():
-            attempt.cancel()
+        for attempt in self._attempts:
+            if attempt is not asyncio.current_task(attempt.get_loop()):
+                attempt.cancel()
         self._attempts.clear()
 
     def _record_failure(self, endpoint: Endpoint, failure: Exception) -> None:

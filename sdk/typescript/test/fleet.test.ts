@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers";
 import { Connection, type ConnectionOptions, NO_ID } from "../src/connection.ts";
-import { REPLACED_MS } from "../src/connection/connector.ts";
+import { BALANCER_ATTEMPTS_MAX, REPLACED_MS } from "../src/connection/connector.ts";
 import { GREETING_MS } from "../src/connection/line.ts";
 import { FIRST_MS } from "../src/connection/standby.ts";
 import { connect } from "../src/index.ts";
@@ -191,6 +191,20 @@ test("an attempt that never ends is replaced", async (t) => {
   member.state = "up";
   await pass(7000);
   assert.equal(client.state, "connected");
+});
+
+test("while a session is at stake, a sole endpoint gets a few attempts, as it may be a load balancer", async (t) => {
+  const { members, pass, open } = simulate(t);
+  const [lucky] = members.map((member) => {
+    member.state = "frozen";
+    return Object.assign(open({ endpoints: member.url }), { shortestTtlMs: () => 10_000 });
+  });
+  await pass(500);
+  members[0].state = "up"; // The first attempt stays unanswered.
+  await pass(2000);
+  assert.equal(lucky?.state, "connected");
+  await pass(6500);
+  assert.equal(members[1].handshakes, BALANCER_ATTEMPTS_MAX);
 });
 
 test("only a long-running client has a standby, fails over without a handshake, and closes it", async (t) => {

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from coordinator_sdk import Client, ClusterMismatch, ConnectFailed
 from coordinator_sdk._connection.connect_timeouts import ATTEMPT_SECONDS_MAX
-from coordinator_sdk._connection.reconnect import REPLACED_SECONDS
+from coordinator_sdk._connection.reconnect import BALANCER_ATTEMPTS_MAX, REPLACED_SECONDS
 from tests.releases.released import ROOT, unpack
 from tests.sdk.connection.slow_members import CLIENTS, Member, fleet_loses_its_member, play
 from tests.sdk.model import Cluster
@@ -84,6 +85,34 @@ def test_an_attempt_that_never_ends_is_replaced() -> None:
             assert members[0].handshakes == 1
             members[0].is_frozen = False
             await client.kv.put("a", "1")
+
+    play(scene)
+
+
+def test_a_session_survives_when_a_load_balancer_chooses_a_frozen_member_again() -> None:
+    async def scene(members: list[Member]) -> None:
+        routes = iter([members[0], members[0], members[0], members[1]])
+        with patch.object(members[2], "accept", lambda socket: next(routes).accept(socket)):
+            async with Client(members[2].url) as client:
+                session = await client.sessions.shared(10)
+                members[0].freeze()
+                await asyncio.sleep(30)
+                assert session.alive
+
+    play(scene)
+
+
+@pytest.mark.parametrize(("given", "attempts"), [(1, BALANCER_ATTEMPTS_MAX), (3, 1)])
+def test_open_attempts_are_limited_while_a_session_is_at_stake(given: int, attempts: int) -> None:
+    async def scene(members: list[Member]) -> None:
+        async with Client(*urls(members[:given])) as client:
+            await client.sessions.shared(15)
+            for member in members:
+                member.freeze()
+                member.handshakes = 0
+            members[0].transports[0].abort()
+            await asyncio.sleep(ATTEMPT_SECONDS_MAX - 1)
+            assert members[0].handshakes == attempts
 
     play(scene)
 

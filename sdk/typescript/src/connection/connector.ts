@@ -2,7 +2,7 @@
  * Connect and reconnect: try the endpoints in turn until one greets the client.
  *
  * A slow attempt may still succeed, and the member may already have paid for its handshake. So it stays open, and
- * the next endpoint is tried beside it. With at most one attempt for each endpoint, slow members get no more load.
+ * the next endpoint is tried beside it. The open attempts are limited, so slow members get no more load.
  */
 
 import { CoordinatorError, hasCode } from "../errors.ts";
@@ -16,6 +16,8 @@ const PATIENCE_MS = 2000;
 const PATIENCE_MIN_MS = 500;
 /** The same for a login, as verifying a password is slow on purpose. */
 export const LOGIN_MS = 10_000;
+/** The open attempts at an endpoint that may lead to several members; any other gets one. */
+export const BALANCER_ATTEMPTS_MAX = 4;
 /** How long a cluster must be unreachable before another one at a given endpoint replaces it. */
 export const REPLACED_MS = 30_000;
 
@@ -40,7 +42,7 @@ export class Connector {
   reachedAt = 0;
   readonly #endpoints: Endpoints;
   readonly #host: Host;
-  readonly #attempts = new Map<string, Line>();
+  readonly #attempts = new Set<Line>();
   /** The endpoints whose last attempt was refused permanently. */
   readonly #refusals = new Map<string, CoordinatorError>();
   /** The attempt whose turn it is; undefined during a pause. */
@@ -65,7 +67,8 @@ export class Connector {
     this.#awaited = undefined;
     this.#timer = after(pauseMs, () => {
       const { current } = this.#endpoints;
-      this.#awaited = this.#attempts.get(current) ?? this.#begin(current);
+      const open = [...this.#attempts].filter((line) => line.endpoint === current);
+      this.#awaited = open[this.#attemptsMax(current) - 1] ?? this.#begin(current);
       this.#extend(this.#awaited);
     });
   }
@@ -76,17 +79,24 @@ export class Connector {
     this.#turns = 0;
   }
 
+  #attemptsMax(endpoint: string): number {
+    // A sole endpoint may be a load balancer that has passed the attempt to a frozen member. A session would expire
+    // before that attempt times out.
+    const mayBalance = this.#endpoints.given.every((given) => given === endpoint);
+    return mayBalance && this.#host.shortestTtlMs() < Infinity ? BALANCER_ATTEMPTS_MAX : 1;
+  }
+
   #stop(): void {
     clearTimeout(this.#timer);
     this.#awaited = undefined;
-    for (const line of this.#attempts.values()) line.close();
+    for (const line of this.#attempts) line.close();
     this.#attempts.clear();
     this.#refusals.clear();
   }
 
   #begin(endpoint: string): Line {
     const line = this.#host.open(endpoint);
-    this.#attempts.set(endpoint, line);
+    this.#attempts.add(line);
     line.onFailure = (error) => this.#onFailure(line, error);
     const send: Send = (op, params) => {
       this.#extend(line, op === "auth.login" ? LOGIN_MS : undefined);
@@ -99,7 +109,7 @@ export class Connector {
     line.greet(exchange).then(
       (hello) => {
         if (line.error) return;
-        this.#attempts.delete(endpoint);
+        this.#attempts.delete(line);
         this.reset();
         this.#endpoints.current = endpoint;
         this.#host.greeted(line, hello);
@@ -117,7 +127,7 @@ export class Connector {
   }
 
   #onFailure(line: Line, error: CoordinatorError): void {
-    this.#attempts.delete(line.endpoint);
+    this.#attempts.delete(line);
     if (error.retryable || hasCode(error, "exhausted", "outcome_unknown")) this.#refusals.delete(line.endpoint);
     else this.#refusals.set(line.endpoint, error);
     if (!hasCode(error, "connection_lost", "connect_failed", "cluster_mismatch")) this.reachedAt = now();
