@@ -170,19 +170,20 @@ class Standby:
         rotation, current, misses = self._rotation, self._rotation.current(), 0
         # The greeting's first URL is the current member's own.
         learned = set(rotation.all) - set(rotation.given)
-        unsuitable = {current, *(one for one in learned if one.url in greeting.endpoints[:1])}
+        own = {current, *(one for one in learned if one.url in greeting.endpoints[:1])}
         while True:
             await asyncio.sleep(
                 _random.uniform(*NEXT_SECONDS if self._has_waited else FIRST_SECONDS)
             )
             self._has_waited = True
-            ranking = self._ranking()
-            wanted = [endpoint for endpoint in ranking if endpoint not in unsuitable]
-            for endpoint in wanted:
+            # Each pass asks again: members get upgraded, and a load balancer may choose another.
+            ranking, unsuitable = self._ranking(), set(own)
+            for endpoint in [one for one in ranking if one not in own]:
                 if await self._open(endpoint, greeting.member, unsuitable):
                     if endpoint in self._homes() and endpoint in ranking[: ranking.index(current)]:
                         await self._move_when_quiet(endpoint)
                     break
+            wanted = [endpoint for endpoint in ranking if endpoint not in unsuitable]
             misses = 0 if wanted[:1] == [self.endpoint] else misses + 1
             pause = min(CHECK_SECONDS, misses * RETRY_STEP_SECONDS) if misses else CHECK_SECONDS
             if self._ready is None:
@@ -196,9 +197,9 @@ class Standby:
 
     def _ranking(self) -> list[Endpoint]:
         """Return all endpoints, the best first; the order does not depend on the current one."""
-        homes = self._homes()
-        others = [endpoint for endpoint in self._rotation.all if endpoint not in homes]
-        return _shuffled(homes, self._seed) + others
+        first = _shuffled(self._homes(), self._seed) or self._rotation.given
+        others = [endpoint for endpoint in self._rotation.all if endpoint not in first]
+        return first + _shuffled(others, self._seed)
 
     async def _open(self, endpoint: Endpoint, member: int, unsuitable: set[Endpoint]) -> bool:
         """Open the standby at an endpoint, or confirm it there; return whether that worked.

@@ -232,12 +232,15 @@ test("a standby does not outlive its credential", async (t) => {
   assert.equal(members[1].sockets.size, 0);
 });
 
-test("a member without standbys is asked once", async (t) => {
+test("a member without standbys is asked once a minute, until it has been upgraded", async (t) => {
   const { members, pass, open, count } = simulate(t);
   for (const member of members) member.hasStandbys = false;
   open({ spread: "none" });
-  await pass(SETTLED_MS + 80_000);
+  await pass(FIRST_MS[0] + 60_000);
   assert.deepEqual([count("handshakes"), count("clients")], [[1, 1, 1], [1, 0, 0]]);
+  members[1].hasStandbys = true;
+  await pass(SETTLED_MS);
+  assert.deepEqual(members.map(({ sockets }) => sockets.size), [1, 1, 0]);
 });
 
 test("clients spread over the given endpoints, and again after a restart", async (t) => {
@@ -261,6 +264,7 @@ for (const [spread, moves] of [["given", false], ["all", true]] as const) {
     await pass(SETTLED_MS);
     assert.deepEqual(count("clients").map(Boolean), [true, moves, moves]);
     assert.equal(members.reduce((sum, { sockets }) => sum + sockets.size, 0), 30);
+    assert.ok(members.every(({ sockets }) => sockets.size));
     assert.throws(() => fleet(1, { spread: "even" as never }), { code: "invalid_request" });
   });
 }

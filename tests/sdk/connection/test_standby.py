@@ -115,6 +115,20 @@ def test_the_option_chooses_the_endpoints_in_use(spread: str, given: int, used: 
 
 
 @virtual
+def test_the_clients_of_one_member_fail_over_to_all_others():
+    async def scene(members: list[Member]) -> None:
+        members[0].cluster.urls = [member.url for member in members]
+        clients = await fleet(members[:1], 30)
+        await asyncio.sleep(SETTLED_SECONDS)
+        members[0].kill()
+        await asyncio.sleep(1)
+        assert {client.endpoint for client in clients} == {members[1].url, members[2].url}
+        await close(clients)
+
+    play(scene)
+
+
+@virtual
 def test_a_client_returns_from_a_learned_endpoint():
     async def scene(members: list[Member]) -> None:
         members[0].cluster.urls = [member.url for member in members]
@@ -130,13 +144,16 @@ def test_a_client_returns_from_a_learned_endpoint():
 
 
 @virtual
-def test_members_without_standbys_are_asked_only_once():
+def test_members_without_standbys_are_asked_once_a_minute_until_they_are_upgraded():
     async def scene(members: list[Member]) -> None:
         members[0].cluster.has_standbys = False
-        async with Client(*(member.url for member in members)):
-            await asyncio.sleep(600)
+        async with Client(*(member.url for member in members)) as client:
+            await asyncio.sleep(standby.FIRST_SECONDS[0] + standby.CHECK_SECONDS)
             assert [member.handshakes for member in members] == [1, 1, 1]
             assert sum(member.connections for member in members) == 1
+            members[0].cluster.has_standbys = True
+            await asyncio.sleep(SETTLED_SECONDS)
+            assert client._link.standby.endpoint
 
     play(scene)
 

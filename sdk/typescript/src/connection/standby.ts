@@ -59,6 +59,7 @@ export class Standby {
   #hello: Result<"hello"> | undefined;
   /** The endpoints that lead to the current member, or to one without standbys. */
   #unsuitable = new Set<string | undefined>();
+  /** Lower is better. Only the endpoints over which the client spreads rank below 1. */
   #ranks = new Map<string, number>();
   readonly #firstAt = now() + between(FIRST_MS);
   /** When the standby is next looked after; infinite while that is in progress. */
@@ -88,10 +89,7 @@ export class Standby {
 
   /** Start looking after the standby, because the client has connected. */
   resume(hello: Result<"hello">): void {
-    const { current, given } = this.#endpoints;
-    const own = hello.endpoints[0]; // The member lists its own URL first.
     this.#hello = hello;
-    this.#unsuitable = new Set([current, own && given.includes(own) ? undefined : own]);
     this.#misses = 0;
     this.#dueAt = Math.max(this.#firstAt, now() + between(NEXT_MS));
   }
@@ -138,11 +136,12 @@ export class Standby {
     this.#search.clear();
   }
 
-  /** Return all endpoints, the best first. Those to which the client does not spread keep their order, at the end. */
+  /** Return all endpoints, the best first. Those to which the client does not spread come last. */
   #ranking(): string[] {
     const { all, given } = this.#endpoints;
-    const homes = { given, all, none: [] }[this.#spread];
-    this.#ranks = new Map(homes.map((endpoint) => [endpoint, this.#ranks.get(endpoint) ?? Math.random()]));
+    const homes: readonly string[] = { given, all, none: [] }[this.#spread];
+    const draw = (one: string) => (homes.includes(one) ? Math.random() : given.includes(one) ? 1 : 2 + Math.random());
+    this.#ranks = new Map(all.map((endpoint) => [endpoint, this.#ranks.get(endpoint) ?? draw(endpoint)]));
     return all.toSorted((a, b) => this.#rank(a) - this.#rank(b));
   }
 
@@ -153,6 +152,9 @@ export class Standby {
   async #maintain(): Promise<void> {
     const [hello, { all, given, current }] = [this.#hello, this.#endpoints];
     this.#dueAt = Infinity;
+    const own = hello?.endpoints[0]; // The member lists its own URL first.
+    // Each pass asks again: members get upgraded, and a load balancer may choose another.
+    this.#unsuitable = new Set([current, own && given.includes(own) ? undefined : own]);
     // Members refuse the pages of other origins, unless they were configured to accept them.
     const usable = hasOrigin() && this.#spread !== "all" ? given : all;
     const wanted = this.#ranking().filter((endpoint) => usable.includes(endpoint) && !this.#unsuitable.has(endpoint));
@@ -161,10 +163,12 @@ export class Standby {
       if (hello !== this.#hello) return;
       this.#probes.get(endpoint)?.close();
       if (endpoint !== this.endpoint) continue;
-      if (hasLeader && this.#rank(endpoint) < this.#rank(current)) this.#moveUntil = now() + QUIET_MS;
+      const isBetter = this.#rank(endpoint) < Math.min(1, this.#rank(current));
+      if (hasLeader && isBetter) this.#moveUntil = now() + QUIET_MS;
       break;
     }
-    this.#misses = wanted[0] === this.endpoint ? 0 : this.#misses + 1;
+    const best = wanted.find((endpoint) => !this.#unsuitable.has(endpoint));
+    this.#misses = best === this.endpoint ? 0 : this.#misses + 1;
     this.#dueAt = now() + Math.min(CHECK_MS, this.#misses * RETRY_STEP_MS || CHECK_MS) + between(NEXT_MS);
   }
 
