@@ -215,7 +215,8 @@ class ClusterConnection(LoopBound):
         self._check_within(TICK_SECONDS)
         if self._demand is not None and conversation.queue and not self._demand.done():
             self._demand.set_result(None)
-        if (socket is not None and not socket.can_send) or not conversation.wants_flush():
+        is_blocked = socket is not None and (not socket.can_send or self.standby.holds_calls)
+        if is_blocked or not conversation.wants_flush():
             return
         at = now()
         batch = conversation.take(at)

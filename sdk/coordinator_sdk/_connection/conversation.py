@@ -175,8 +175,12 @@ class Conversation:
         return bool(self._streams or self._idle_streams)
 
     def may_move(self) -> bool:
-        """Whether the client can change its member now without losing an answer or an item."""
-        return not self.busy() and all(stream.is_resumable for stream in self._streams.values())
+        """Whether the client can change its member without losing an item of a stream."""
+        return all(stream.is_resumable for stream in self._streams.values())
+
+    def awaits_answers(self) -> bool:
+        """Whether a call has been sent, and is not answered yet."""
+        return bool(self._calls)
 
     def wants_flush(self) -> bool:
         """Whether `take` may have something to send."""

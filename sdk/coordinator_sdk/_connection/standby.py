@@ -42,8 +42,8 @@ RETRY_STEP_SECONDS: Final = 5.0
 TCP_SECONDS: Final = 5.0
 CHECK_SECONDS: Final = 60.0
 """The longest pause before the client confirms its standby, or looks for a better one."""
-QUIET_POLL_SECONDS, QUIET_POLLS = 0.05, 40
-"""How long a move waits for a moment without calls in flight."""
+QUIET_POLL_SECONDS, QUIET_POLLS = 0.005, 40
+"""How long a move holds back new calls, while it waits for those in flight."""
 _PROOF_ID, _HELLO_ID = 2**52, 2**52 + 1
 """No call has these ids, so an answer that arrives after the promotion is ignored."""
 _random: random.Random = random.SystemRandom()
@@ -62,6 +62,9 @@ class Connection(Protocol):
 
     def move_to(self, endpoint: Endpoint) -> None:
         """Drop the connection, and connect to an endpoint."""
+
+    def wake(self) -> None:
+        """Send the queued calls."""
 
 
 class _StandbySocket:
@@ -114,9 +117,14 @@ class _StandbySocket:
 
 
 class Standby:
-    """The standby connection of one client."""
+    """The standby connection of one client.
+
+    Attributes:
+        holds_calls: Whether new calls wait, because the client is about to move.
+    """
 
     def __init__(self, connection: Connection, rotation: Rotation, spread: Spread) -> None:
+        self.holds_calls = False
         self._connection = connection
         self._rotation = rotation
         self._spread = spread
@@ -240,13 +248,18 @@ class Standby:
         return False
 
     async def _move_when_quiet(self, endpoint: Endpoint) -> None:
-        for _ in range(QUIET_POLLS):
-            if endpoint != self.endpoint:
-                return
-            if self._connection.conversation.may_move():
-                self._connection.move_to(endpoint)
-                return
-            await asyncio.sleep(QUIET_POLL_SECONDS)
+        conversation, self.holds_calls = self._connection.conversation, True
+        try:
+            for _ in range(QUIET_POLLS):
+                if endpoint != self.endpoint or not conversation.may_move():
+                    return
+                if not conversation.awaits_answers():
+                    self._connection.move_to(endpoint)
+                    return
+                await asyncio.sleep(QUIET_POLL_SECONDS)
+        finally:
+            self.holds_calls = False
+            self._connection.wake()
 
 
 def _shuffled(endpoints: list[Endpoint], seed: str) -> list[Endpoint]:

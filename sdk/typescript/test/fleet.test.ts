@@ -24,6 +24,7 @@ class Member {
   hasStandbys = true;
   handshakeMs = 1;
   handshakes = 0;
+  puts = 0;
   busyUntil = 0;
 
   constructor(name: string) {
@@ -89,7 +90,9 @@ function simulate(t: TestContext) {
       for (const { id, op, params } of [JSON.parse(text)].flat()) {
         const result = this.serve(op, params, leaderless_ms);
         const answer = typeof result === "string" ? { type: "error", error: { code: result } } : { type: "result", result };
-        if (result) queueMicrotask(() => this.onmessage?.({ data: JSON.stringify({ id, header, ...answer }) }));
+        const deliver = () => this.onmessage?.({ data: JSON.stringify({ id, header, ...answer }) });
+        if (op === "kv.put") setTimeout(deliver, 2 * STEP_MS);
+        else if (result) queueMicrotask(deliver);
       }
     }
 
@@ -97,6 +100,7 @@ function simulate(t: TestContext) {
     serve(op: string, params: any, leaderless_ms: number): object | string | undefined {
       const { member } = this;
       if (op === "services.register") member.registered.push(params.instance);
+      if (op === "kv.put") member.puts++;
       if (op === "kv.range") return undefined;
       if (op !== "hello") return { session: member.cluster, ttl_ms: 10_000, ttls_ms: [10_000], revision: 1 };
       if (![NO_ID, member.cluster].includes(params.cluster)) return "cluster_mismatch";
@@ -279,6 +283,23 @@ test("a client stays while a call is in flight, or a stream would not resume", a
   members[1].state = members[2].state = "up";
   await pass(SETTLED_MS);
   assert.deepEqual(count("clients"), [20, 0, 0]);
+});
+
+test("a client that always has a call in flight moves without resending one", async (t) => {
+  const { members, pass, open } = simulate(t);
+  const client = open({ endpoints: members[0].url });
+  await pass(500);
+  members[0].kill();
+  await pass(500);
+  members[0].state = "up";
+  const calls = [];
+  while (calls.length * STEP_MS < SETTLED_MS) {
+    calls.push(client.call("kv.put", { key: "k", value: "v" }));
+    await pass(STEP_MS);
+  }
+  assert.equal(client.endpoint, members[0].url);
+  await Promise.all([...calls, pass(500)]);
+  assert.equal(members.reduce((sum, { puts }) => sum + puts, 0), calls.length);
 });
 
 test("a web page opens no standby to a learned endpoint", async (t) => {

@@ -33,6 +33,7 @@ class Member:
     Attributes:
         is_down: Whether it refuses connections.
         is_frozen: Whether it accepts connections, but answers nothing.
+        delay: The seconds that an answer takes.
         handshakes: How many handshakes were sent to it.
     """
 
@@ -43,6 +44,7 @@ class Member:
         self.is_down = self.is_frozen = False
         self.handshake_seconds = HANDSHAKE_SECONDS
         self.greeting_seconds = 0.0
+        self.delay = 0.001
         self.handshakes = 0
         self.transports: list[Transport] = []
         self._busy_until = 0.0
@@ -95,7 +97,9 @@ class Transport:
         if self._member.is_frozen:
             return
         if not self._is_closed and (items := self._model.handle(payload) + self._model.pump()):
-            asyncio.get_running_loop().call_later(0.001, self._deliver, self._model.frame(items))
+            asyncio.get_running_loop().call_later(
+                self._member.delay, self._deliver, self._model.frame(items)
+            )
 
     def _deliver(self, frame: bytes) -> None:
         if not self._is_closed:

@@ -12,6 +12,7 @@ import pytest
 from coordinator.domains import apis
 from coordinator_sdk import Client, InvalidRequest
 from coordinator_sdk._connection import leader_search, standby
+from coordinator_sdk.protocol.cluster import Ping
 from tests.sdk.connection.slow_members import Member, play
 from tests.support.cluster import Together, together
 from tests.support.waiting import until
@@ -129,6 +130,24 @@ def test_the_clients_of_one_member_fail_over_to_all_others():
 
 
 @virtual
+def test_a_client_that_always_has_a_call_in_flight_moves_without_resending_one():
+    async def scene(members: list[Member]) -> None:
+        members[0].cluster.urls = [member.url for member in members]
+        async with Client(members[0].url) as client:
+            members[0].kill()
+            await asyncio.sleep(1)
+            members[0].is_down, members[1].delay, members[2].delay = False, 0.05, 0.05
+            calls = []
+            for _ in range(round(SETTLED_SECONDS / 0.03)):
+                calls.append(client._link.call_once(Ping()))
+                await asyncio.sleep(0.03)
+            assert client.endpoint == members[0].url
+            await asyncio.gather(*calls)
+
+    play(scene)
+
+
+@virtual
 def test_a_client_returns_from_a_learned_endpoint():
     async def scene(members: list[Member]) -> None:
         members[0].cluster.urls = [member.url for member in members]
@@ -195,7 +214,7 @@ async def test_moving_loses_no_call_item_or_place_in_a_queue(tmp_path: Path):
         second = asyncio.create_task(other.locks.lock("l").acquire())
         link, visited = client._link, set()
         for number in range(12):
-            await until(lambda: link.standby.endpoint and link.conversation.may_move())
+            await until(lambda: link.standby.endpoint and not link.conversation.awaits_answers())
             publishing = asyncio.ensure_future(other.topics.publish("t", str(number)))
             assert link.standby.endpoint is not None
             link.move_to(link.standby.endpoint)

@@ -139,9 +139,14 @@ export class Conversation {
     return this.#window.some((id) => this.#byId.get(id)?.isSent);
   }
 
-  /** Whether a new connection would lose no answer and no item. */
+  /** Whether a new connection would lose no item of a stream. */
   get mayMove(): boolean {
-    return !this.#pending.size && [...this.#streams.values()].every((call) => call.request.resumes);
+    return [...this.#streams.values()].every((call) => call.request.resumes);
+  }
+
+  /** Whether a call may be known to a member, and is not answered yet. */
+  get awaitsAnswers(): boolean {
+    return this.#byId.size > 0;
   }
 
   /** Return an id for a request that precedes the greeting of a connection. */

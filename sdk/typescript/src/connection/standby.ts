@@ -26,8 +26,8 @@ const NEXT_MS = [3000, 10_000] as const;
 const RETRY_STEP_MS = 5000;
 /** The longest pause before the client confirms its standby, or looks for a better one. */
 const CHECK_MS = 60_000;
-/** How long a move waits for a moment without calls in flight. */
-const QUIET_MS = 2000;
+/** How long a move holds back new calls, while it waits for those in flight. */
+const QUIET_MS = 200;
 /** How long a member gets to find a leader before others are asked. */
 const ELECTION_MS = 500;
 /** How long a client with a standby asks only that, so that an ordinary election causes no handshakes. */
@@ -40,7 +40,7 @@ interface Host {
   cluster(): string;
   /** The cached token. Nothing else is presented, so that a standby never causes a failed login. */
   token(): string | undefined;
-  /** Whether the client can change its member now without losing an answer or an item. */
+  /** Whether the client can change its member without losing an item of a stream. */
   mayMove(): boolean;
   moveTo(endpoint: string): void;
 }
@@ -79,6 +79,11 @@ export class Standby {
     return this.#line?.error ? undefined : this.#line?.endpoint;
   }
 
+  /** Where the client should move once its calls in flight are answered; undefined if it should stay. */
+  get destination(): string | undefined {
+    return this.#moveUntil && now() < this.#moveUntil && this.#host.mayMove() ? this.endpoint : undefined;
+  }
+
   /** Hand the standby to an attempt to connect, if it leads to that endpoint. */
   promote(endpoint: string): Line | undefined {
     if (endpoint !== this.endpoint) return undefined;
@@ -108,9 +113,7 @@ export class Standby {
 
   /** Do what is due while the current member has a leader. */
   tick(): void {
-    const { endpoint } = this;
     if (now() >= this.#dueAt) void this.#maintain();
-    else if (endpoint && now() < this.#moveUntil && this.#host.mayMove()) this.#host.moveTo(endpoint);
   }
 
   /** Ask other members whether they have a leader, and move to the first that has. Some may hang. */
