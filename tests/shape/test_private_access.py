@@ -40,7 +40,7 @@ INTERFACE = [
     ),
     Allowed(
         "cache config contrib services testing web",
-        "_link _new_link _endpoints _journal",
+        "_link _further_link _endpoints _journal",
         "These ask their client for its current connection, which a fork replaces, and settings.",
     ),
     Allowed(

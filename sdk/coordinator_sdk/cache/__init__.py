@@ -413,7 +413,7 @@ class Cache(WarnsIfUnused):
 
     async def _switch_cluster(self) -> None:
         """Connect to the cluster that has replaced the previous one."""
-        former, self._own_link = self._own_link, self._client._new_link()
+        former, self._own_link = self._own_link, self._client._further_link()
         self._own_link.connects_itself = True
         self._own_link.make_successor = None
         if former is not None:

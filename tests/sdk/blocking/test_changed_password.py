@@ -15,15 +15,16 @@ from tests.support.users import COST
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Run a server with three users, whose password is ``first``."""
+    """Run a server with four users, whose password is ``first``."""
     folder = tmp_path_factory.mktemp("server")
     with CoordinatorProcess(folder, options=["--password-cost", str(COST)]) as server:
         with sync.Client(server.url) as client:
-            for user in ("ann", "bob", "cleo"):
+            for user in ("ann", "bob", "cleo", "dora"):
                 client.auth.add_user(user, "first")
             client.auth.add_role("writer")
             client.auth.allow_keys("writer", "readwrite", prefix="a")
             client.auth.grant_role("cleo", "writer")
+            client.auth.grant_role("dora", "writer")
             client.auth.init("first")
         yield server.url
 
@@ -62,3 +63,14 @@ def test_another_event_loop_uses_the_new_password(url: str) -> None:
         asyncio.run(go_on())
 
     assert in_child(use_two_loops) == 0  # The socket of the first loop is abandoned there.
+
+
+async def test_a_local_copy_uses_the_new_password_in_the_next_cluster(url: str) -> None:
+    """The copy opens a connection of its own when its cluster has been replaced."""
+    async with Client(url, auth=Password("dora", "first")) as client:
+        await client.auth.change_password("dora", "second")
+        await client.auth.whoami()
+        async with client.cache("a") as copy:
+            await copy._switch_cluster()
+            await copy._link.reach()
+            assert copy._link.connected
