@@ -44,13 +44,13 @@ class ClientStream(Generic[T]):
         owed: Items read or dropped since the server last got credit.
         read: Decodes an item once for all streams that receive it; None to use `deliver`.
         ends_itself: Whether the server ends it by itself, so that closing sends no `Cancel`.
-        is_resumable: Whether it misses nothing when it is reopened on another connection.
+        _is_resumable: Whether it misses nothing when it is reopened on another connection.
     """
 
     mode = READ
     credit = CREDIT_ITEMS
     ends_itself = False
-    is_resumable = True
+    _is_resumable = True
     read: Callable[[Raw], Any] | None = None
 
     def __init__(self) -> None:

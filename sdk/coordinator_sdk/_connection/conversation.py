@@ -176,7 +176,7 @@ class Conversation:
 
     def may_move(self) -> bool:
         """Whether the client can change its member without losing an item of a stream."""
-        return all(stream.is_resumable for stream in self._streams.values())
+        return all(stream._is_resumable for stream in self._streams.values())
 
     def awaits_answers(self) -> bool:
         """Whether a call has been sent, and is not answered yet."""

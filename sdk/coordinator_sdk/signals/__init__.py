@@ -82,7 +82,7 @@ class SignalStream(ClientStream[TopicSignal]):
         lost: The number of signals dropped because the reader was too slow.
     """
 
-    is_resumable = False
+    _is_resumable = False
 
     def __init__(self, body: TopicListen) -> None:
         super().__init__()
@@ -120,7 +120,7 @@ class Listener(Reader[TopicSignal]):
 class QuestionStream(ClientStream[tuple[TopicQuestion, float]]):
     """The requests of the topics that match a pattern, each with its caller's deadline."""
 
-    is_resumable = False
+    _is_resumable = False
 
     def __init__(self, body: TopicServe) -> None:
         super().__init__()
