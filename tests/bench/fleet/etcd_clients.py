@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from typing import Any
 from collections import Counter
 from pathlib import Path
 
@@ -57,7 +58,7 @@ class EtcdShare(Share):
         grant = b"\x08" + _varint(round(DEFAULT_TTL)) + b"\x10" + lease
         put = b"\x0a" + _varint(len(key)) + key + b"\x18" + lease
         for method, request in (("Lease/LeaseGrant", grant), ("KV/Put", put)):
-            call = channel.unary_unary(f"/etcdserverpb.{method}")
+            call: Any = channel.unary_unary(f"/etcdserverpb.{method}")
             await call(request, timeout=JOIN_SECONDS, wait_for_ready=True)
         self._confirmed_at[number] = time.monotonic()
         self.spawn(self._keep(number, channel, lease))
@@ -79,7 +80,7 @@ class EtcdShare(Share):
     ) -> bool:
         """Renew until the stream breaks; return False if the lease has expired instead."""
         loop, method = asyncio.get_running_loop(), "/etcdserverpb.Lease/LeaseKeepAlive"
-        stream = channel.stream_stream(method)(wait_for_ready=True)
+        stream: Any = channel.stream_stream(method)(wait_for_ready=True)
         broken = asyncio.Event()
         stream.add_done_callback(lambda _: broken.set())
         try:

@@ -163,7 +163,7 @@ async def test_a_client_reconnects_in_time_for_its_sessions(server: FakeServer) 
 async def test_another_endpoint_takes_over(server: FakeServer) -> None:
     """When an endpoint fails, the client continues at another, as the same client."""
     async with fake_server(server.cluster) as other:
-        async with Client(server.url, other.url, retry=FAST) as client:
+        async with Client(server.url, other.url, retry=FAST, spread="none") as client:
             await client.kv.put("a")
             assert client.endpoint == server.url
             server.drop()
@@ -174,7 +174,7 @@ async def test_another_endpoint_takes_over(server: FakeServer) -> None:
 
 async def test_the_first_endpoint_may_be_down(server: FakeServer) -> None:
     """A client connects through any endpoint that answers."""
-    async with Client("http://127.0.0.1:9", server.url, retry=FAST) as client:
+    async with Client("http://127.0.0.1:9", server.url, retry=FAST, spread="none") as client:
         assert client.endpoint == server.url
 
 
@@ -234,7 +234,9 @@ async def test_a_silent_server_is_skipped(server: FakeServer) -> None:
     """If a server accepts the connection and stays silent, the client tries another."""
     async with fake_server() as silent:
         silent.mute = True
-        async with Client(silent.url, server.url, connect_timeout=2, retry=FAST) as client:
+        async with Client(
+            silent.url, server.url, connect_timeout=2, retry=FAST, spread="none"
+        ) as client:
             assert client.endpoint == server.url
 
 
@@ -245,7 +247,7 @@ async def test_a_client_leaves_a_member_cut_off_from_the_cluster(
     by another one, once."""
     monkeypatch.setattr("coordinator_sdk._connection.conversation.STUCK_SECONDS", 0.1)
     async with fake_server(server.cluster) as other:
-        async with Client(server.url, other.url) as client:
+        async with Client(server.url, other.url, spread="none") as client:
             server.hold.clear()
             result = await client.kv.put("k", "v")
             assert client.endpoint == other.url

@@ -71,7 +71,7 @@ async def test_an_untrusted_endpoint_is_reported_once(
         fake_server(context=authority.context("localhost")) as server,
     ):
         urls = [f"https://localhost:{one.port}" for one in (expired, server)]
-        async with Client(*urls, tls=TLS(ca=authority.ca), retry=FAST) as client:
+        async with Client(*urls, tls=TLS(ca=authority.ca), retry=FAST, spread="none") as client:
             for _ in range(3):
                 server.drop()
                 await until(lambda: not client.connected)
