@@ -335,6 +335,7 @@ class KV(ClientPart):
             end,
             start_revision,
             prev_kv,
+            progress=True,  # The notices keep a quiet watch's resume point ahead of compaction.
             no_put=not (puts or resync),
             no_delete=not (deletes or resync),
             space=1 if system else 0,

@@ -232,6 +232,21 @@ async def test_moving_loses_no_call_item_or_place_in_a_queue(tmp_path: Path):
     assert events == ["connected"]
 
 
+async def test_a_quiet_watch_resumes_although_its_start_was_compacted(tmp_path: Path):
+    async with (
+        together(tmp_path, apis(), election_timeout=1000) as cluster,
+        Client(cluster.url("a")) as client,
+        client.kv.watch("quiet") as watch,
+    ):
+        for _ in range(3):
+            revision = (await client.kv.put("busy", "1")).revision
+        list(cluster.members["a"].node.hub.progress_steps())  # A member does this periodically.
+        await client.kv.compact(revision)
+        client._link.move_to(client._link.endpoint)
+        await client.kv.put("quiet", "1")
+        assert (await anext(watch)).value == b"1"
+
+
 @pytest.mark.usefixtures("prompt_standbys")
 async def test_a_client_that_could_miss_signals_does_not_move(tmp_path: Path):
     async with together(tmp_path, apis()) as cluster, Client(cluster.url("a")) as client:
