@@ -207,6 +207,7 @@ test("while a session is at stake, a sole endpoint gets a few attempts, as it ma
   members[0].state = "up"; // The first attempt stays unanswered.
   await pass(2000);
   assert.equal(lucky?.state, "connected");
+  assert.equal(members[1].handshakes, BALANCER_ATTEMPTS_MAX);
   await pass(6500);
   assert.equal(members[1].handshakes, BALANCER_ATTEMPTS_MAX);
 });

@@ -68,8 +68,10 @@ export class Connector {
     this.#timer = after(pauseMs, () => {
       const { current } = this.#endpoints;
       const open = [...this.#attempts].filter((line) => line.endpoint === current);
-      this.#awaited = open[this.#attemptsMax(current) - 1] ?? this.#begin(current);
-      this.#extend(this.#awaited);
+      const attemptsMax = this.#attemptsMax(current);
+      this.#awaited = open[attemptsMax - 1] ?? this.#begin(current);
+      // All attempts at a load balancer must fit into the rest of the session's TTL.
+      this.#extend(this.#awaited, attemptsMax > 1 ? PATIENCE_MIN_MS : undefined);
     });
   }
 
