@@ -22,6 +22,7 @@ jobs:
           - test-nightly PARTS=programs
           - test-nightly PARTS=agent
           - test-nightly PARTS=leaks
+          - test-nightly PARTS=variants
           - test-nightly PARTS=kubernetes-login
           - test-nightly PARTS=coverage
     runs-on: ubuntu-latest
