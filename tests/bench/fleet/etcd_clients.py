@@ -10,9 +10,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from typing import Any
 from collections import Counter
 from pathlib import Path
+from typing import Any
 
 import grpc
 
