@@ -48,6 +48,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/operations/test_status_feed.py::"
     "test_a_follower_reports_the_status_of_all_members": NO_LEADER,
     "tests/operations/test_status_feed.py::test_a_leader_change_is_in_the_next_sample": NO_LEADER,
+    "tests/server/websocket/test_standby.py::test_a_standby_stays_while_its_member": NO_PEERS,
     "tests/server/websocket/test_websocket.py::test_a_client_that_never_reads_is_paused": SIZE,
     "tests/server/websocket/test_websocket.py::test_the_request_size_limit_is_exact": SIZE,
     "tests/domains/services/test_targets.py::test_targets_are_served_without_a_leader": NO_PEERS,
