@@ -38,7 +38,7 @@ REJECTION_LOG_SECONDS = 10.0
 """Minimum interval between log lines about rejected TLS connections."""
 STOP_SECONDS = 1.5
 """Grace period for clients and pending requests when the server stops."""
-HAND_OVER_CLIENTS, HAND_OVER_PAUSE_SECONDS = 25, 0.1
+HAND_OVER_CLIENTS, HAND_OVER_PAUSE_SECONDS = 10, 0.1
 """How fast a stopping member sends clients away: the others must manage that many handshakes."""
 HAND_OVER_STEPS_MAX = 70
 """Keeps the whole stop below the 10 s after which Docker kills a container by default."""
