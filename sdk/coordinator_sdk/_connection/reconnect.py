@@ -23,6 +23,7 @@ from ..errors import (
 from .clock import now
 from .connect_timeouts import ATTEMPT_SECONDS_MAX, ConnectTimeouts
 from .failures import TRANSIENT_ERRORS, connect_error
+from .handshakes import handshake_limit
 from .tls import explain_tls_error
 
 if TYPE_CHECKING:
@@ -187,8 +188,9 @@ class Connector:
         socket = standby or self._connection.new_socket(endpoint)
         self.sockets.add(socket)
         began, share = now(), self._share_of_timeout()
+        limit = contextlib.nullcontext() if standby else handshake_limit(endpoint, is_standby=False)
         try:
-            async with self.timeouts.after(max(share, ATTEMPT_SECONDS_MAX)):
+            async with limit, self.timeouts.after(max(share, ATTEMPT_SECONDS_MAX)):
                 if standby is None:
                     await socket.dial(trust.context(endpoint), trust.name(endpoint), share)
                 result = await self._authentication.introduce(socket, proof, self.timeouts)

@@ -21,6 +21,7 @@ from ..protocol.cluster import STANDBY, Hello, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from ..protocol.frames import Failure, Result
 from .connect_timeouts import ATTEMPT_SECONDS_MAX
+from .handshakes import handshake_limit
 
 if TYPE_CHECKING:
     from msgspec import Struct
@@ -220,9 +221,11 @@ class Standby:
         if self._ready is not None and endpoint == self.endpoint:
             return await self._confirm(self._ready)
         new = self._opening = _StandbySocket(self._connection, endpoint)
+        trust, limit = self._connection.trust, handshake_limit(endpoint, is_standby=True)
         try:
-            async with asyncio.timeout(ATTEMPT_SECONDS_MAX):
-                trust = self._connection.trust
+            async with asyncio.timeout(ATTEMPT_SECONDS_MAX) as timeout, limit:
+                # Otherwise, a handshake that has waited long would be abandoned halfway.
+                timeout.reschedule(asyncio.get_running_loop().time() + ATTEMPT_SECONDS_MAX)
                 await new.socket.dial(trust.context(endpoint), trust.name(endpoint), TCP_SECONDS)
                 result = await new.greet()
             if result is not None and (result.member == member or STANDBY not in result.features):
