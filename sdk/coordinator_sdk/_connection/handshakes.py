@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from .endpoints import Endpoint
 
 ATTEMPTS_AT_ONCE: Final = 16
-STANDBYS_AT_ONCE: Final = 1
+STANDBYS_AT_ONCE: Final = 4
 
 _limits: Final = weakref.WeakValueDictionary[object, asyncio.Semaphore]()
 

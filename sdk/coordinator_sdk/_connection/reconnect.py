@@ -188,11 +188,12 @@ class Connector:
         socket = standby or self._connection.new_socket(endpoint)
         self.sockets.add(socket)
         began, share = now(), self._share_of_timeout()
-        limit = contextlib.nullcontext() if standby else handshake_limit(endpoint, is_standby=False)
+        seconds = max(share, ATTEMPT_SECONDS_MAX)
         try:
-            async with limit, self.timeouts.after(max(share, ATTEMPT_SECONDS_MAX)):
-                if standby is None:
+            if standby is None:
+                async with handshake_limit(endpoint, is_standby=False), asyncio.timeout(seconds):
                     await socket.dial(trust.context(endpoint), trust.name(endpoint), share)
+            async with self.timeouts.after(seconds):
                 result = await self._authentication.introduce(socket, proof, self.timeouts)
             self._connection.conversation.greet(result, now())
         except _FAILURES as error:
