@@ -29,6 +29,7 @@ class DiscoveryShare(Share):
     def __init__(self, *arguments: Any, **settings: Any) -> None:
         super().__init__(*arguments, **settings)
         self.watches: list[asyncio.Task[None]] = []
+        self._watchers = 0
         self._seen: Counter[int] = Counter()
         self._all_seen_at: defaultdict[int, asyncio.Future[float]] = defaultdict(asyncio.Future)
 
@@ -63,6 +64,7 @@ class DiscoveryShare(Share):
         for task in self.watches:
             task.cancel()
         self.watches.clear()
+        self._watchers = len(self.own(0, clients))
         self._seen.clear()
         self._all_seen_at.clear()
 
@@ -76,7 +78,7 @@ class DiscoveryShare(Share):
     def saw(self, port: int) -> None:
         """Record that one more watcher has a list whose highest port is new to it."""
         self._seen[port] += 1
-        if self._seen[port] == len(self.watches):
+        if self._seen[port] == self._watchers:
             self._all_seen_at[port].set_result(time.monotonic())
 
     async def seen_by_all(self, port: int) -> float:

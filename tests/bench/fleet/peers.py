@@ -33,18 +33,14 @@ def _ask(port: int, method: str, path: str, body: Any = None, token: str = "") -
         return json.load(answer)
 
 
-def _consul_tls(name: str, ca: str) -> dict[str, str]:
-    files = {"ca_file": ca, "cert_file": name, "key_file": f"{name}-key"}
-    return {setting: certificate(file) for setting, file in files.items()}
-
-
 def start_consul(program: Program, directory: Path) -> PeerProcesses:
     """Start Consul with ACLs that deny by default, and wait until all servers vote."""
     ports, gossip = ([free_port() for _ in range(MEMBERS)] for _ in range(2))
+    unused = dict.fromkeys(("http", "serf_wan", "dns", "grpc"), -1)
+    if [int(part) for part in program.version().split(".")[:2]] >= [1, 14]:
+        unused["grpc_tls"] = -1
     commands = []
     for number, port in enumerate(ports):
-        unused = dict.fromkeys(("http", "serf_wan", "dns", "grpc", "grpc_tls"), -1)
-        mutual = {"verify_incoming": True, "verify_outgoing": True}
         settings = {
             "server": True,
             "node_name": f"m{number}",
@@ -60,14 +56,15 @@ def start_consul(program: Program, directory: Path) -> PeerProcesses:
             "performance": {"raft_multiplier": 1},  # As recommended for production.
             # All clients have one address here.
             "limits": {"http_max_conns_per_client": 100_000},
-            "tls": {
-                "https": _consul_tls("server", "ca"),
-                "internal_rpc": {**_consul_tls("peer", "peer-ca"), **mutual},
-            },
+            # These names, and "master" below, are the ones that Consul 1.7 knows.
+            "ca_file": certificate("ca"),
+            "cert_file": certificate("server"),
+            "key_file": certificate("server-key"),
+            "verify_outgoing": True,
             "acl": {
                 "enabled": True,
                 "default_policy": "deny",
-                "tokens": {"initial_management": MANAGEMENT_TOKEN, "agent": MANAGEMENT_TOKEN},
+                "tokens": {"master": MANAGEMENT_TOKEN, "agent": MANAGEMENT_TOKEN},
             },
         }
         file = directory / f"m{number}.json"

@@ -107,7 +107,7 @@ async def client_processes(
         for process in processes:
             with contextlib.suppress(ProcessLookupError):
                 process.kill()
-            await process.communicate()
+            await process.wait()
 
 
 def python_path(source: Path) -> str:
