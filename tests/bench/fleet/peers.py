@@ -72,6 +72,8 @@ def start_consul(program: Program, directory: Path) -> PeerProcesses:
         commands.append(("agent", "-config-file", str(file)))
 
     def is_complete(port: int) -> bool:
+        for each in ports:  # This fails until a server's ACL system is ready.
+            _ask(each, "GET", "/v1/acl/policies", token=MANAGEMENT_TOKEN)
         raft = _ask(port, "GET", "/v1/operator/raft/configuration", token=MANAGEMENT_TOKEN)
         return sum(server["Voter"] for server in raft["Servers"]) == MEMBERS
 
