@@ -23,8 +23,7 @@ from ..errors import (
 from .clock import now
 from .connect_timeouts import ATTEMPT_SECONDS_MAX, ConnectTimeouts
 from .failures import TRANSIENT_ERRORS, connect_error
-from .handshakes import handshake_limit
-from .tls import explain_tls_error
+from .tls import explain_tls_error, handshake_limit
 
 if TYPE_CHECKING:
     from ..protocol.cluster import HelloResult

@@ -21,7 +21,7 @@ from ..protocol.cluster import STANDBY, Hello, HelloResult
 from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from ..protocol.frames import Failure, Result
 from .connect_timeouts import ATTEMPT_SECONDS_MAX
-from .handshakes import handshake_limit
+from .tls import handshake_limit
 
 if TYPE_CHECKING:
     from msgspec import Struct

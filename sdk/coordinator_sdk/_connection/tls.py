@@ -1,11 +1,13 @@
-"""The client's TLS context, reloaded when its files change, and readable TLS errors."""
+"""TLS for connections to members: the context, a limit on handshakes, and explained errors."""
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import ssl
 import time
+import weakref
 from typing import TYPE_CHECKING
 
 from ..credentials import TLS
@@ -27,6 +29,30 @@ _OTHER_NAME = frozenset((62, 64))
 _WANTS_CERTIFICATE = ("CERTIFICATE_REQUIRED", "HANDSHAKE_FAILURE")
 _REFUSES_CERTIFICATE = ("UNKNOWN_CA", "BAD_CERTIFICATE", "CERTIFICATE_UNKNOWN", "ACCESS_DENIED")
 _NO_TLS = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE", "UNEXPECTED_MESSAGE")
+
+ATTEMPTS_AT_ONCE = 16
+STANDBYS_AT_ONCE = 4
+
+_handshake_limits = weakref.WeakValueDictionary[object, asyncio.Semaphore]()
+
+
+def handshake_limit(
+    endpoint: Endpoint, *, is_standby: bool
+) -> contextlib.AbstractAsyncContextManager[None]:
+    """Return what limits the concurrent TLS handshakes of all clients in this event loop.
+
+    A handshake takes milliseconds of the loop's thread. If hundreds of clients connected at once,
+    the loop would fall so far behind that the connected ones would miss their renewals.
+
+    Each endpoint has its own limit, so that a frozen member does not block the way to the others.
+    Standbys have their own too, so that no urgent attempt waits behind them.
+    """
+    if not endpoint.secure:
+        return contextlib.nullcontext()
+    limit = asyncio.Semaphore(STANDBYS_AT_ONCE if is_standby else ATTEMPTS_AT_ONCE)
+    return _handshake_limits.setdefault(
+        (asyncio.get_running_loop(), endpoint.url, is_standby), limit
+    )
 
 
 class Trust:

@@ -11,8 +11,7 @@ import pytest
 
 from coordinator.domains import apis
 from coordinator_sdk import Client, InvalidRequest
-from coordinator_sdk._connection import handshakes, leader_search, standby
-from coordinator_sdk._connection.tls import Trust
+from coordinator_sdk._connection import leader_search, standby, tls
 from coordinator_sdk.protocol.cluster import Ping
 from tests.sdk.connection.slow_members import Member, play
 from tests.support.cluster import Together, together
@@ -151,7 +150,7 @@ def test_a_client_that_always_has_a_call_in_flight_moves_without_resending_one()
 @virtual
 def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pytest.MonkeyPatch):
     """Handshakes that a frozen member never answers do not keep clients from the other members."""
-    monkeypatch.setattr(Trust, "context", lambda trust, endpoint: None)
+    monkeypatch.setattr(tls.Trust, "context", lambda trust, endpoint: None)
 
     async def scene(members: list[Member]) -> None:
         for member in members:
@@ -160,11 +159,11 @@ def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pyte
         clients = [Client(*(one.url for one in members), spread="none") for _ in range(40)]
         connecting = asyncio.gather(*(client.connect() for client in clients))
         await asyncio.sleep(1)
-        assert members[0].handshakes == handshakes.ATTEMPTS_AT_ONCE
+        assert members[0].handshakes == tls.ATTEMPTS_AT_ONCE
         await connecting
         members[0].handshakes = 0
         await asyncio.sleep(standby.FIRST_SECONDS[1])
-        assert members[0].handshakes == handshakes.STANDBYS_AT_ONCE
+        assert members[0].handshakes == tls.STANDBYS_AT_ONCE
         await asyncio.sleep(standby.CHECK_SECONDS)
         assert all(client._link.standby.endpoint for client in clients)
         await close(clients)
