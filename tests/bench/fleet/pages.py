@@ -60,7 +60,7 @@ def clusters_for(small: Result, large: Result, processes: int) -> tuple[int, Res
 def _sizing_line(processes: int, clusters: int, row: Result, basis: str) -> str:
     return _line(
         f"{processes:,}",
-        f"{clusters * row['changes']:,.0f}",
+        f"{clusters * row['changes']:,g}",
         f"{clusters * row['writes']:,.0f}",
         f"{clusters} × 3",
         f"leader {row['leader']:.0%}, others {row['follower']:.0%}",
