@@ -16,13 +16,11 @@ from tests.bench.fleet.discovery import deliveries, registrations
 from tests.bench.meter import cpu_seconds_of
 from tests.bench.peers.servers import Program
 from tests.drill.fleet.commands import ClientProcesses, client_processes, note
-from tests.drill.fleet.harness import running_fleet
+from tests.drill.fleet.harness import join_rate, running_fleet
 from tests.support.production import certificate
 
 CONSUL_MODES = ("stale", "stale&cached")
 """Any server may answer, as any member serves a watch; the faster mode counts."""
-ETCD_JOINS_PER_SECOND = 30
-"""Each client makes a handshake with every member, and a burst of them times requests out."""
 RECOVERY_SECONDS = 60.0
 AFTERMATH_SECONDS = 2 * DEFAULT_TTL
 """How long after a failure losses are counted: a new leader gives every lease a whole TTL."""
@@ -65,7 +63,7 @@ async def against_etcd(scratch: Path, program: Program, size: int) -> dict[str, 
     try:
         settings = {"ports": members.ports, "ca": certificate("ca")}
         async with client_processes(etcd_clients.__name__, size, settings) as clients:
-            await clients.join(size, ETCD_JOINS_PER_SECOND)
+            await clients.join(size, join_rate(size))
             await asyncio.sleep(DEFAULT_TTL)  # An overloaded cluster loses its leases meanwhile.
             leader = next(filter(peers.etcd_leads, members.ports))
             theirs = await _kill(clients, members.pids[leader], list(members.pids.values()))

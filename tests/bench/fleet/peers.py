@@ -112,6 +112,12 @@ def start_etcd(program: Program, directory: Path) -> PeerProcesses:
         )
         for number, (port, peer) in enumerate(zip(ports, peers, strict=True))
     ]
+
+    def is_complete(port: int) -> bool:
+        for each in ports:
+            _ask(each, "POST", "/v3/kv/put", {"key": "YQ=="})
+        return etcd_leads(port)
+
     members = PeerProcesses(program, commands, ports)
-    members.start(etcd_leads)
+    members.start(is_complete)
     return members
