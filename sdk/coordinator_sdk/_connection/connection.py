@@ -16,7 +16,7 @@ from ..protocol.codec import DECODE_ERRORS, MSGPACK
 from .authentication import Authentication
 from .calls import BEAT, NOBODY, PendingCall, UncancellableSink, call_for
 from .clock import now
-from .conversation import Conversation
+from .conversation import NEVER, Conversation
 from .endpoints import Endpoint, MemberListSink, RetryPolicy, Rotation
 from .events import Journal, Outage
 from .framing import frame
@@ -330,6 +330,8 @@ class ClusterConnection(LoopBound):
         if self.heartbeat.send_due(at):
             self._awaits_heartbeat = True
             self._flush()
+        elif not conversation.greeted:
+            conversation.take(at)  # This only starts the timeouts of new calls.
         elif conversation.wants_flush():
             self.wake()
         self._schedule_next(at)
@@ -339,9 +341,11 @@ class ClusterConnection(LoopBound):
         conversation, renewals = self.conversation, self.renewals
         deadlines = [renewals.next_at(), self.heartbeat.next_at(), self._authentication.next_at()]
         # The loop's timers stop while the machine is suspended, so a lease at risk is polled.
-        if conversation.busy() or (renewals and not conversation.greeted):
+        if conversation.busy() if conversation.greeted else renewals:
             deadlines += (conversation.next_at(), at + TICK_SECONDS)
-        if moment := min(filter(None, deadlines), default=0.0):
+        elif conversation.busy():
+            deadlines.append(max(conversation.first_timeout(), at + TICK_SECONDS))
+        if (moment := min(filter(None, deadlines), default=NEVER)) < NEVER:
             self._check_within(moment - at)
 
     def _cancel_timer(self) -> None:
@@ -502,6 +506,8 @@ class ClusterConnection(LoopBound):
             self._ready.set_result(None)
         self.run_due()
         self.wake()
+        for poller in self.heartbeat.pollers:
+            poller.on_connect()
 
     def _on_disconnect(self, error: Exception) -> None:
         socket, self._socket = self._socket, None

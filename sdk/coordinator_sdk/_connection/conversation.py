@@ -637,10 +637,18 @@ class Conversation:
         """Return when the next retry is due; None if there is none."""
         return min((at for at, _ in self._delayed), default=None)
 
-    def _is_overdue(self, call: PendingCall, now: float) -> bool:
+    def first_timeout(self) -> float:
+        """Return when the first call times out, or `NEVER`."""
+        calls = (*self._calls.values(), *self._blocked, *self.queue)
+        return min(map(self._timeout_at, calls), default=NEVER)
+
+    def _timeout_at(self, call: PendingCall) -> float:
         limit = self._policy.deadline if call.limit is None else call.limit
         since = call.waits_from or call.sent_at
-        return limit is not None and since > 0 and now - since >= limit
+        return NEVER if limit is None or not since else since + limit
+
+    def _is_overdue(self, call: PendingCall, now: float) -> bool:
+        return now >= self._timeout_at(call)
 
     def _timeout_error(self, call: PendingCall, now: float) -> CoordinatorError:
         limit = self._policy.deadline if call.limit is None else call.limit

@@ -36,9 +36,11 @@ class Poller(Protocol):
 
     Attributes:
         due_at: When it needs the next heartbeat.
+        on_connect: Called when the client has a new connection.
     """
 
     due_at: float
+    on_connect: Callable[[], None]
 
     def poll(self, at: float) -> None:
         """Queue its requests in the conversation, and advance `due_at`."""

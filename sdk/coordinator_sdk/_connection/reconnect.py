@@ -165,7 +165,9 @@ class Connector:
             if attempt.done() or winner.done():
                 return
             # A member that has answered a step is alive, and another attempt would only add load.
-            steps = (one.stepped_at for one in self.sockets if one.endpoint == endpoint)
+            steps = [one.stepped_at for one in self.sockets if one.endpoint == endpoint]
+            if (limit := handshake_limit(endpoint, is_standby=False)).locked():
+                steps.append(limit.advanced_at)
             left = max(steps, default=float("-inf")) + patience - now()
         self._record_failure(endpoint, _silence(endpoint, patience))
 
@@ -190,8 +192,10 @@ class Connector:
         seconds = max(share, ATTEMPT_SECONDS_MAX)
         try:
             if standby is None:
-                async with handshake_limit(endpoint, is_standby=False), asyncio.timeout(seconds):
+                limit = handshake_limit(endpoint, is_standby=False)
+                async with limit, asyncio.timeout(seconds):
                     await socket.dial(trust.context(endpoint), trust.name(endpoint), share)
+                    limit.advanced_at = now()
             async with self.timeouts.after(seconds):
                 result = await self._authentication.introduce(socket, proof, self.timeouts)
             self._connection.conversation.greet(result, now())

@@ -33,12 +33,21 @@ _NO_TLS = ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE", "UNEX
 ATTEMPTS_AT_ONCE = 16
 STANDBYS_AT_ONCE = 4
 
-_handshake_limits = weakref.WeakValueDictionary[object, asyncio.Semaphore]()
+
+class HandshakeLimit(asyncio.Semaphore):
+    """The queue for the handshakes with one endpoint.
+
+    Attributes:
+        advanced_at: When a handshake last succeeded, which shows those who wait that it is alive.
+    """
+
+    advanced_at = float("-inf")
 
 
-def handshake_limit(
-    endpoint: Endpoint, *, is_standby: bool
-) -> contextlib.AbstractAsyncContextManager[None]:
+_handshake_limits = weakref.WeakValueDictionary[object, HandshakeLimit]()
+
+
+def handshake_limit(endpoint: Endpoint, *, is_standby: bool) -> HandshakeLimit:
     """Return what limits the concurrent TLS handshakes of all clients in this event loop.
 
     A handshake takes milliseconds of the loop's thread. If hundreds of clients connected at once,
@@ -47,9 +56,9 @@ def handshake_limit(
     Each endpoint has its own limit, so that a frozen member does not block the way to the others.
     Standbys have their own too, so that no urgent attempt waits behind them.
     """
+    limit = HandshakeLimit(STANDBYS_AT_ONCE if is_standby else ATTEMPTS_AT_ONCE)
     if not endpoint.secure:
-        return contextlib.nullcontext()
-    limit = asyncio.Semaphore(STANDBYS_AT_ONCE if is_standby else ATTEMPTS_AT_ONCE)
+        return limit  # It is not shared, and so limits nothing.
     return _handshake_limits.setdefault(
         (asyncio.get_running_loop(), endpoint.url, is_standby), limit
     )

@@ -458,7 +458,9 @@ class Cache(WarnsIfUnused):
         for stream in copy.streams:
             stream.wake = wakeup.set
             link.open(stream)
-        periodic = PeriodicPoll(link.here(), copy, CONFIRM_SECONDS, STALENESS_MS, self._on_poll)
+        periodic = PeriodicPoll(
+            link.here(), copy, CONFIRM_SECONDS, STALENESS_MS, self._on_poll, wakeup.set
+        )
         periodic.start()
         asked_at, backoff = 0.0, doubling(RETRY_SECONDS, RETRY_SECONDS_MAX)
         try:
@@ -474,7 +476,9 @@ class Cache(WarnsIfUnused):
                 has_waiters = any(not waiter.future.done() for waiter in self._waiters)
                 is_due = has_waiters or not self._is_confirmed
                 ask_at = asked_at + CATCH_UP_SECONDS
-                if is_due or (is_uneven and now() >= ask_at):
+                if not link.here().connected:
+                    await wakeup.wait()
+                elif is_due or (is_uneven and now() >= ask_at):
                     asked_at = now()
                     if await self._poll_progress(is_due):
                         backoff.reset()

@@ -56,6 +56,7 @@ class PeriodicPoll:
         interval: Seconds between polls.
         staleness_ms: How stale a confirmation may be.
         on_result: Gets the time at which the copy was up to date, or None if a poll has failed.
+        on_connect: Called when the client has a new connection.
 
     Attributes:
         due_at: When the next poll is due.
@@ -69,7 +70,9 @@ class PeriodicPoll:
         interval: float,
         staleness_ms: int,
         on_result: Callable[[float | None], None],
+        on_connect: Callable[[], None],
     ) -> None:
+        self.on_connect = on_connect
         self._link = link
         self._copy = copy
         self._interval = interval

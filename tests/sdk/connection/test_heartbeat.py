@@ -147,6 +147,25 @@ def test_an_idle_client_wakes_once_and_sends_one_frame_per_interval(
     assert timers == len(frames)
 
 
+def test_a_client_without_a_connection_does_not_poll() -> None:
+    """Clients that burn CPU while they wait would delay the handshakes that they wait for."""
+    world = World()
+
+    async def scene(client: Client) -> None:
+        copy = await open_copy(client)
+        world.members[0].handshake_seconds = 19
+        world.members[0].transports[0].abort()
+        await asyncio.sleep(0.1)
+        read = asyncio.ensure_future(client.kv.get("a"))
+        await world.idle(8)
+        assert world.timers < 12
+        await seconds_until(lambda: client.connected)
+        assert await seconds_until(lambda: copy.age < 2) < 0.1
+        await read
+
+    world.play(scene)
+
+
 def test_a_client_with_only_a_watch_wakes_only_to_ping() -> None:
     world = World()
 

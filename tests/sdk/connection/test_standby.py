@@ -172,6 +172,22 @@ def test_the_clients_of_one_process_limit_their_tls_handshakes(monkeypatch: pyte
 
 
 @virtual
+def test_a_client_that_waits_for_its_turn_does_not_queue_elsewhere(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(tls.Trust, "context", lambda trust, endpoint: None)
+
+    async def scene(members: list[Member]) -> None:
+        for member in members:
+            member.url, member.handshake_seconds = member.url.replace("http:", "https:"), 0.02
+        urls = [member.url for member in members]
+        clients = [Client(*urls, spread="none") for _ in range(200)]
+        await asyncio.gather(*(client.connect() for client in clients))
+        assert [member.handshakes for member in members] == [200, 0, 0]
+        await close(clients)
+
+    play(scene)
+
+
+@virtual
 def test_a_client_returns_from_a_learned_endpoint():
     async def scene(members: list[Member]) -> None:
         members[0].cluster.urls = [member.url for member in members]
