@@ -21,6 +21,8 @@ from tests.drill.fleet.commands import Share, serve
 
 REOPEN_SECONDS = 0.5
 JOIN_SECONDS = 60.0
+JOIN_ATTEMPTS = 20
+"""As for Coordinator's clients: a supervisor restarts a program that fails to start."""
 OPTIONS = (
     ("grpc.lb_policy_name", "round_robin"),
     ("grpc.use_local_subchannel_pool", 1),  # Otherwise all clients share three connections.
@@ -42,6 +44,14 @@ def _is_extended(response: bytes, lease: bytes) -> bool:
     return not response.endswith(b"\x10" + lease)
 
 
+async def _register(channel: grpc.aio.Channel, lease: bytes, key: bytes) -> None:
+    grant = b"\x08" + _varint(round(DEFAULT_TTL)) + b"\x10" + lease
+    put = b"\x0a" + _varint(len(key)) + key + b"\x18" + lease
+    for method, request in (("Lease/LeaseGrant", grant), ("KV/Put", put)):
+        call: Any = channel.unary_unary(f"/etcdserverpb.{method}")
+        await call(request, timeout=JOIN_SECONDS, wait_for_ready=True)
+
+
 class EtcdShare(Share):
     """The etcd clients of one process."""
 
@@ -54,12 +64,14 @@ class EtcdShare(Share):
 
     async def add(self, number: int) -> None:
         channel = grpc.aio.secure_channel(self._target, self._credentials, OPTIONS)
-        lease, key = _varint(1 << 32 | number), b"instances/%d" % number
-        grant = b"\x08" + _varint(round(DEFAULT_TTL)) + b"\x10" + lease
-        put = b"\x0a" + _varint(len(key)) + key + b"\x18" + lease
-        for method, request in (("Lease/LeaseGrant", grant), ("KV/Put", put)):
-            call: Any = channel.unary_unary(f"/etcdserverpb.{method}")
-            await call(request, timeout=JOIN_SECONDS, wait_for_ready=True)
+        for attempt in range(1, JOIN_ATTEMPTS + 1):
+            lease = _varint(attempt << 32 | number)
+            try:
+                await _register(channel, lease, b"instances/%d" % number)
+                break
+            except grpc.RpcError:
+                if attempt == JOIN_ATTEMPTS:
+                    raise
         self._confirmed_at[number] = time.monotonic()
         self.spawn(self._keep(number, channel, lease))
 
