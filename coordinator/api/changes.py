@@ -137,7 +137,8 @@ class ChangeStream:
             return
         self._join_hub()
         if self._hub.is_lagging:
-            self._connection.node.catch_up()
+            # The streams that a failover reopens in this turn then share one pass over the history.
+            self._connection.node.soon(self._connection.node.catch_up)
 
     def _join_hub(self) -> None:
         self._is_watching = True

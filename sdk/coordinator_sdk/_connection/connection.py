@@ -41,7 +41,9 @@ __all__ = ["ClusterConnection", "now"]
 T = TypeVar("T")
 
 TICK_SECONDS = 0.25
-"""How often timeouts are checked while calls are pending; an idle client has no tick."""
+"""The precision of timeouts; an idle client has no tick."""
+POLL_SECONDS = 1.0
+"""How often a waiting client checks for a stuck member, and for a suspend of its machine."""
 CONNECT_SECONDS = 5.0
 """Connect timeout of a client that connects in the background."""
 TIMER_SECONDS_MIN = 0.002
@@ -341,10 +343,11 @@ class ClusterConnection(LoopBound):
         conversation, renewals = self.conversation, self.renewals
         deadlines = [renewals.next_at(), self.heartbeat.next_at(), self._authentication.next_at()]
         # The loop's timers stop while the machine is suspended, so a lease at risk is polled.
-        if conversation.busy() if conversation.greeted else renewals:
-            deadlines += (conversation.next_at(), at + TICK_SECONDS)
-        elif conversation.busy():
-            deadlines.append(max(conversation.first_timeout(), at + TICK_SECONDS))
+        if conversation.busy() or (renewals and not conversation.greeted):
+            timeout_at = max(conversation.first_timeout(), at + TICK_SECONDS)
+            poll = TICK_SECONDS if self._leader_search.rounds else POLL_SECONDS
+            needs_poll = conversation.greeted or renewals
+            deadlines += (conversation.next_at(), timeout_at, at + poll if needs_poll else None)
         if (moment := min(filter(None, deadlines), default=NEVER)) < NEVER:
             self._check_within(moment - at)
 
