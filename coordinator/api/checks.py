@@ -233,7 +233,7 @@ def check_struct(kind: type[Struct]) -> Check:
     return RequestChecks({}).of_fields(kind)
 
 
-def check_part(check: Check, field: str, value: Any) -> None:
+def check_part(check: Check, field: str, value: Any, **details: Any) -> None:
     """Check a part of a request; an error names the part's field by its whole path."""
     try:
         check(value)
@@ -241,7 +241,8 @@ def check_part(check: Check, field: str, value: Any) -> None:
         inner = error.details.get("field", "")
         # etcd's texts do not begin with the field, and clients compare them.
         message = f"{field}.{error.message}" if error.message.startswith(inner) else error.message
-        raise type(error)(message, **error.details | {"field": f"{field}.{inner}"}) from None
+        details["field"] = f"{field}.{inner}"
+        raise type(error)(message, **error.details | details) from None
 
 
 def _check_each(rules: list[tuple[str, _Rule]], body: Any) -> None:

@@ -212,6 +212,7 @@ class DomainCommand:
         rule: The permission that it needs; None for commands that only members propose.
         is_consuming: Whether to refuse it while the quota is used up. False for commands that
             release something, or must work in an emergency.
+        may_add_nothing: Whether a consuming command is refused only if it really adds bytes.
         since: The cluster format that it needs. The request declares the formats of its later
             fields, in ``fields_since``.
         is_batched: Whether it may be applied in a batch. Watches and its sender are then notified
@@ -238,6 +239,7 @@ class DomainCommand:
     share_weight: int = 1
     is_reserved: bool = False
     is_batched: bool = False
+    may_add_nothing: bool = False
 
 
 @dataclass(frozen=True)

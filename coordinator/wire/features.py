@@ -14,6 +14,7 @@ GROWTH_BOUNDS = 6  # The reserve above the quota bounds every command.
 LIVE_QUOTA = 6  # History at the quota is compacted, instead of refusing writes.
 SKIPPED_RECORDS = 6  # A failed command names the faulty record, which its retry can skip.
 TXN_SCAN_LIMIT = 6  # The number of keys that a transaction scans is limited.
+QUOTA_BY_EFFECT = 7  # At the quota, some consuming commands pass if they add nothing.
 
 # Retries.
 ANONYMOUS_RETRIES = 2  # A retry without a user gets "outcome unknown", not a refusal.
@@ -52,9 +53,13 @@ CONSUMER_PATTERNS = 6  # A group has several patterns, and permissions on former
 MESSAGE_TIMEOUTS = 6  # Each message of a batch can have its own acknowledgement timeout.
 ORDERED_CONSUMERS = 6  # Groups deliver in publish order, back off, and bound dead letters by size.
 WORK_QUEUES = 6  # A group that is named after its topic has its own rules for holding retention.
+ORDER_ACROSS_PATTERNS = 7  # ``ordered_by`` holds across the active patterns of a group.
+SUSPECTS_APART = 7  # A message that may crash its consumer waits only for others like it.
+WORK_QUEUE_TRIMMING = 7  # A full work queue removes acknowledged messages behind running ones.
 
 # Schedules and rate limits.
 EXTENDED_TIMETABLES = 6  # A timetable can use the extended syntax.
 SCHEDULE_ACCOUNTING = 6  # Starts are confirmed, missed times are counted, and a pause skips runs.
 LIMIT_CATCH_UP = 6  # Small bursts catch up while clients keep waiting.
 LIMIT_TRY_ONCE = 6  # ``try_once`` has an effect.
+LIMIT_REFILL_FROM_TRY = 7  # The units of a try are refilled from its time, not from its report.

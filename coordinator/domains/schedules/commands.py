@@ -612,7 +612,7 @@ DOMAIN = Domain(
     model.DOMAIN,
     commands={
         ScheduleSet: DomainCommand(
-            apply_set, allowed("schedule:serve"), is_consuming=True, since=2
+            apply_set, allowed("schedule:serve"), is_consuming=True, may_add_nothing=True, since=2
         ),
         ScheduleJoin: DomainCommand(apply_join, _SERVE, since=2, is_session_bound=True),
         ScheduleBegin: DomainCommand(apply_begin, _SERVE, since=features.SCHEDULE_ACCOUNTING),

@@ -27,6 +27,7 @@ MESSAGE_HEAD_BYTES_MAX: Final = 64
 _GROUP_STATE: Final = (
     *("cursor", "ready", "indexed", "queued", "deferred", "sweep", "holders", "dead_bytes"),
     *("batch", "again", "later", "aside", "stray", "overflow", "busy", "parked", "held"),
+    "suspects",
 )
 
 

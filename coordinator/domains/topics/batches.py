@@ -71,6 +71,7 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
         apply_publish_many,
         Rule("`topic:publish` on each of the topics", _may_publish),
         is_consuming=True,
+        may_add_nothing=True,
         since=5,
     )
 }

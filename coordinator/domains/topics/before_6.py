@@ -14,7 +14,7 @@ def age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) ->
     if len(record.marks) > -(-record.retention.max_age_ms // tick_ms):  # Rounded up.
         aged = record.marks.pop(0)
         if aged >= record.first_sequence:
-            if holding_groups(txn, namespace, topic, record.first_sequence):
+            if holding_groups(txn, namespace, topic):
                 record.aged = aged
                 retention.trim(txn, namespace, topic, record)
             else:

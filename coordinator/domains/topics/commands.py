@@ -106,6 +106,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         record = _new_topic(txn, namespace, topic, record, Retention())
         model.write_topic(txn, namespace, topic, record)
     if (command.delay_ms or command.at_ms) and (later := planned.plan(txn, command)) is not None:
+        retention.free_quota(txn, command)
         return later
     last = model.last_message(txn, namespace, topic, record.first_sequence)
     if last is None:
@@ -154,6 +155,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
             retention.start_trimming(txn, namespace, topic, record)
     if command.id:
         message_ids.remember(txn, command, sequence)
+    retention.free_quota(txn, command)
     return TopicPublishResult(txn.revision, sequence, command.id)
 
 
@@ -288,6 +290,7 @@ DOMAIN = Domain(
             apply_publish,
             allowed("topic:publish", on="topic"),
             is_consuming=True,
+            may_add_nothing=True,
             plain=plain_publishes,
         ),
         **batches.COMMANDS,

@@ -86,4 +86,4 @@ def check_publish_many(request: TopicPublishMany) -> None:
         raise invalid("messages", f"from 1 to {PUBLISHED_MAX} of them")
     check_struct(TopicPublishMany)(request)
     for number, message in enumerate(request.messages):
-        check_part(check_publish, f"messages[{number}]", message)
+        check_part(check_publish, f"messages[{number}]", message, index=number)

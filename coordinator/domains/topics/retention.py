@@ -13,12 +13,13 @@ From format 6 the newest message outlives the maximum age. Once it is expired an
 stops, so a quiet topic costs no entries. The next publish deletes it and restarts the timer.
 """
 
-from itertools import takewhile
+from itertools import product, takewhile
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.consumers.holding import check_unheld, holding_groups, skip_removed
+from coordinator.domains.topics.consumers.holding import holding_groups, skip_removed
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, TopicRecord
 from coordinator.state.domain import DomainTxn
+from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.wire import features
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import Retention, TopicPublish
@@ -27,6 +28,8 @@ AGE_TICKS = 8
 AGE_TICK_MIN_MS = 1000
 SLICE_MAX = 250
 """Most messages that an entry other than a publish deletes; enough to outrun any publisher."""
+QUOTA_SCAN_MIN = 1000
+"""How many messages even the smallest publish may examine to get below a quota."""
 SLICE_MAX_BEFORE_4 = 100
 """The same before format 4; every member must delete the same number."""
 
@@ -74,7 +77,7 @@ def age_tick(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) ->
         record.aged = record.marks.pop(0)
     expired = min(record.aged, last - 1)
     if expired >= first:
-        if holding_groups(txn, namespace, topic, record.first_sequence):
+        if holding_groups(txn, namespace, topic):
             trim(txn, namespace, topic, record)
         else:
             drop_up_to(txn, namespace, topic, record, expired)
@@ -90,6 +93,8 @@ def find_pushed_out(
     txn: DomainTxn, command: TopicPublish, record: TopicRecord, sequence: int, cumulative: int
 ) -> list[KeyValue]:
     """Return the messages that a new one pushes out, at most `PUBLISH_TRIM_MAX` + 1.
+
+    A work queue keeps copies of those that it has taken and not settled.
 
     Raises:
         TopicFull: A consumer group holds one of them. Nothing has been changed yet.
@@ -111,11 +116,43 @@ def find_pushed_out(
         pushed_out = txn.scan(*model.messages(namespace, topic), limit=model.PUBLISH_TRIM_MAX + 1)
     # Decode no further than the fast path does, or a damaged message would fail only this one.
     pushed_out = list(takewhile(is_over, pushed_out))
-    if groups := holding_groups(txn, namespace, topic, record.first_sequence):
-        for message in pushed_out:
-            if model.sequence_of(message.key) >= record.first_sequence:
-                check_unheld(groups, topic, message)
+    if groups := holding_groups(txn, namespace, topic):
+        live = [one for one in pushed_out if model.sequence_of(one.key) >= record.first_sequence]
+        for message, group in product(live, groups):
+            group.check_room(record, message, sequence)
+        for message, group in product(live[: model.PUBLISH_TRIM_MAX], groups):
+            group.keep(message)
     return pushed_out
+
+
+def free_quota(txn: DomainTxn, command: TopicPublish) -> None:
+    """If a publish has reached a quota, delete the oldest acknowledged messages of a work queue."""
+    namespace, topic = command.namespace, command.topic
+
+    def is_full() -> bool:
+        return txn.live_bytes >= txn.quota_bytes or txn.quota_refusal(namespace) is not None
+
+    if txn.format < features.WORK_QUEUE_TRIMMING or not is_full():
+        return
+    groups, record = holding_groups(txn, namespace, topic), model.read_topic(txn, namespace, topic)
+    if record is None or not any(group.is_queue for group in groups):
+        return
+    limit = QUOTA_SCAN_MIN + len(command.payload) // OVERHEAD_BYTES
+    leaving: list[KeyValue] = []
+    for message in txn.scan(*model.messages(namespace, topic, record.first_sequence), limit)[:-1]:
+        holders = [group for group in groups if group.holds(message)]
+        if not (is_full() and all(group.may_keep(message) for group in holders)):
+            break
+        leaving.append(message)
+        if not holders:
+            skip_removed(txn, namespace, topic, record, leaving)
+            for each in leaving:
+                for group in groups:
+                    group.keep(each)
+                txn.delete(each.key)
+            leaving, record.first_sequence = [], model.sequence_of(message.key) + 1
+            record.removal = model.removal_up_to(message, txn.revision)
+    model.write_topic(txn, namespace, topic, record)
 
 
 def start_trimming(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:
@@ -154,7 +191,7 @@ def trim(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> Non
     slice_max = SLICE_MAX if txn.format >= features.LARGE_TRIM_SLICES else SLICE_MAX_BEFORE_4
     oldest = txn.scan(*model.messages(namespace, topic), limit=slice_max + 1)
     may_last_expire = txn.format < features.LAST_MESSAGE_KEPT
-    over, groups = 0, holding_groups(txn, namespace, topic, record.first_sequence)
+    over, groups = 0, holding_groups(txn, namespace, topic)
     for message in oldest:
         sequence = model.sequence_of(message.key)
         is_over = _is_over(record, message.key, message.value, last, cumulative)

@@ -11,6 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
+from msgspec.structs import replace
+
 from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
 from coordinator.api.session_end import SessionEndWatch, no_session
@@ -23,7 +25,10 @@ from coordinator.state.sessions import records
 from coordinator_sdk.errors import CoordinatorError, FutureRevision
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.topics import (
+    EARLIEST,
+    LATEST,
     REVISION,
+    SEQUENCE,
     SubscriptionInfo,
     TopicSubscribe,
     TopicSubscribers,
@@ -149,6 +154,8 @@ def serve_subscribe(connection: Connection, id: int, request: TopicSubscribe) ->
     """Open a subscription."""
     node = connection.node
     revision = node.keyspace.revision
+    if request.start in (LATEST, EARLIEST) and request.position:
+        request = replace(request, start=SEQUENCE)
     if request.start == REVISION and request.position > revision:
         raise FutureRevision(
             f"position: revision {request.position} is in the future", field="position"

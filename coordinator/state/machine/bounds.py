@@ -43,6 +43,20 @@ def bounded(command: DomainCommand) -> Apply:
     return within_reserve(command.apply)
 
 
+def apply_without_growth(txn: EntryTxn, command: Any) -> Any:
+    """Apply a consuming command while the quota is used up, or the alarm NOSPACE is raised.
+
+    Raises:
+        NoSpace: It adds bytes, or may do so.
+    """
+    machine, kind = txn.machine, type(command)
+    if txn.format >= features.QUOTA_BY_EFFECT and kind in machine.may_add_nothing:
+        result = machine.applies[kind](txn, command)
+        if not txn.writes or (txn.keys.grown_bytes <= 0 and not machine.alarms):
+            return result
+    raise growth.no_space()
+
+
 def within_share(apply: Apply, weight: int = 1) -> Apply:
     """Make a command fail if it takes the user of its session beyond that user's share."""
 

@@ -43,9 +43,8 @@ from coordinator.state.quotas.usage import UsageTable
 from coordinator.wire import features, systemkey
 from coordinator.wire.command import FIRST_TIMELINE, OLDEST, CommandCodec, Envelope
 from coordinator.wire.culprit import culprit_of, mark_culprit
-from coordinator.wire.etcd_texts import NO_SPACE
 from coordinator.wire.raft import ConfState, Entry
-from coordinator_sdk.errors import Internal, NoSpace, NotApplied, OutcomeUnknown
+from coordinator_sdk.errors import Internal, NotApplied, OutcomeUnknown
 from coordinator_sdk.protocol.kv import KeyValue, Put
 from coordinator_sdk.protocol.requests import BaseRequest, answer_of
 
@@ -102,6 +101,7 @@ class Machine:
         self.domains = {domain.name: domain for domain in domains}
         self.applies: dict[type[Any], Any] = dict(commands.CORE)
         self.consuming: frozenset[type[Any]] = frozenset(commands.CONSUMING)
+        self.may_add_nothing: set[type[Any]] = set()
         self.essential = set(commands.ESSENTIAL)
         """The commands that no quota of a namespace or prefix refuses."""
         self.exempt: set[type[Any]] = set()
@@ -191,6 +191,8 @@ class Machine:
                 self.essential.add(kind)
             if command.is_consuming:
                 self.consuming |= {kind}
+            if command.may_add_nothing:
+                self.may_add_nothing.add(kind)
             if command.is_batched or command.plain is not None:
                 self.batched.add(kind)
             if command.plain is not None:
@@ -316,8 +318,9 @@ class Machine:
         is_at_quota = self.keyspace.bytes_used >= self.quota_bytes
         try:
             if (is_at_quota or self.alarms) and kind in self.consuming and self.refuses_growth:
-                raise NoSpace(NO_SPACE, limit="quota")
-            result = self.applies[kind](txn, body)
+                result = bounds.apply_without_growth(txn, body)
+            else:
+                result = self.applies[kind](txn, body)
             if kind is Put:
                 if not self.usage.charge_put(txn.keys.events[0][1]):
                     txn.charge(may_refuse=True)

@@ -513,9 +513,11 @@ def test_a_request_without_extend_renews_the_whole_batch(billing: Billing) -> No
     assert list(billing.timers_of("within").values()) == [2000]
 
 
+@pytest.mark.parametrize("format", [6, 7])
 @pytest.mark.parametrize("tries", [2, 3, 5])
-def test_a_fatal_message_takes_no_others_along(billing: Billing, tries: int) -> None:
+def test_a_fatal_message_takes_no_others_along(billing: Billing, tries: int, format: int) -> None:
     """This holds for a consumer that knows nothing of it, and takes as much as it can."""
+    billing.format = format
     billing.set(tries=tries)
     messages = [billing.publish() for _ in range(5)]
     session, handled = 1, []
@@ -525,15 +527,16 @@ def test_a_fatal_message_takes_no_others_along(billing: Billing, tries: int) -> 
             session += 1
             continue
         for taken in batches:
-            assert taken.is_alone
+            assert taken.is_alone == (format == 6)
             handled += places(taken)
             billing.settle(taken, session, done=[0])
     assert handled == messages[:2] + messages[3:]
     assert (billing.group.dead, billing.group.alone) == (1, [])
 
 
-def test_a_busy_consumer_gets_no_suspect_message(billing: Billing) -> None:
+def test_a_busy_consumer_gets_no_suspect_in_format_6(billing: Billing) -> None:
     """It would run beside the consumer's other messages."""
+    billing.format = 6
     billing.set(tries=2)
     suspect = billing.publish()
     billing.take(2)

@@ -170,3 +170,17 @@ def test_lost_messages_are_counted_beyond_the_life_of_their_group() -> None:
     machine.apply(MessageSettle(NS, "billing", 1, token, back=back))
     machine.apply(ConsumerGroupRemove(NS, "billing"))
     assert machine.tally.lost == {"missed": 3, "dropped": 1}
+
+
+@pytest.mark.parametrize("pattern", ["orders", ">"])
+def test_missed_messages_are_counted_once_and_without_a_consumer(pattern: str) -> None:
+    machine = Counted()
+    machine.apply(TopicCreate(NS, "orders", Retention(0, 2, 0)))
+    machine.apply(ConsumerGroupSet(NS, "billing", pattern))
+    publish, take = TopicPublish(NS, "orders", b"x"), MessageTake(NS, "billing", 1, 2)
+    for commands, missed in (([publish] * 5, 3), ([publish], 4), ([publish, take], 5)):
+        for command in commands:
+            machine.apply(command)
+        machine.counted()
+        (group,) = whole(records.group_list(machine, ConsumerGroupList(NS)))
+        assert group.missed == machine.tally.lost["missed"] == missed

@@ -12,7 +12,6 @@ from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import feed, records
 from coordinator.domains.topics.consumers.feed import (
     GROUPS_AT_ONCE,
-    TOPICS_PER_CHECK,
     FollowedGroup,
     Follower,
 )
@@ -33,16 +32,11 @@ from tests.domains.small_node import Small, turns
 NS, GROUP = "default", "billing"
 
 
-@pytest.fixture(params=[5, FORMAT])
-def format(request: pytest.FixtureRequest) -> int:
-    return int(request.param)
-
-
 class Followed:
     """A group on an in-memory state machine, whose followers record their notifications."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, topics: int, format: int = FORMAT) -> None:
-        self.machine = FakeMachine(DOMAIN, sessions=1, format=format)
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, topics: int) -> None:
+        self.machine = FakeMachine(DOMAIN, sessions=1)
         self.machine.apply(ConsumerGroupSet(NS, GROUP, "orders.>"))
         self.topics = [f"orders.{number:03}" for number in range(topics)]
         for topic in self.topics:
@@ -87,7 +81,7 @@ async def test_announced_messages_are_not_checked_for_again(
 ) -> None:
     """A member that waits beside a slow one costs nothing until something happens."""
     followed = Followed(monkeypatch, 1)
-    followed.group.mark(followed.topics)
+    followed.group.mark()
     first, second = followed.join(1), followed.join(2)
     assert await followed.turn() == 0
     followed.group.check_soon()
@@ -100,28 +94,34 @@ async def test_announced_messages_are_not_checked_for_again(
     second.cancel()
 
 
-async def test_idle_topics_do_not_hide_active_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    """However many topics no member takes from, the others are found."""
-    followed = Followed(monkeypatch, 2 * TOPICS_PER_CHECK + 1, format=5)
-    followed.group.mark(followed.topics)
-    followers = [followed.join(1)]
-    notified = set[str]()
-    for number in range(2, 20):
-        assert await followed.turn() <= 3
-        notified.update(followed.notified[-1][1])
-        followers.append(followed.join(number))
-    assert notified == set(followed.topics)
-    for follower in followers:
-        follower.cancel()
+async def test_in_format_5_each_consumer_is_notified_once_of_each_change() -> None:
+    small = Small(format=5)
+    session = small.node.open_session(1)
+    small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.>"))
+    member = small.connect()
+    streams = [member.send_request(ConsumerGroupFollow(NS, GROUP, 9)) for _ in range(2)]
+
+    async def expect(count: int, command: Any) -> Any:
+        result = small.node.execute(command)
+        await turns()
+        assert [len(member.items(stream, MessagesReady)) for stream in streams] == [count] * 2
+        return result
+
+    await expect(1, MessageTake(NS, GROUP, session))
+    await expect(1, TopicPublish(NS, "other", b""))
+    await expect(2, TopicPublish(NS, "orders.new", b""))
+    taken = await expect(3, MessageTake(NS, GROUP, session))
+    await expect(3, MessageTake(NS, GROUP, session))
+    await expect(4, MessageSettle(NS, GROUP, session, taken.token, back=[GivenBack(0)]))
 
 
 @pytest.mark.parametrize("gives_credit", [True, False])
-async def test_remaining_messages_wake_the_next_member(gives_credit: bool, format: int) -> None:
+async def test_remaining_messages_wake_the_next_member(gives_credit: bool) -> None:
     """A waiting member is notified as soon as another has taken its message, or returned one.
 
     A member that can't signal that it waits again, as over HTTP, gets every notification.
     """
-    small = Small(format=format)
+    small = Small()
     session = small.node.open_session(1)
     small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.new"))
     member = small.connect()
@@ -154,13 +154,11 @@ async def test_remaining_messages_wake_the_next_member(gives_credit: bool, forma
         member.cancel_stream(stream)
 
 
-async def test_many_groups_are_notified_in_batches(
-    monkeypatch: pytest.MonkeyPatch, format: int
-) -> None:
+async def test_many_groups_are_notified_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     """Of very many waiting groups some are notified, and the next ones when those have taken the
     message, or have not for a while."""
     monkeypatch.setattr(feed, "TAKE_SECONDS", 0)
-    small = Small(format=format)
+    small = Small()
     session = small.node.open_session(1)
     names = [f"group-{number:02}" for number in range(2 * GROUPS_AT_ONCE + 1)]
     for name in names:
@@ -193,17 +191,17 @@ async def test_many_groups_are_marked_over_several_loop_turns(
         small.node.execute(ConsumerGroupSet(NS, name, "orders.new"))
         member.send_request(ConsumerGroupFollow(NS, name))
     await turns()
-    monkeypatch.setattr(FollowedGroup, "mark", lambda group, topics: noted.append(group.name))
+    monkeypatch.setattr(FollowedGroup, "mark", lambda group: noted.append(group.name))
     follow = feed._FEEDS[cast("Any", small.node)][NS]
-    follow._mark("orders.new", iter([(group, group.pattern) for group in follow._groups.values()]))
+    follow._mark(iter(follow._groups.values()))
     assert noted == names[:2]
     await turns()
     assert noted == names
 
 
-async def test_no_message_is_missed_within_one_loop_turn(format: int) -> None:
+async def test_no_message_is_missed_within_one_loop_turn() -> None:
     """A member that starts waiting between two messages of a topic is notified of the second."""
-    small = Small(format=format)
+    small = Small()
     small.node.execute(ConsumerGroupSet(NS, GROUP, "orders.>", start="latest"))
     member = small.connect()
     first = member.send_request(ConsumerGroupFollow(NS, GROUP))
@@ -217,10 +215,10 @@ async def test_no_message_is_missed_within_one_loop_turn(format: int) -> None:
 
 
 async def test_a_filtering_group_is_woken_only_by_its_messages(
-    monkeypatch: pytest.MonkeyPatch, format: int
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Other messages wake no member, but in format 5 each thousandth advances the group."""
-    followed = Followed(monkeypatch, 0, format)
+    """Other messages wake no member."""
+    followed = Followed(monkeypatch, 0)
     followed.machine.apply(ConsumerGroupSet(NS, GROUP, "orders.>", headers={"kind": "x"}))
     topic = "orders.new"
 
@@ -228,15 +226,12 @@ async def test_a_filtering_group_is_woken_only_by_its_messages(
         followed.notified.clear()
         for _ in range(count):
             followed.machine.apply(TopicPublish(NS, topic, b"", {"kind": kind}))
-        followed.group.mark([topic])
+        followed.group.mark()
         await followed.turn()
         return followed.notified
 
     followed.join(1)
     assert await publish(FILTER_SCAN_MAX - 1, "y") == []
-    if format == 5:
-        assert await publish(1, "y") == [(1, [topic])]
-        followed.join(1)
     assert await publish(1, "y") == []
     assert await publish(1, "x") == [(1, [topic])]
 

@@ -40,6 +40,7 @@ from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreCance
 from coordinator_sdk.protocol.services import ServiceRegister
 from coordinator_sdk.protocol.sessions import SessionClose, SessionOpen
 from coordinator_sdk.protocol.topics import TopicPublish
+from tests.domains.fake_txn import FakeMachine
 from tests.state.permissions.people import ROOT, allow, both, guarded, who
 from tests.support.formats import new_machine
 from tests.support.requests import body_of
@@ -513,3 +514,13 @@ def test_a_publisher_takes_no_holds_from_others(cluster: Cluster):
         cluster.do(ConsumerGroupSet(NS, f"g{number}", "t", hold=True))
     with pytest.raises(Exhausted):
         cluster.do(ConsumerGroupSet(NS, "more", "other", joins=True))
+
+
+def test_an_unchanged_schedule_is_accepted_at_the_quota() -> None:
+    """A worker that restarts defines its schedule again."""
+    machine = FakeMachine(*DOMAINS)
+    machine.apply(ScheduleSet("default", "cleanup", "1s"))
+    machine.state.quota_bytes = 1
+    assert not machine.apply(ScheduleSet("default", "cleanup", "1s")).changed
+    with pytest.raises(NoSpace):
+        machine.apply(ScheduleSet("default", "other", "1s"))

@@ -184,15 +184,16 @@ class TopicReader:
 
 
 class Backlog:
-    """The unread messages of one pattern of a group, while an entry takes some of them."""
+    """The unread messages of some patterns, up to the last one of the first pattern."""
 
-    def __init__(self, group: OpenGroup, pattern: GroupPattern, limit: int) -> None:
-        self._group, self._pattern, self._limit = group, pattern, limit
+    def __init__(self, group: OpenGroup, patterns: list[GroupPattern], limit: int) -> None:
+        self._group, self._limit = group, limit
+        self._pattern, *self._others = patterns
         self._readers: list[TopicReader] = []
 
     def __iter__(self) -> Iterator[tuple[TopicReader, KeyValue]]:
         """Yield the next message and its reader, which the caller advances to get another."""
-        if not self._pattern.is_indexed:
+        if not (self._pattern.is_indexed or self._others):
             return self._read_topic()
         end = first_deferred(self._group.txn, self._group.namespace)
         if end is None:
@@ -206,9 +207,14 @@ class Backlog:
 
     def _merge(self) -> Iterator[tuple[TopicReader, KeyValue]]:
         heads: list[tuple[_Head, TopicReader]] = []
-        entries = self._entries()
+        entries, unread = self._entries(self._pattern), set[str]()
+        if self._others:
+            found = {each[2]: each for each in entries}
+            unread.update(found)
+            found |= {each[2]: each for other in self._others for each in self._entries(other)}
+            entries = iter(sorted(found.values()))
         entry = next(entries, None)
-        while entry is not None or heads:
+        while (entry is not None or heads) and (unread or not self._others):
             # An entry is only a lower bound, since retention may have removed its message.
             if entry is not None and (not heads or entry < heads[0][0]):
                 if len(self._readers) == TOPICS_PER_TAKE:
@@ -228,9 +234,13 @@ class Backlog:
                         break
             if (message := reader.peek()) is not None:
                 heappush(heads, ((*topics.place_of(message), reader.topic), reader))
+            else:
+                unread.discard(reader.topic)
 
-    def _entries(self) -> Iterator[_Head]:
-        start, end = self._group.all_of("ready", self._pattern.id)
+    def _entries(self, pattern: GroupPattern) -> Iterator[_Head]:
+        if not pattern.is_indexed:
+            yield 0, 0, pattern.pattern
+        start, end = self._group.all_of("ready", pattern.id)
         for stored in self._group.txn.scan(start, end, limit=TOPICS_PER_TAKE + 1):
             *_, revision, position, topic = systemkey.unpack(stored.key)
             yield int(revision), int(position), str(topic)

@@ -17,11 +17,13 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import (
     backlog,
     before_6,
+    before_7,
     former_messages,
     group_patterns,
     holding,
     records,
     rules,
+    suspects,
 )
 from coordinator.domains.topics.consumers.open_batch import OpenBatch, start_batch
 from coordinator.domains.topics.consumers.open_group import OpenGroup
@@ -237,7 +239,8 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | before_6
         raise growth.no_space()  # The group keeps what comes back when a session ends.
     if isinstance(group, before_6.OpenGroupBefore6):
         return before_6.take(group, command)
-    selection = Selection(group, command)
+    isolates = txn.format < features.SUSPECTS_APART
+    selection = (before_7.SelectionBefore7 if isolates else Selection)(group, command)
     selection.select()
     taken, is_alone, gaps = selection.items, selection.is_alone, list[TopicGap]()
     if pending := group.record.gaps:
@@ -251,6 +254,7 @@ def apply_take(txn: DomainTxn, command: MessageTake) -> MessagesTaken | before_6
         return MessagesTaken(0, [], gaps, group.has_more)
     deliveries = start_batch(group, command, taken)
     has_more = group.has_more or len(taken) == command.limit or is_alone
+    is_alone &= isolates  # An SDK of 0.6.0 would pause its whole process.
     return MessagesTaken(token, deliveries, gaps, has_more, group.record.ack_within_ms, is_alone)
 
 
@@ -379,6 +383,8 @@ def _delete_letters(group: OpenGroup, letters: list[KeyValue]) -> DeadLetterResu
 
 def on_lease_end(txn: DomainTxn, record: KeyValue) -> None:
     """Return the batch of a consumer whose session has ended to its group."""
+    if systemkey.unpack(record.key)[2] == suspects.KIND:
+        return
     namespace, _, _, name, created, token = systemkey.unpack(record.key)
     txn.cancel_timer(records.key("within", str(namespace), str(name), created, token))
     _take_back(txn, str(namespace), str(name), record, "its member was lost")

@@ -21,9 +21,8 @@ from coordinator.api.login.authorization import authorize
 from coordinator.api.reading import NowView
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
-from coordinator.domains.topics.consumers.offers import TOPICS_PER_NOTIFICATION, offers
+from coordinator.domains.topics.consumers.offers import offers
 from coordinator.domains.topics.patterns import Patterns
-from coordinator.domains.topics.selection import FILTER_SCAN_MAX, selected
 from coordinator.node.containment import Subject
 from coordinator.state.keyspace import SYSTEM
 from coordinator.wire import systemkey
@@ -38,8 +37,6 @@ if TYPE_CHECKING:
     from coordinator.node.node import Node
     from coordinator.state.keyspace.watcher import Watcher
 
-TOPICS_PER_CHECK: Final = 64
-"""Most topics that one check of a group reads."""
 GROUPS_AT_ONCE: Final = 25
 """Most groups that are notified at a time; the next ones follow once these have taken their
 messages. Otherwise all other writes would queue behind the takes of a topic's many groups."""
@@ -49,8 +46,6 @@ TAKE_SECONDS: Final = 0.1
 """Longest time that the next groups wait for notified members that take nothing."""
 NO_PREFIX: Final = b"\xff"
 """A prefix that no key has."""
-COUNTED_MAX: Final = 100
-"""Most messages of a topic that are counted for a group with a header filter."""
 RECHECK_SECONDS: Final = 1.0
 """Delay before other members are woken for messages that nobody has taken."""
 
@@ -64,6 +59,7 @@ class Follower:
     budget: int
     group: FollowedGroup
     request: ConsumerGroupFollow
+    changes_seen: int = -1
 
     @property
     def pattern(self) -> str:
@@ -101,48 +97,24 @@ class FollowedGroup:
 
     Attributes:
         pattern: Its patterns, separated by spaces.
-        created_revision: Differs from that of a former group of this name.
-        headers: Its header filter.
+        selection: Changes if it selects other messages, or is rewound or created again.
     """
 
     def __init__(self, feed: ConsumerFeed, name: str, record: ConsumerGroupRecord) -> None:
         self.name = name
-        self.pattern = " ".join(records.patterns_of(record))
-        self.created_revision = record.created_revision
-        self.headers = record.headers
-        self._has_index = bool(record.patterns)
+        self.update(record)
         self._feed = feed
         self._followers: dict[Follower, None] = {}
         self._waiting: deque[Follower] = deque()
-        self._behind: dict[str, None] = {}
-        """Topics that may have messages which nobody has taken, unless the group has an index."""
         self._offered: dict[str, object] = {}
-        """The next sequence of each topic when a member was last notified of it; under the empty
-        name, the revision of the redelivery that a member was last notified of. From format 6
-        on, the state of each offer."""
-        self._scanned_up_to: dict[str, int] = {}
-        """With a header filter: for each topic, the sequence before which no message matches."""
-        self._unchecked = 0
-        """How many topics have not been checked since the last change."""
+        """The state of each offer when a follower was last notified of it."""
+        self._changes = 0
         self._is_scheduled = False
         self._recheck_timer: asyncio.TimerHandle | None = None
 
-    def has_changed(self, record: ConsumerGroupRecord) -> bool:
-        """Return whether a record selects other messages, or is of a new or rewound group."""
-        return (self.pattern, self.created_revision, self.headers, self._has_index) != (
-            " ".join(records.patterns_of(record)),
-            record.created_revision,
-            record.headers,
-            bool(record.patterns),
-        )
-
     def update(self, record: ConsumerGroupRecord) -> None:
-        """Adopt a changed record, and forget how far topics were scanned for the old one."""
-        self.pattern = " ".join(records.patterns_of(record))
-        self.created_revision = record.created_revision
-        self.headers = record.headers
-        self._has_index = bool(record.patterns)
-        self._scanned_up_to.clear()
+        """Adopt a changed record."""
+        self.pattern, self.selection = " ".join(records.patterns_of(record)), _selection(record)
 
     def join(self, follower: Follower) -> None:
         """Add a follower."""
@@ -171,15 +143,13 @@ class FollowedGroup:
             self.leave(follower)
             follower.connection.fail(follower.id, error)
 
-    def mark(self, names: list[str]) -> None:
-        """Mark topics as having new messages."""
-        if not self._has_index:
-            self._behind.update(dict.fromkeys(names))
+    def mark(self) -> None:
+        """Note that there may be new messages or redeliveries."""
+        self._changes += 1
         self.check_soon()
 
     def check_soon(self) -> None:
         """Schedule a check for messages, if a follower waits."""
-        self._unchecked = len(self._behind)
         if self._waiting and not self._is_scheduled:
             self._is_scheduled = True
             self._feed.schedule_check(self)
@@ -199,28 +169,25 @@ class FollowedGroup:
             record = records.group_record(view, self._feed.namespace, self.name)
             if record is not None and record.patterns:
                 return self._notify_by_pattern(view, record)
-            names, count = self._find(view, record)
         except Exception as error:
             self.report(error)
             self._recheck_later()
             return False
-        self._unchecked -= TOPICS_PER_CHECK
-        if not count:
-            if self._unchecked > 0:
-                self._is_scheduled = True
-                self._feed.node.turns.soon(self.check_now)
-            return False
-        for _ in range(min(count, len(self._waiting))):
-            follower = self._waiting.popleft()
-            follower.notify(names)
-            if follower.budget > 0:
-                self._waiting.append(follower)
-        self._recheck_later()
-        return True
+        # Before format 6 a group has no index, so each consumer looks for itself after a change.
+        behind = [each for each in self._waiting if each.changes_seen != self._changes]
+        for follower in behind:
+            self._notify(follower, [])
+        return bool(behind)
+
+    def _notify(self, follower: Follower, names: list[str]) -> None:
+        self._waiting.remove(follower)
+        follower.changes_seen = self._changes
+        follower.notify(names)
+        if follower.budget > 0:
+            self._waiting.append(follower)
 
     def _notify_by_pattern(self, view: NowView, record: ConsumerGroupRecord) -> bool:
         """Notify the followers of each pattern of what they have not been offered yet."""
-        self._behind.clear()
         by_pattern: dict[str, list[Follower]] = {}
         default, is_notified = records.default_pattern(record), False
         for follower in self._waiting:
@@ -234,11 +201,8 @@ class FollowedGroup:
                     names += offer.topics
                     count += offer.consumers
             for follower in followers[:count]:
-                self._waiting.remove(follower)
-                follower.notify(names)
+                self._notify(follower, names)
                 is_notified = True
-                if follower.budget > 0:
-                    self._waiting.append(follower)
         if is_notified:
             self._recheck_later()
         return is_notified
@@ -261,62 +225,6 @@ class FollowedGroup:
         """Schedule a check that includes the messages that followers were notified of."""
         self._offered.clear()
         self.check_soon()
-
-    def _find(self, view: NowView, group: ConsumerGroupRecord | None) -> tuple[list[str], int]:
-        """Return some topics with messages, and a number that can be taken, before format 6."""
-        if group is None:
-            return [], 0
-        names: list[str] = []
-        count = self._count_redeliveries(view, group)
-        for topic in list(islice(self._behind, TOPICS_PER_CHECK)):
-            first, left = self._backlog(view, group, topic)
-            del self._behind[topic]
-            if not left:
-                self._offered.pop(topic, None)
-                continue
-            self._behind[topic] = None  # Moved to the end: the others go first next time.
-            if len(names) < TOPICS_PER_NOTIFICATION and self._offered.get(topic) != first:
-                self._offered[topic] = first
-                names.append(topic)
-                count += left
-        return names, count
-
-    def _count_redeliveries(self, view: NowView, group: ConsumerGroupRecord) -> int:
-        """Count the messages of the next redelivery, unless a follower was notified of it."""
-        namespace, created = self._feed.namespace, group.created_revision
-        again = view.scan(*records.all_of("again", namespace, self.name, created), limit=1)
-        if not again or self._offered.get("") == again[0].mod_revision:
-            return 0
-        self._offered[""] = again[0].mod_revision
-        return len(records.decode_items(again[0].value))
-
-    def _backlog(self, view: NowView, group: ConsumerGroupRecord, topic: str) -> tuple[int, int]:
-        """Return the group's next sequence in a topic, and how many messages are left."""
-        namespace = self._feed.namespace
-        record = topics.read_topic(view, namespace, topic)
-        if record is None:
-            return 0, 0
-        kept_from, last = topics.bounds(view, namespace, topic, record)
-        first = records.unread_from(view, namespace, self.name, group, topic, kept_from)
-        if group.headers:
-            return self._filtered_backlog(view, group, topic, max(first, kept_from))
-        return first, max(0, last - max(first, kept_from) + 1)
-
-    def _filtered_backlog(
-        self, view: NowView, group: ConsumerGroupRecord, topic: str, first: int
-    ) -> tuple[int, int]:
-        """As `_backlog`, with a header filter; continues where the last scan ended."""
-        scan_from = max(first, self._scanned_up_to.get(topic, 0))
-        messages, following = selected(
-            view, self._feed.namespace, topic, scan_from, group.headers, COUNTED_MAX
-        )
-        if messages:
-            following = topics.sequence_of(messages[0].key)
-        self._scanned_up_to[topic] = following
-        skipped = (following - first) // FILTER_SCAN_MAX * FILTER_SCAN_MAX
-        if not messages and skipped:
-            return first + skipped, 1  # Wake a member, so that its take moves the cursor on.
-        return following, len(messages)
 
 
 class ConsumerFeed:
@@ -363,7 +271,7 @@ class ConsumerFeed:
         for group in list(self._groups.values()):
             try:
                 self._reload(group)
-                self._survey(group, "")
+                group.mark()
             except Exception as error:
                 group.report(error)
 
@@ -378,7 +286,6 @@ class ConsumerFeed:
                 raise records.no_group(request.name)
             group = self._groups[request.name] = FollowedGroup(self, request.name, record)
             self._route(group)
-            self._survey(group, "")
         credit = request.credit if connection.gives_credit else sys.maxsize
         return Follower(connection, id, credit, group, request)
 
@@ -438,45 +345,27 @@ class ConsumerFeed:
         for pattern in group.pattern.split():
             self._patterns.remove(pattern, group)
 
-    def _survey(self, group: FollowedGroup, after: str) -> None:
-        """Mark all topics of a group for a check, in turns with other long reads."""
-        if group.name not in self._groups:
-            return
-        view = NowView(self.node.keyspace)
-        record = records.group_record(view, self.namespace, group.name)
-        if record is not None and record.patterns:  # The group has an index of its own.
-            group.check_soon()
-            return
-        next_topics, following = topics.next_topics(view, self.namespace, group.pattern, after)
-        group.mark([topic for topic, stored in next_topics if not stored.is_deleted])
-        if following:
-            self.node.turns.soon(partial(self._survey, group, following))
-
     def _on_publish(self, revision: int, events: list[Event]) -> None:
         for event in events:
             key = event.kv.key
             if event.type != EventType.PUT or key.startswith(self.last_marked):
                 continue
             topic = topics.topic_of(key)
-            groups = [(group, group.pattern) for group in self._patterns.match(topic)]
-            self._mark(topic, iter(groups))
+            self._mark(iter([*self._patterns.match(topic)]))
             self.last_marked, _ = topics.messages(self.namespace, topic)
 
-    def _mark(self, topic: str, groups: Iterator[tuple[FollowedGroup, str]]) -> None:
-        """Mark a topic in groups; if there are many, in turns with other work."""
-        marked = 0
-        for group, pattern in islice(groups, GROUPS_PER_TURN):
-            marked += 1
-            if group.pattern == pattern:  # A group that has changed since is surveyed anyway.
-                group.mark([topic])
-        if marked == GROUPS_PER_TURN:
-            self.node.turns.soon(partial(self._mark, topic, groups))
+    def _mark(self, groups: Iterator[FollowedGroup]) -> None:
+        """Mark groups; if there are many, in turns with other work."""
+        for group in (marked := list(islice(groups, GROUPS_PER_TURN))):
+            group.mark()
+        if len(marked) == GROUPS_PER_TURN:
+            self.node.turns.soon(partial(self._mark, groups))
 
     def _on_take(self, revision: int, events: list[Event]) -> None:
         """Recheck the groups whose members have taken or given back messages."""
         for name in {_name_of(event) for event in events}:
             if (group := self._groups.get(name)) is not None:
-                group.check_soon()
+                group.mark()
             if self._notified:
                 self._notified.pop(name, None)
                 self._check_soon()
@@ -491,14 +380,18 @@ class ConsumerFeed:
         record = records.group_record(NowView(self.node.keyspace), self.namespace, group.name)
         if record is None:
             group.fail(records.no_group(group.name))
-        elif group.has_changed(record):
+        elif group.selection != _selection(record):
             self._unroute(group)
             group.update(record)
             self._route(group)
             group.recheck()
-            self._survey(group, "")
+            group.mark()
         elif record.patterns:
             group.check_soon()
+
+
+def _selection(record: ConsumerGroupRecord) -> object:
+    return records.patterns_of(record), record.created_revision, record.headers
 
 
 def _name_of(event: Event) -> str:

@@ -18,8 +18,6 @@ from coordinator.wire import features, systemkey
 from coordinator_sdk.errors import Exhausted, TopicFull
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
     from coordinator.state.domain import DomainTxn
     from coordinator_sdk.protocol.kv import KeyValue
@@ -102,34 +100,61 @@ def _check_work_queues(txn: DomainTxn, namespace: str, patterns: dict[str, str],
 class HoldingGroup:
     """The messages of one topic that a group protects from retention.
 
-    Args:
-        txn: The entry.
-        namespace: The namespace of the group and the topic.
-        name: Name of the group.
-        topic: Name of the topic.
-        first: The first sequence that may be deleted.
+    Attributes:
+        is_queue: Whether it is the topic's work queue, which can `keep` its unsettled messages.
     """
 
-    def __init__(self, txn: DomainTxn, namespace: str, name: str, topic: str, first: int) -> None:
+    def __init__(self, txn: DomainTxn, namespace: str, name: str, topic: str) -> None:
         group = records.group_record(txn, namespace, name)
         assert group is not None, "a group that is removed holds nothing"
         self.name = name
-        self._group = group
-        created = group.created_revision
-        self._next, _ = records.read_cursor(
-            txn, records.key("cursor", namespace, name, created, topic)
+        self.is_queue = txn.format >= features.WORK_QUEUE_TRIMMING and (
+            records.patterns_of(group) == [name]
         )
+        self._txn, self._group, self._topic = txn, group, topic
+        self._place = namespace, name, group.created_revision, topic
+        self._next, _ = records.read_cursor(txn, records.key("cursor", *self._place))
         """The first sequence that the group has not taken; 0 if it has not started on the topic."""
-        _, end = records.all_of("held", namespace, name, created, topic)
-        start = records.key("held", namespace, name, created, topic, first)
-        unsettled = txn.scan(start, end, limit=1)
-        self._unsettled = topics.sequence_of(unsettled[0].key) if unsettled else 0
-        """The first sequence that was taken and is not settled; 0 if there is none."""
+
+    def may_keep(self, message: KeyValue) -> bool:
+        """Return whether a message that it holds can leave the topic, because it was taken."""
+        return self.is_queue and topics.sequence_of(message.key) < self._next
+
+    def keep(self, message: KeyValue) -> None:
+        """Copy a message that is about to leave the topic, if it is unsettled."""
+        if self.is_queue and self.holds(message):
+            key = records.key("kept", *self._place, topics.sequence_of(message.key))
+            self._txn.put(key, message.value)
+
+    def check_room(self, record: topics.TopicRecord, message: KeyValue, new: int) -> None:
+        """Check that a message may leave the topic for the one with the sequence ``new``.
+
+        Raises:
+            TopicFull: The group has yet to handle it, or fills the topic with unsettled messages.
+        """
+        txn, sequence = self._txn, topics.sequence_of(message.key)
+        is_full = self.holds(message)
+        if self.may_keep(message):
+            start, end = records.all_of("held", *self._place)
+            here = records.key("held", *self._place, sequence)
+            taken = record.distance(sequence - 1, self._next - 1)
+            is_full = is_full and txn.count(here, end, limit=taken) == taken
+            if (limit := record.retention.max_messages) and txn.scan(start, here, limit=1):
+                unread = record.distance(self._next - 1, new) - 1
+                is_full |= txn.count(start, end, limit=limit) + unread >= limit
+        if is_full:
+            raise TopicFull(
+                f"topic {self._topic!r} is full: consumer group {self.name!r} holds its messages "
+                f"from {sequence} on, until it has handled them",
+                topic=self._topic,
+                group=self.name,
+                sequence=sequence,
+            )
 
     def holds(self, message: KeyValue) -> bool:
-        """Return whether the group holds a message, given that it holds no earlier one."""
+        """Return whether the group has yet to handle a message."""
         sequence = topics.sequence_of(message.key)
-        if sequence == self._unsettled:
+        if self._txn.get(records.key("held", *self._place, sequence)) is not None:
             return True
         if self._next:
             is_new = sequence >= self._next
@@ -138,14 +163,10 @@ class HoldingGroup:
         return is_new and is_selected(message, self._group.headers)
 
 
-def holding_groups(
-    txn: DomainTxn, namespace: str, topic: str, first: int
-) -> Sequence[HoldingGroup]:
-    """Return the groups that hold retention of a topic, for sequences from ``first`` on."""
-    patterns = _patterns(txn, namespace)
-    if not patterns:
-        return ()
-    return [HoldingGroup(txn, namespace, name, topic, first) for name in _matching(patterns, topic)]
+def holding_groups(txn: DomainTxn, namespace: str, topic: str) -> list[HoldingGroup]:
+    """Return the groups that hold retention of a topic."""
+    names = _matching(_patterns(txn, namespace), topic)
+    return [HoldingGroup(txn, namespace, name, topic) for name in names]
 
 
 def _matching(patterns: dict[str, str], topic: str) -> list[str]:
@@ -155,24 +176,6 @@ def _matching(patterns: dict[str, str], topic: str) -> list[str]:
         for name, of_group in patterns.items()
         if any(topics.matches(pattern, topic) for pattern in of_group.split())
     ]
-
-
-def check_unheld(groups: Sequence[HoldingGroup], topic: str, message: KeyValue) -> None:
-    """Check that a message may be deleted to make room for a new one.
-
-    Raises:
-        TopicFull: A group has yet to handle it.
-    """
-    for group in groups:
-        if group.holds(message):
-            sequence = topics.sequence_of(message.key)
-            raise TopicFull(
-                f"topic {topic!r} is full: consumer group {group.name!r} holds its messages from "
-                f"{sequence} on, until it has handled them",
-                topic=topic,
-                group=group.name,
-                sequence=sequence,
-            )
 
 
 def skip_removed(

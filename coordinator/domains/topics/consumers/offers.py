@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
-from coordinator.domains.topics.consumers.progress import queued_topics
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -68,7 +67,7 @@ def _unread(
 ) -> Iterator[Offer]:
     count, heads = 0, dict[str, int]()
     limit = min(wanted, TOPICS_PER_NOTIFICATION)
-    for topic in queued_topics(view, namespace, name, group, pattern, limit):
+    for topic in records.queued_topics(view, namespace, name, group, pattern, limit):
         record = topics.read_topic(view, namespace, topic)
         if record is None:
             continue

@@ -198,7 +198,7 @@ class OpenGroup:
     def settle(self, items: Iterable[Item]) -> None:
         """Delete the records of settled messages, and unpark the next one behind each."""
         for item in items:
-            if item.is_kept:
+            if item.is_kept or item.is_held:
                 self.txn.delete(self.key("kept", item.topic, item.sequence))
             if item.is_held:
                 self.txn.delete(self.key("held", item.topic, item.sequence))
@@ -206,7 +206,7 @@ class OpenGroup:
                 self.release_order(item)
 
     def end_batch(self, token: int) -> None:
-        """Record that a batch is gone, so that a consumer that tried it alone may take others."""
+        """Record that a batch is gone, so that what has waited for it is offered again."""
         if self.record.alone:
             self.record.alone = [each for each in self.record.alone if each[1] != token]
 

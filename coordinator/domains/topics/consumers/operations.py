@@ -183,7 +183,7 @@ def _find(view: View, namespace: str, name: str) -> records.ConsumerGroupRecord:
 
 def _get(view: View, request: ConsumerGroupGet) -> ConsumerGroupInfo:
     group = _find(view, request.namespace, request.name)
-    return records.group_view(view, request.namespace, request.name, group)
+    return records.group_view(view, request.namespace, request.name, group, bool(request.revision))
 
 
 def _get_for(view: View, request: ConsumerGroupGet, requester: Requester) -> ConsumerGroupInfo:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers.records import queued_topics
 from coordinator.state.sessions import records as sessions
 from coordinator.wire import systemkey
 from coordinator_sdk.protocol.consumers import InFlightMessage, OldestWaiting
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
 
 EXAMINED_MAX: Final = 200
 """Most topics, and most messages of each queue, among which the oldest is looked for."""
-_QUEUES: Final = ("again", "later", "aside", "stray", "overflow", "parked")
 
 
 def in_flight(
@@ -51,21 +51,6 @@ def in_flight(
                 for item in records.decode_items(batch.value)
                 if (token, item.number) > last
             ]
-
-
-def queued_topics(
-    view: Records,
-    namespace: str,
-    name: str,
-    group: ConsumerGroupRecord,
-    pattern: GroupPattern,
-    limit: int,
-) -> list[str]:
-    """Return the topics of a pattern that may have unread messages, in the order of delivery."""
-    if not pattern.is_indexed:
-        return [pattern.pattern]
-    index = records.all_of("ready", namespace, name, group.created_revision, pattern.id)
-    return [str(systemkey.unpack(stored.key)[-1]) for stored in view.scan(*index, limit=limit)]
 
 
 def oldest_waiting(
@@ -126,7 +111,7 @@ def _unread(
 def _returned(
     view: Records, namespace: str, name: str, group: ConsumerGroupRecord
 ) -> Iterator[tuple[str, int, KeyValue]]:
-    for kind in _QUEUES if group.waiting else ():
+    for kind in records.WAITING_KINDS if group.waiting else ():
         queue, room = records.all_of(kind, namespace, name, group.created_revision), EXAMINED_MAX
         for stored in view.scan(*queue, limit=EXAMINED_MAX):
             for item in records.decode_items(stored.value):

@@ -18,10 +18,12 @@
                                                  unsettled message has
 ``(ns, topics, parked, name, value, …)``         a message that waits for that value
 ``(ns, topics, dead, name, revision, number)``   a dead letter, with its content
-``(ns, topics, kept, name, topic, sequence)``    the content of a replayed dead letter
+``(ns, topics, kept, name, topic, sequence)``    the content of a replayed dead letter, or of an
+                                                 unsettled message that has left a full work queue
 ``(ns, topics, held, name, topic, sequence)``    marks an unsettled message, if the group
                                                  holds retention
 ``(ns, topics, holders, "")``                    the groups that hold retention, and their patterns
+``(ns, topics, suspects, "", session)``          the suspects that a session runs
 ``(ns, topics, dead_bytes, "")``                 the sum of ``dead_room`` of all groups
 ``(ns, topics, within, name, token)``            key of the timer of a batch; no record
 ===============================================  ===================================================
@@ -65,6 +67,8 @@ DEAD_USAGE_KIND: Final = "dead letters"
 USAGE_KIND: Final = "consumer groups"
 BATCHES_COUNTED: Final = 1000
 """Most batches that are read to count the messages in flight; there may be more."""
+MISSED_TOPICS_COUNTED: Final = 20
+"""Most topics of a pattern in which a view looks for losses that no take has counted yet."""
 DORMANT_ABSENCES: Final = 2
 """Number of checks without a consumer after which a pattern is dormant."""
 SETTINGS: Final[dict[str, Any]] = {
@@ -142,7 +146,7 @@ class ConsumerGroupRecord(Struct, array_like=True):
         dropped: Number of dead letters that were dropped for lack of room.
         missed: Number of messages that were removed before they were handled.
         gaps: The latest of those dropped and missed messages that no consumer has been told of.
-        alone: Session and token of each batch that is tried alone.
+        alone: Session and token of each batch that is a suspect, or is rationed.
         dead_room: What its dead letters count in the namespace's share: the highest
             ``dead_bytes`` since letters were last replayed or dropped on request.
         creator: The user who created it; empty if that is not known.
@@ -439,6 +443,35 @@ def position(
     return first, max(0, record.distance(max(first, kept_from) - 1, last))
 
 
+def queued_topics(
+    view: Records,
+    namespace: str,
+    name: str,
+    group: ConsumerGroupRecord,
+    pattern: GroupPattern,
+    limit: int,
+) -> list[str]:
+    """Return the topics of a pattern that may have unread messages, in the order of delivery."""
+    if not pattern.is_indexed:
+        return [pattern.pattern]
+    index = all_of("ready", namespace, name, group.created_revision, pattern.id)
+    return [str(systemkey.unpack(stored.key)[-1]) for stored in view.scan(*index, limit=limit)]
+
+
+def uncounted_missed(
+    records: Records, namespace: str, name: str, group: ConsumerGroupRecord, topic: str
+) -> int:
+    """Count the removed messages of a topic that only the next take will add to ``missed``."""
+    first, place = read_cursor(
+        records, key("cursor", namespace, name, group.created_revision, topic)
+    )
+    record = topics.read_topic(records, namespace, topic)
+    if record is None or not (first and group.patterns) or (group.headers and place is None):
+        return 0
+    kept_from, _ = topics.bounds(records, namespace, topic, record)
+    return max(0, record.distance(max(first, record.origin) - 1, kept_from - 1))
+
+
 def find_message(
     records: Records,
     namespace: str,
@@ -458,9 +491,15 @@ def find_message(
 
 
 def group_view(
-    records: Records, namespace: str, name: str, group: ConsumerGroupRecord
+    records: Records, namespace: str, name: str, group: ConsumerGroupRecord, is_past: bool = False
 ) -> ConsumerGroupInfo:
     """Return the API's view of a group."""
+    queued = {
+        topic
+        for each in ([] if is_past else group.patterns)
+        for topic in queued_topics(records, namespace, name, group, each, MISSED_TOPICS_COUNTED)
+    }
+    uncounted = sum(uncounted_missed(records, namespace, name, group, each) for each in queued)
     under_way, sessions = 0, set()
     batches = all_of("batch", namespace, name, group.created_revision)
     for batch in records.scan(*batches, limit=BATCHES_COUNTED):
@@ -487,7 +526,7 @@ def group_view(
         patterns=patterns_of(group) if len(group.patterns) > 1 else [],
         dead_bytes=group.dead_bytes,
         dropped=group.dropped,
-        missed=group.missed,
+        missed=group.missed + uncounted,
         is_stopped=is_stopped(group),
     )
 
@@ -501,7 +540,8 @@ def group_list(
     for chunk in records.chunks(*groups):
         for stored in chunk:
             name = str(systemkey.unpack(stored.key)[3])
-            yield [group_view(records, namespace, name, decode_group(stored.value))]
+            group = decode_group(stored.value)
+            yield [group_view(records, namespace, name, group, bool(request.revision))]
 
 
 def position_list(

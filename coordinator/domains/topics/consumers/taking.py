@@ -6,10 +6,12 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics.consumers import group_patterns, records
+from coordinator.domains.topics.consumers import group_patterns, records, suspects
 from coordinator.domains.topics.consumers.backlog import Backlog
+from coordinator.domains.topics.consumers.open_group import WAITING_MAX
 from coordinator.domains.topics.consumers.records import Item
 from coordinator.domains.topics.selection import FILTER_SCAN_MAX, is_selected
+from coordinator.wire import features
 
 if TYPE_CHECKING:
     from coordinator.domains.topics.consumers.open_group import OpenGroup
@@ -20,6 +22,8 @@ PASSED_OVER_MAX: Final = 100
 """Most redeliveries that one take keeps for other patterns, or finds removed."""
 PARKED_PER_TAKE: Final = 100
 """Most messages that one take parks, however few it asks for."""
+_SUSPECTS: Final = 1 << 62
+"""Sorts the waiting suspects after the other messages that are kept for a pattern."""
 
 
 class Selection:
@@ -39,7 +43,8 @@ class Selection:
         self.pattern = command.pattern or records.default_pattern(group.record)
         self._group, self._command = group, command
         self._bytes_left = command.max_bytes or sys.maxsize
-        self._passed_over = 0
+        self._passed_over = self._id = 0
+        self._is_reading_suspects = False
 
     def select(self) -> None:
         """Take redeliveries, and then new messages.
@@ -59,23 +64,34 @@ class Selection:
         if refusal is not None and records.find_pattern(record, self.pattern) is None:
             raise refusal
         pattern = group_patterns.find(group, self.pattern)
+        self._id = pattern.id
         if record.overflow:
             group.drain_overflow()
-        if record.alone and any(session == self._command.session for session, _ in record.alone):
+        if not self._take_redeliveries():
             return
-        if len(record.patterns) > 1 and not self._redeliver(group.all_of("aside", pattern.id)):
-            return
-        if record.waiting and not self._redeliver(group.all_of("again")):
-            return
-        if not pattern.is_surveyed:
+        patterns = [pattern]
+        if record.ordered_by and group.txn.format >= features.ORDER_ACROSS_PATTERNS:
+            patterns += [one for one in record.patterns if not (one is pattern or one.is_dormant)]
+        if not all(each.is_surveyed for each in patterns):
             group_patterns.continue_changes(group)
-        if not pattern.is_surveyed:
+        if not all(each.is_surveyed for each in patterns):
             group.has_more = True
         elif not records.is_stopped(record) and not (refusal and (record.alone or record.waiting)):
-            self._take_new(pattern)
+            self._take_new(patterns)
             self.is_rationed = refusal is not None and bool(self.items)
 
     # ------------------------------------------------------------- redeliveries
+
+    def _take_redeliveries(self) -> bool:
+        """Take a suspect or other redeliveries; return whether the batch has room for more."""
+        group = self._group
+        if not group.record.waiting:
+            return True
+        start, end = group.all_of("aside", self._id)
+        middle, self._is_reading_suspects = group.key("aside", self._id, _SUSPECTS), True
+        self._redeliver((middle, end))
+        self._is_reading_suspects = False
+        return self._redeliver((start, middle)) and self._redeliver(group.all_of("again"))
 
     def _redeliver(self, queue: tuple[bytes, bytes]) -> bool:
         """Take from a queue of redeliveries; return whether the batch has room for more."""
@@ -108,16 +124,30 @@ class Selection:
             self._passed_over += 1
             group.has_more = True  # Settling the message may have unparked another.
             return True
-        if is_suspect(item, group.record.tries):
-            # The consumer gets nothing else meanwhile, so that it runs out of work.
-            if self.items or self._has_batch():
-                return False
-            self.is_alone = True
-        elif self.items and len(message.value) > self._bytes_left:
+        if suspects.is_suspect(item, group.record.tries):
+            return self._accept_suspect(item)
+        if self.items and len(message.value) > self._bytes_left:
             group.has_more = True
             return False
         self._bytes_left -= len(message.value)
-        group.record.waiting -= 1
+        return self._add(item)
+
+    def _accept_suspect(self, item: Item) -> bool:
+        """Take a suspect as a batch of its own, or keep it where it holds up no other message."""
+        group = self._group
+        is_last = item.tries + 1 >= group.record.tries
+        if not self.items and suspects.admit(group, self._command.session, is_last):
+            self.is_alone = True
+            return self._add(item)
+        if self._is_reading_suspects:
+            return False
+        group.txn.put(group.new_key("aside", self._id, _SUSPECTS + is_last), group.encode([item]))
+        self._passed_over += 1
+        group.has_more = True
+        return True
+
+    def _add(self, item: Item) -> bool:
+        self._group.record.waiting -= 1
         self.items.append(item)
         return True
 
@@ -138,19 +168,14 @@ class Selection:
             group.has_more = True
         return True
 
-    def _has_batch(self) -> bool:
-        """Return whether the consumer's session has messages of this group."""
-        group, session = self._group, self._command.session
-        batches = group.txn.scan(*group.all_of("batch"), limit=records.BATCHES_COUNTED)
-        return any(batch.lease == session for batch in batches)
-
     # ------------------------------------------------------------- new messages
 
-    def _take_new(self, pattern: GroupPattern) -> None:
+    def _take_new(self, patterns: list[GroupPattern]) -> None:
+        """Take messages of the first pattern, and queue earlier ones of the others."""
         group, items, record = self._group, self.items, self._group.record
         room, bytes_left = self._command.limit - len(items), self._bytes_left
         headers, ordered_by, hold = record.headers, record.ordered_by, record.hold
-        backlog = Backlog(group, pattern, room)
+        backlog = Backlog(group, patterns, room)
         for reader, message in backlog:
             if headers and not is_selected(message, headers):
                 if group.skipped >= FILTER_SCAN_MAX:
@@ -163,6 +188,9 @@ class Selection:
             if not room or (size > bytes_left and items) or group.parked >= PARKED_PER_TAKE:
                 group.has_more = True
                 break
+            is_own = len(patterns) == 1 or topics.matches(self.pattern, reader.topic)
+            if not is_own and record.waiting >= WAITING_MAX:
+                break
             order = (
                 topics.decode_message(message.value).headers.get(ordered_by) if ordered_by else ""
             )
@@ -172,18 +200,14 @@ class Selection:
             item = Item(reader.topic, reader.advance(), order=order or "")
             if hold:
                 group.hold(item)
-            if is_free:
+            if not is_free:
+                group.park(item)
+            elif is_own:
                 items.append(item)
                 room -= 1
                 bytes_left -= size
             else:
-                group.park(item)
+                self._keep_for_other_pattern(item)
+                record.waiting += 1
+                group.parked += 1
         backlog.save()
-
-
-def is_suspect(item: Item, tries: int) -> bool:
-    """Return whether a message must be tried alone, so that it takes no others down with it.
-
-    A single loss is usually not the message's fault, and trying a whole batch singly is slow.
-    """
-    return item.losses > 1 or (item.losses == 1 and item.tries + 1 >= tries)

@@ -55,11 +55,15 @@ class _Group:
     Attributes:
         unread: Messages that it has not taken.
         topics: For each topic, its unread messages and its key in the index of oldest messages.
+        missed: For each topic, the losses that no take has counted yet.
+        counted_early: How many losses the metric has, and the group's record lacks.
     """
 
     record: ConsumerGroupRecord
     unread: int = 0
+    counted_early: int = 0
     topics: dict[str, tuple[int, bytes]] = field(default_factory=dict)
+    missed: dict[str, int] = field(default_factory=dict)
 
 
 class ConsumerTally(NamedTally):
@@ -163,6 +167,9 @@ class ConsumerTally(NamedTally):
                 self._recount_all()
 
     def _change_group(self, before: KeyValue | None, after: KeyValue | None) -> None:
+        stored = after or before
+        assert stored is not None
+        namespace, _, _, name = map(str, systemkey.unpack(stored.key))
         old = None if before is None else records.decode_group(before.value)
         new = None if after is None else records.decode_group(after.value)
         for record, sign in ((old, -1), (new, 1)):
@@ -171,13 +178,12 @@ class ConsumerTally(NamedTally):
                 self._dead += sign * record.dead
         if old is not None and new is not None:
             # A restore can take a group's counts back.
-            self.lost["missed"] += max(0, new.missed - old.missed)
+            group, missed = self._groups[namespace, name], max(0, new.missed - old.missed)
+            self.lost["missed"] += max(0, missed - group.counted_early)
+            group.counted_early = max(0, group.counted_early - missed)
             self.lost["dropped"] += max(0, new.dropped - old.dropped)
             if _selection(old) == _selection(new):
                 return
-        stored = after or before
-        assert stored is not None
-        namespace, _, _, name = map(str, systemkey.unpack(stored.key))
         if old is not None:
             self._remove_group(namespace, name)
         if new is not None:
@@ -281,6 +287,11 @@ class ConsumerTally(NamedTally):
                 place = systemkey.pack(namespace, name, topic)
                 stamp = since_ms.to_bytes(_STAMP_BYTES, "big") + place
         self._set_unread(group, topic, unread, stamp)
+        before = group.missed.pop(topic, 0)
+        if unread and (missed := records.uncounted_missed(view, namespace, name, record, topic)):
+            group.missed[topic] = missed
+            group.counted_early += max(0, missed - before)
+            self.lost["missed"] += max(0, missed - before)
 
     def _set_unread(self, group: _Group, topic: str, unread: int, stamp: bytes) -> None:
         """Store a group's unread count for a topic, and its key in the index of oldest messages."""

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
-
 from coordinator.api.http.conversion import to_json_in_turns
 from coordinator.api.http.routes import answer_json, call
 from coordinator.api.http.waiting import Wait, waiting
@@ -37,7 +35,8 @@ async def _serve(request: Request, take: MessageTake, timeout_ms: int | None) ->
                 wait.end_with_session(take.session)
             try:
                 async with asyncio.timeout_at(deadline):
-                    take = replace(take, topics=(await wait.next_item()).topics)
+                    if not taken.has_more:
+                        await wait.next_item()
             except TimeoutError:
                 deadline = 0.0  # Take once more: the notice may have gone to another consumer.
             wait.check()
