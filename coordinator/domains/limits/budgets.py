@@ -63,7 +63,9 @@ CATCH_UP_MS = 500
 SMALL_BURST_MS = 2000
 """A burst is small if it is refilled within this time."""
 REFILL_DELAY_MS = 100
-"""The usual time until the leader's next refill; used only to advise when to retry."""
+"""The usual time until the leader's next refill."""
+REFILL_LAG_MS = 3 * REFILL_DELAY_MS
+"""How late units can be, because their use and their refill each wait for a tick."""
 WAITERS_COUNTED_MAX = 100
 """Most waiters whose units count towards the time after which to retry."""
 _BY_CLIENTS, _BY_OPERATOR = 1, 0
@@ -92,6 +94,9 @@ class LimitRecord(Limit):
         rest: The fraction of a unit left over from the last refill, in 1 / ``per_ms`` units.
         wall_ms: The log's wall clock at the last refill; used for estimates, never to add units.
         is_contended: Whether anybody was waiting at the last refill.
+        asked_ms: The log's wall clock at the last request that was not refused.
+        is_tried: Whether that was a try, and nobody else had or awaited units. A try uses its
+            units at once, so all of ``used`` is at least that old, however late it is reported.
     """
 
     rate: int
@@ -103,6 +108,8 @@ class LimitRecord(Limit):
     rest: int = 0
     wall_ms: int = 0
     is_contended: bool = False
+    asked_ms: int = 0
+    is_tried: bool = False
 
     @property
     def most(self) -> int:
@@ -125,8 +132,16 @@ class LimitRecord(Limit):
         is_small = self.burst * self.per_ms <= self.rate * SMALL_BURST_MS
         return self.rate * CATCH_UP_MS // self.per_ms if is_small and self.is_contended else 0
 
-    def refill(self, term: int, clock_ms: int) -> None:
-        """Add the units for the time that the leader of a term has measured."""
+    def refill(self, term: int, clock_ms: int, wall_ms: int = 0) -> None:
+        """Add the units for the time that the leader of a term has measured.
+
+        The wall clock only tells at which point of that time a try has used its units.
+        """
+        if self.is_tried and term == self.term and wall_ms > self.asked_ms:
+            used, before_ms = self.used, self.clock_ms
+            self.refill(term, clock_ms - (wall_ms - self.asked_ms))
+            if self.clock_ms > before_ms and self.limit + used >= self.burst + self.catch_up:
+                self.rest = 0  # A full bucket saves no fraction of a unit.
         if term != self.term:
             self.term, self.clock_ms, self.rest = term, clock_ms, 0
         elif clock_ms > self.clock_ms:
@@ -151,7 +166,8 @@ class LimitRecord(Limit):
     def free_in_ms(self, units: int, term: int, wall_ms: int) -> int:
         """Estimate the time until ``units`` are free; 0 if a refill now would provide them."""
         now = replace(self)
-        now.refill(term, self.clock_ms + max(0, wall_ms - self.wall_ms) * bool(self.wall_ms))
+        passed_ms = max(0, wall_ms - self.wall_ms) * bool(self.wall_ms)
+        now.refill(term, self.clock_ms + passed_ms, wall_ms)
         if now.free >= units:
             return 0
         missing = (units - now.free) * self.per_ms - now.rest
@@ -187,7 +203,15 @@ class BudgetQueue(PermitQueue):
         if request.try_once and txn.format >= features.LIMIT_TRY_ONCE:
             if retry_after_ms := self._refuse_try(txn, request):
                 return TicketState(request.ticket, EXPIRED, reason=_refusal_reason(retry_after_ms))
-        return self._acquire_permits(txn, request, self._require_limit)
+        return self._acquire_permits(txn, request, self._note_request)
+
+    def _note_request(self, txn: DomainTxn, request: LimitTake) -> LimitRecord:
+        budget = self._require_limit(txn, request)
+        if txn.format >= features.LIMIT_REFILL_FROM_TRY:
+            budget.asked_ms = txn.meta.clock_ms
+            budget.is_tried = request.try_once and not budget.taken
+            budget.is_tried &= self._is_queue_empty(txn, request.namespace, request.name)
+        return budget
 
     def _refuse_try(self, txn: DomainTxn, request: LimitTake) -> int:
         """Return after how many milliseconds to retry; 0 if the units have accrued already."""
@@ -198,6 +222,9 @@ class BudgetQueue(PermitQueue):
         waiters = txn.scan(*self.waiters(namespace, name), limit=WAITERS_COUNTED_MAX)
         units = request.units + sum(decode_waiter(each.value).permits for each in waiters)
         wait_ms = budget.free_in_ms(units, txn.meta.term, txn.meta.clock_ms)
+        accrued = (txn.meta.clock_ms - budget.asked_ms) * budget.rate // budget.per_ms
+        if budget.asked_ms and accrued >= request.units and wait_ms <= REFILL_LAG_MS:
+            wait_ms = 0  # The callers are below the rate, and only the refills are late.
         if len(waiters) == WAITERS_COUNTED_MAX:
             wait_ms = max(wait_ms, REFILL_DELAY_MS)
         due = due_key(namespace, name)
@@ -215,6 +242,7 @@ class BudgetQueue(PermitQueue):
         if units <= 0:
             return self._result(txn.revision - 1, False)
         budget.spend(0, units)
+        budget.is_tried = False
         self._store_limit(txn, namespace, name, budget)
         return self._result(txn.revision, True)
 
@@ -261,7 +289,7 @@ class BudgetQueue(PermitQueue):
         """Refill a limit, and grant the waiters for which there are enough units now."""
         budget = self._limit(txn, request.namespace, request.name)
         if budget is not None and request.term == txn.meta.term:
-            budget.refill(request.term, request.clock_ms)
+            budget.refill(request.term, request.clock_ms, txn.meta.clock_ms)
             if txn.format >= features.LIMIT_CATCH_UP:
                 budget.wall_ms = txn.meta.clock_ms
                 budget.is_contended = not self._is_queue_empty(txn, request.namespace, request.name)
@@ -358,7 +386,9 @@ class BudgetQueue(PermitQueue):
             txn.put(key, value)
         has_waiters = not self._is_queue_empty(txn, namespace, name)
         due = due_key(namespace, name)
-        if not has_waiters and limit.used * BURST_PARTS < limit.burst:
+        # A try starts the clock at once, not only when it is reported.
+        tried = limit.taken if limit.is_tried and limit.term != txn.meta.term else 0
+        if not has_waiters and (limit.used + tried) * BURST_PARTS < limit.burst:
             txn.delete(due)
         elif txn.get(due) is None:
             txn.put(due, b"")

@@ -134,7 +134,7 @@ def link(monkeypatch: pytest.MonkeyPatch) -> Iterator[Link]:
         yield Link(loop)
 
 
-def assert_within_guarantee(calls: list[float], rate: int, burst: int) -> None:
+def assert_within_guarantee(calls: list[float], rate: float, burst: int) -> None:
     """Check that no span has more calls than the burst, its refill, and that of 1 s more."""
     least = 0.0
     for before, at in enumerate(calls):
@@ -164,6 +164,31 @@ def test_a_small_burst_delivers_the_rate_and_no_more(
     link.run(*[call_again_and_again] * tasks)
     assert len(calls) >= 0.95 * rate * SECONDS
     assert_within_guarantee(calls, rate, burst)
+
+
+@pytest.mark.parametrize(("rate", "per"), [(1, 1), (1, 5), (3, 1), (10, 1), (50, 1)])
+@pytest.mark.parametrize("load", [0.5, 0.67, 0.9, 0.98, 2])
+@pytest.mark.parametrize("busy", [0, 0.8])
+def test_only_a_caller_above_the_rate_is_refused(
+    link: Link, rate: int, per: int, load: float, busy: float
+) -> None:
+    budget, interval = link.budget(rate, 1, per=per), per / rate / load
+    calls, refusals = list[float](), list[float]()
+
+    async def call_regularly() -> None:
+        while len(calls) < 60:
+            due = link.loop.time() + interval
+            try:
+                async with budget.take(timeout=0):
+                    calls.append(link.loop.time())
+                    await asyncio.sleep(busy * interval)
+            except AcquireTimeout:
+                refusals.append(link.loop.time())
+            await asyncio.sleep(due - link.loop.time())
+
+    link.run(call_regularly)
+    assert bool(refusals) == (load > 1)
+    assert_within_guarantee(calls, rate / per, 1)
 
 
 def test_idle_time_is_not_caught_up(link: Link) -> None:
