@@ -314,6 +314,12 @@ class Client:
         if not self._link.is_elsewhere():
             await self._link.workers.drain_for_close(grace)
 
+    async def _stop_taking_work(self, grace: float | None) -> None:
+        """Stop all workers and return their messages; the sessions stay open."""
+        await self._link.workers.drain(grace)
+        for part in self._parts:
+            await part._stop_workers(CLOSE_SECONDS)
+
     async def _disconnect(self) -> None:
         if self._link.closed:  # Another caller of `close` was quicker.
             return

@@ -298,15 +298,17 @@ class Sessions:
         self._start_over(link)
 
     def _in_next_cluster(self) -> Sessions:
-        """Return the sessions in the cluster that has replaced this one, for registrations.
+        """Return the sessions in the cluster that has replaced this one.
 
-        They have their own connection, so that locks and all other calls are still refused.
+        Registrations and handlers use them. They have their own connection, so that locks and all
+        other calls are still refused.
         """
         if self._link.closing or self._link.closed:
             raise self._link.not_connected()
         if self._next is None:
             link = self._make_link()
             link.connects_itself, link.make_successor = True, None
+            link.workers = self._link.workers
             self._next = Sessions(link)
             self._next._make_link = self._make_link
         return self._next

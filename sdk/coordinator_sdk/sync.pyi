@@ -2960,7 +2960,7 @@ class Topics:
                 pass apply to all consumers from then on, and changes are logged. Omitted settings
                 keep their values.
             ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
-                Longer work calls `ReceivedMessage.extend`.
+                `ReceivedMessage.extend` restarts it. Most programs set ``time_limit`` instead.
             tries: How many times a message is tried before it becomes a dead letter; 5 by default.
             start: Where a new group begins: ``earliest`` for all retained messages, ``latest`` for
                 future ones.
@@ -2976,7 +2976,7 @@ class Topics:
                 The delay grows fourfold with each try, and includes jitter.
             backoff_max: The limit of that growth in seconds; 300 by default.
             time_limit: Seconds after which this consumer cancels the handling of a message, which
-                counts as a failed try. `ReceivedMessage.extend` does not extend this limit.
+                counts as a failed try. Unless you pass ``ack_within``, it is the only timeout.
             prefetch: Maximum number of messages that this consumer fetches ahead of its readers.
             prefetch_bytes: Maximum number of bytes that it fetches at a time; one message always
                 fits.
@@ -3075,7 +3075,7 @@ class Topics:
             a `ReceivedMessage`.
 
         Raises:
-            InvalidRequest: An argument is invalid.
+            InvalidRequest: An argument is invalid, or the group has a handler with other headers.
         """
     def last(
         self,
@@ -3317,7 +3317,7 @@ class Topics:
                 ``last`` for the last message of each topic and all that follow, ``sequence`` for
                 messages from sequence ``position`` on, ``revision`` for messages written after
                 revision ``position``.
-            position: See ``start``.
+            position: The sequence to begin with, unless ``start`` makes it a revision.
             after: The last sequence already seen, by topic; takes precedence over ``start``.
             on_gap: What to do if retention has removed the next messages: ``raise``
                 `TopicTruncated`, or ``continue`` with the oldest retained message and record the

@@ -109,11 +109,16 @@ def to_drafts(messages: Iterable[Any]) -> list[MessageDraft]:
         if isinstance(message, NewMessage):
             drafts.append(message._draft)
         elif isinstance(message, tuple) and len(message) == 2:
-            drafts.append(NewMessage(*message)._draft)
+            try:
+                drafts.append(NewMessage(*message)._draft)
+            except InvalidRequest as error:
+                error.details["index"] = number
+                raise
         else:
             raise InvalidRequest(
                 f"messages[{number}]: expected a NewMessage, or topic and payload, got {message!r}",
                 field="messages",
+                index=number,
             )
     if not 1 <= len(drafts) <= PUBLISHED_MAX:
         raise InvalidRequest(f"messages: expected 1 to {PUBLISHED_MAX} messages", field="messages")

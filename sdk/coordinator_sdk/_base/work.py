@@ -9,7 +9,9 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
+from queue import SimpleQueue
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from ..errors import InvalidRequest, WouldDeadlock
 from .arguments import check_non_negative_int
@@ -85,17 +87,40 @@ class Work:
         return await awaitable
 
 
-async def call_in_thread(
-    function: Callable[[], object],
-    name: str,
-    *,
-    is_daemon: bool | None = None,
-    on_end: Callable[[], None] | None = None,
-) -> None:
-    """Call a function in a new thread; the loop's small executor is needed for DNS lookups.
+class TaskThread(threading.Thread):
+    """Runs the calls of the current task one after another, and ends with that task.
 
-    With ``is_daemon``, the process does not wait for the thread when it exits. ``on_end`` is
-    called in the event loop when the thread has ended, even if this call was cancelled.
+    So thread-local resources, such as a database connection, serve many calls.
+
+    Attributes:
+        is_busy: Whether a call is running.
+    """
+
+    def __init__(self, name: str, task: asyncio.Task[Any]) -> None:
+        super().__init__(name=name, daemon=True)
+        self.is_busy = False
+        self.calls: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        self.start()
+        task.add_done_callback(lambda _: self.calls.put(None))
+
+    def run(self) -> None:
+        for call in iter(self.calls.get, None):
+            self.is_busy = True
+            call()
+            self.is_busy = False
+            del call  # An idle thread must not keep its last message alive.
+
+
+_task_threads = WeakKeyDictionary["asyncio.Task[Any]", TaskThread]()
+
+
+async def call_in_thread(
+    function: Callable[[], object], name: str, *, on_end: Callable[[], None] | None = None
+) -> None:
+    """Call a function in a daemon thread; the loop's small executor is needed for DNS lookups.
+
+    ``on_end`` is called in the event loop when the function has ended, even if this call was
+    cancelled. A task that passes it must wait for that, and gets the same thread for each call.
 
     Raises:
         RuntimeError: Replaces an exception that would stop or confuse the event loop, such as
@@ -131,9 +156,14 @@ async def call_in_thread(
         with suppress(RuntimeError):  # the loop has been closed
             loop.call_soon_threadsafe(settle, error)
 
-    target = copy_context().run
+    target, task = partial(copy_context().run, run), asyncio.current_task()
     try:
-        threading.Thread(target=target, args=(run,), name=name, daemon=is_daemon).start()
+        if on_end is None or task is None:
+            threading.Thread(target=target, name=name, daemon=True).start()
+        else:
+            if task not in _task_threads:
+                _task_threads[task] = TaskThread(name, task)
+            _task_threads[task].calls.put(target)
     except RuntimeError as error:  # The process cannot have another thread.
         settle(error)
     await ended
@@ -147,7 +177,7 @@ async def start_function(function: Callable[[], object], name: str) -> object:
     if is_coroutine_function(function):
         return function()
     answers: list[object] = []
-    await call_in_thread(lambda: answers.append(function()), name, is_daemon=True)
+    await call_in_thread(lambda: answers.append(function()), name)
     return answers[0] if answers else None  # The thread may have exited.
 
 

@@ -8,10 +8,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from .. import consumers as _consumers
-from .._base.work import check_function, check_workers
 from .._workers.reads import last_read, record_read
 from .._workers.worker import grace_after
-from .functions import run_workers
+from .functions import threaded_handler
 from .with_blocks import EnteredWrapper, MessageBlock, SyncIterator, WithBlock
 from .wrappers import Attribute, SignalAttribute, SyncWrapper, blocking, documented_like, in_loop
 
@@ -86,18 +85,8 @@ class Consumer(SyncIterator[ReceivedMessage]):
     @documented_like(_consumers.Consumer.handle)
     def handle(self, function: Callable[[ReceivedMessage], object], *, workers: int = 1) -> None:
         """See the asynchronous method."""
-        check_workers(workers)
-        check_function(function, is_async=False)
-        run_workers(lambda: self._handle_all(function), workers)
-
-    def _handle_all(self, function: Callable[[ReceivedMessage], object]) -> None:
-        for message in self:
-            message._inner._state.is_ack_awaited = False
-            try:
-                with message:
-                    function(message)
-            except Exception as error:
-                self._inner._log(message._inner._state, error)
+        call = threaded_handler(function, partial(ReceivedMessage, self._portal))
+        self._portal.run(partial(self._inner.handle, call, workers=workers))
 
     def __next__(self) -> ReceivedMessage:
         record_read(threading.current_thread())

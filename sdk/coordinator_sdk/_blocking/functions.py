@@ -10,12 +10,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from .._base.work import Work, check_function
 from .._workers import sigterm
 from .._workers.slot import run_in_thread
-from .unconnected import reminder
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
-    from ..client import Client
     from .portal import Portal
 
 FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
@@ -24,7 +22,7 @@ FunctionT = TypeVar("FunctionT", bound="Callable[..., Any]")
 def run_on_schedule(
     portal: Portal, wrap: Callable[[Any], Any], args: Any, options: Any
 ) -> Callable[[FunctionT], FunctionT]:
-    """Return a decorator that runs a function on a schedule, each run in a new thread.
+    """Return a decorator that runs a function on a schedule, in a thread.
 
     Args:
         portal: The portal to the asynchronous client.
@@ -39,7 +37,7 @@ def run_on_schedule(
         async def call(run: Any) -> None:
             await run_in_thread(partial(work.call, wrap(run)), run.name)
 
-        _register(portal, lambda client: client.schedules.every(*args, **options)(call))
+        portal.register(lambda client: client.schedules.every(*args, **options)(call))
         return function
 
     return decorate
@@ -51,15 +49,19 @@ def handle_messages(
     """Like `run_on_schedule`, for a message handler and the arguments of `Topics.handler`."""
 
     def decorate(function: FunctionT) -> FunctionT:
-        check_function(function, is_async=False)
-
-        async def call(message: Any) -> None:
-            await run_in_thread(partial(function, wrap(message)), f"handler-{message.topic}")
-
-        _register(portal, lambda client: client.topics.handler(*args, **options)(call))
+        call = threaded_handler(function, wrap)
+        portal.register(lambda client: client.topics.handler(*args, **options)(call))
         return function
 
     return decorate
+
+
+def threaded_handler(
+    function: Callable[[Any], object], wrap: Callable[[Any], Any]
+) -> Callable[[Any], Awaitable[None]]:
+    """Make a synchronous handler fit for `Consumer.handle`."""
+    check_function(function, is_async=False)
+    return lambda message: run_in_thread(partial(function, wrap(message)), "coordinator-handler")
 
 
 def run_workers(work: Callable[[], None], workers: int) -> None:
@@ -80,11 +82,3 @@ def run_workers(work: Callable[[], None], workers: int) -> None:
         thread.join()
     if errors:
         raise errors[0]
-
-
-def _register(portal: Portal, register: Callable[[Client], object]) -> None:
-    """Register a function with the asynchronous client, and remember it for forked children."""
-    portal.run_now(lambda: register(portal.client))
-    portal.registrations.append(register)
-    if not portal.is_connected:
-        reminder.watch(portal)

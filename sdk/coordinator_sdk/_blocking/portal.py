@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import atexit
 import contextlib
 import sys
@@ -12,10 +13,12 @@ import weakref
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from .._base.work import TaskThread
 from .._connection.process import PROCESS
 from .._workers import sigterm
 from ..errors import ClientClosed
 from .background import Background, ClientThread, closed_error
+from .prefork import Takeover, is_multiprocessing_child
 from .unconnected import reminder
 
 if TYPE_CHECKING:
@@ -56,6 +59,9 @@ class Portal:
         self.registrations: list[Callable[[Client], object]] = []
         """Functions that register schedules and handlers, for a child forked before connecting."""
         self._make = make
+        self._was_connect_called = False
+        self._takeover: Takeover | None = None
+        self._left_to_parent: list[Callable[[Client], object]] = []
 
     def renew_after_fork(self) -> None:
         """Replace the client with a new one like it, if this process has been forked.
@@ -73,7 +79,9 @@ class Portal:
                 self._background = None
             client = self._make()
             client._link.prover.share_credential(self.client._link.prover)
-            if not self.is_connected:  # Otherwise the parent keeps serving them.
+            if self.is_connected:
+                self._left_to_parent = list(self.registrations)
+            else:
                 for register in self.registrations:
                     register(client)
             if self.is_connected and not self.is_closed:
@@ -123,12 +131,36 @@ class Portal:
         """Connect the client, in this process and in its children."""
         background = self.background()
         background.run(self.client.connect)
+        takeover, self._takeover, self._was_connect_called = self._takeover, None, True
+        if takeover and self._left_to_parent and not is_multiprocessing_child():
+            takeover.claim()
+            for register in self._left_to_parent:
+                self.run_now(partial(register, self.client))
         self._on_connected()
         sigterm.update()
 
     def _on_connected(self) -> None:
         self.is_connected = True
         reminder.forget(self)
+        if self.registrations and not (self._was_connect_called or self._takeover):
+            takeover = self._takeover = Takeover()
+            self.run_now(partial(self.background().spawn, takeover.serve(self.client)))
+
+    def register(self, register: Callable[[Client], object]) -> None:
+        """Register a handler or schedule with the client, and remember it for forked children."""
+        self.run_now(lambda: register(self.client))
+        self.registrations.append(register)
+        if self.is_connected:
+            self._on_connected()
+        else:
+            reminder.watch(self)
+
+    def stop_workers(self, within: float) -> None:
+        """Stop the client's workers without a grace period, but leave it open."""
+        if self._background is not None and not self.is_closed:
+            stop = self.client._stop_taking_work(0)
+            with contextlib.suppress(Exception):  # The process exits in any case.
+                asyncio.run_coroutine_threadsafe(stop, self._background.loop).result(within)
 
     def closer(self) -> Callable[[], None]:
         """Return a function that closes the client, and does not keep this portal alive."""
@@ -215,8 +247,7 @@ _open_portals: weakref.WeakSet[Portal] = weakref.WeakSet()
 
 def _close_at_exit_of_child() -> None:
     """Make a `multiprocessing` child close its clients on exit, since it skips `atexit`."""
-    processes: Any = sys.modules.get("multiprocessing.process")
-    if processes is None or processes.parent_process() is None or PROCESS.closes_at_exit:
+    if not is_multiprocessing_child() or PROCESS.closes_at_exit:
         return
     from multiprocessing.util import Finalize
 
@@ -225,12 +256,21 @@ def _close_at_exit_of_child() -> None:
 
 
 def _close_all() -> None:
-    """Close all open clients at exit, unless another thread may still use them."""
+    """Close all open clients at exit; if a thread may still need a lock, only stop the workers."""
     sigterm.wait_for_held_signal()
-    for thread in threading.enumerate():
-        if thread is not threading.current_thread() and not isinstance(thread, ClientThread):
-            return
     portals = [portal for portal in list(_open_portals) if portal.generation == PROCESS.generation]
+    others = [
+        thread
+        for thread in threading.enumerate()
+        if not (thread is threading.current_thread() or isinstance(thread, ClientThread))
+        and (not isinstance(thread, TaskThread) or thread.is_busy)
+    ]
+    if others:
+        # A child of `multiprocessing` gets here before it has waited for its other threads.
+        if all(thread.daemon for thread in others):
+            for portal in portals:
+                portal.stop_workers(EXIT_SECONDS)
+        return
     for portal in portals:
         portal.leave()
     deadline = time.monotonic() + EXIT_SECONDS

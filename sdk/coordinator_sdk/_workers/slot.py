@@ -198,7 +198,7 @@ async def _wait_while(
 
 
 async def run_in_thread(function: Callable[[], object], name: str) -> None:
-    """Call a function in a new thread, which keeps the caller's slot occupied until it ends.
+    """Call a function in the task's thread, and keep the caller's slot occupied until it ends.
 
     Cancelling the call returns at once, so that the item can be settled, but frees no slot.
     """

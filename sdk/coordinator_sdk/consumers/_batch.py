@@ -6,6 +6,7 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from .._parts.timeouts import NO_TIMEOUT
 from .._workers.slot import time_limit_error
 from ..errors import ClientClosed, NotFound, NotHeld
 from ..protocol.consumers import GivenBack, MessageSettle
@@ -35,7 +36,6 @@ class ReceivedBatch:
         ack_within: The group's setting, as last reported for this batch.
         taken_at: When the batch was requested.
         start_by: When the messages that have not started go back to the group.
-        is_alone: Whether its only message must run alone in the process.
         unawaited: The messages that the next request acknowledges with no caller waiting.
     """
 
@@ -48,7 +48,8 @@ class ReceivedBatch:
         self.ack_within = consumer._ack_within
         self.taken_at = self.loop.time()
         self.start_by = math.inf
-        self.is_alone = False
+        is_kept_alive = consumer._time_limit is not None and not consumer._settings.ack_within_ms
+        self._renewed_at = self.taken_at if is_kept_alive else math.inf
         self.is_lost = False
         self.reason_lost = ""
         self.unawaited: list[MessageState] = []
@@ -62,7 +63,6 @@ class ReceivedBatch:
 
     def start(self, message: MessageState, moment: float) -> None:
         """Set the deadlines of a message that a reader gets, and report its start if necessary."""
-        message.is_started = True
         if message.is_begun:
             message.expires_at = self.taken_at + self.ack_within
         else:
@@ -73,7 +73,7 @@ class ReceivedBatch:
             self.check_at(message.expires_at)
         if self.consumer._time_limit is not None:
             message.limit_at = moment + self.consumer._time_limit
-            self.check_at(message.limit_at)
+            self.check_at(min(message.limit_at, self._renewed_at + self.ack_within / 3))
 
     def extend(self, message: MessageState) -> asyncio.Future[Sequence[int]]:
         """Restart the ``ack_within`` of one message."""
@@ -104,13 +104,22 @@ class ReceivedBatch:
                 message.time_out(str(time_limit_error(self.consumer._time_limit or 0)))
             elif message.expires_at <= moment:
                 within = f"ack_within={self.ack_within:g} s"
-                message.time_out(
-                    f"it took longer than {within}; call `extend` during long-running work"
-                )
+                message.time_out(f"it took longer than {within}; set time_limit, or call `extend`")
             else:
                 earliest = min(earliest, message.limit_at, message.expires_at)
+        if self.messages and moment >= self._renewed_at + self.ack_within / 3:
+            running = [message for message in self.messages.values() if message.is_begun]
+            self._extended += [message.number for message in running]
+            self._renewed_at = moment
+            self.report().add_done_callback(partial(self._on_renewed, running, moment))
         if self.messages:
-            self.check_at(earliest)
+            self.check_at(min(earliest, self._renewed_at + self.ack_within / 3))
+
+    def _on_renewed(
+        self, messages: list[MessageState], sent_at: float, answer: asyncio.Future[Any]
+    ) -> None:
+        for message in () if answer.cancelled() or answer.exception() else messages:
+            message.expires_at = max(message.expires_at, sent_at + self.ack_within)
 
     def update_ack_within(self, ack_within_ms: int, renewed: Iterable[int] = ()) -> None:
         """Adopt the group's ``ack_within``, which another consumer may have changed.
@@ -178,7 +187,8 @@ class ReceivedBatch:
         body.extend, self._extended = self._extended, []
         body.begun = [number for number in body.begun if number in self.messages]
         try:
-            call = self.consumer._link.call_uncancellable(body, self.ack_within)
+            limit = NO_TIMEOUT if self.is_lost else self.ack_within
+            call = self.consumer._link.call_uncancellable(body, limit)
         except ClientClosed as error:  # The client was closed in this turn of the loop.
             call = self.loop.create_future()
             call.set_exception(error)
@@ -239,7 +249,7 @@ class ReceivedBatch:
             return
         self.messages[message.number] = message
         self.consumer._batches[self] = None
-        self.check_at(min(message.expires_at, message.limit_at))
+        self.check_at(self.loop.time())
 
     def lose(self, reason: str) -> None:
         """Mark the batch and all its unsettled messages as lost."""

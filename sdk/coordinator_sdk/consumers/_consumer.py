@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import random
 import weakref
 from collections import deque
 from functools import partial
@@ -25,6 +26,7 @@ from .._workers.reads import current_taker, record_read
 from .._workers.worker import Worker, grace_after
 from ..errors import (
     ClientClosed,
+    ClusterMismatch,
     CoordinatorError,
     Exhausted,
     NotFound,
@@ -42,9 +44,9 @@ from ..protocol.consumers import (
     MessageTake,
 )
 from ._batch import UNSTARTED_SECONDS, ReceivedBatch
-from ._isolation import ISOLATION, POLL_SECONDS
 from ._message import ReceivedMessage
 from ._message_state import MessageState
+from ._overruns import OVERRUNS, overrun_headers
 from ._settings import ConsumerOptions, matches, set_group
 
 if TYPE_CHECKING:
@@ -67,6 +69,8 @@ ANY_TOPIC_EVERY = 4
 """One in this many consecutive fetches asks for any topic, not just those reported as ready."""
 PASSED_ON_DELAY_MS = 1000
 """Redelivery delay of a message that this consumer must not handle now, but another one may."""
+REFUSAL_DELAY_SECONDS = 1.0, 30.0
+"""The shortest and longest redelivery delay of a message whose writes had no room."""
 GAPS_KEPT = 100
 GAPS_LOGGED_EVERY = 60.0
 """Seconds between warnings, so that a group that always lags retention does not flood the log."""
@@ -160,6 +164,7 @@ class Consumer(WarnsIfUnused):
         self._gaps_logged_at = -GAPS_LOGGED_EVERY
         self._overload = Backoff(link.policy)
         """Counts the consecutive fetches that the cluster refused as overloaded."""
+        self._refused_since = self._refused_until = 0.0
         self._is_busy = False
         """Whether it is fetching messages, backing off, or opening a session."""
         self._is_closed = False
@@ -196,7 +201,6 @@ class Consumer(WarnsIfUnused):
         self._creation_site = None
         async with self._opening:
             if self._stream is None and not self._worker.is_stopping:
-                ISOLATION.add(self)
                 joined = await set_group(self._link, self._settings)
                 self._ack_within, self._tries = joined.ack_within_ms / 1000, joined.tries
                 for difference in joined.differences:
@@ -298,6 +302,15 @@ class Consumer(WarnsIfUnused):
             exc_info=error,
         )
 
+    def _refusal_delay_ms(self) -> int:
+        """Return a delay as long as the current series of refusals, so that it doubles."""
+        moment, (shortest, longest) = now(), REFUSAL_DELAY_SECONDS
+        if moment > self._refused_until:
+            self._refused_since = moment
+        seconds = min(shortest + moment - self._refused_since, longest)
+        self._refused_until = moment + 2 * seconds
+        return round(1000 * seconds * random.uniform(1, 1.25))
+
     def __aiter__(self) -> Self:
         return self
 
@@ -335,11 +348,7 @@ class Consumer(WarnsIfUnused):
                 continue
             if self._error is not None:
                 raise self._error
-            if ISOLATION.is_restricted and ISOLATION.must_pause(self):
-                self._return_unstarted()
-                await asyncio.sleep(POLL_SECONDS)
-                continue
-            if ISOLATION.overruns and self._needs_order():
+            if OVERRUNS and self._needs_order():
                 await self._read_order()
                 continue
             if self._ready:
@@ -365,10 +374,10 @@ class Consumer(WarnsIfUnused):
             return False
         batch = message.batch
         moment = batch.loop.time()
-        if moment >= batch.start_by or (batch.is_alone and not ISOLATION.run_alone(message)):
+        if moment >= batch.start_by:
             message.abandon()
             return False
-        if ISOLATION.overruns and self._would_overtake(message):
+        if OVERRUNS and self._would_overtake(message):
             batch.report(back=[_passed_on(message.number)])
             return False
         batch.start(message, moment)
@@ -398,7 +407,7 @@ class Consumer(WarnsIfUnused):
     def _needs_order(self) -> bool:
         """Return whether the group's ordering header matters now, and must be looked up."""
         is_unknown = self._ordered_by is None and not self._has_asked_for_order
-        return is_unknown and any(ISOLATION.overrun_headers(self))
+        return any(overrun_headers(self)) and is_unknown
 
     async def _read_order(self) -> None:
         with contextlib.suppress(CoordinatorError):
@@ -412,7 +421,7 @@ class Consumer(WarnsIfUnused):
         names = message.content.headers if self._ordered_by is None else [self._ordered_by]
         return any(
             value == headers.get(name)
-            for headers in ISOLATION.overrun_headers(self)
+            for headers in overrun_headers(self)
             for name in names
             if (value := message.content.headers.get(name))
         )
@@ -447,12 +456,23 @@ class Consumer(WarnsIfUnused):
     def _title(self) -> str:
         return f"the messages of consumer group {self.group!r}" if self._batches else ""
 
-    def session_lost(self, reason: str) -> None:
+    def session_lost(self, reason: str) -> asyncio.Task[None] | None:
         """Handle the loss of the session: lose all messages, and continue with a new session."""
-        self._session = None
+        link, self._session = self._link, None
+        # After an outage the cluster still has the session, and must not take its end for a crash.
+        is_outage = not link.closing and not link.closed and (link.leaderless or not link.connected)
         for batch in list(self._batches):
+            unused = [GivenBack(number, is_unused=True) for number in batch.messages]
             batch.lose(reason)
+            if is_outage:
+                batch.report(back=unused)
         self._advance()
+        return link.loop.create_task(self._await_reports()) if is_outage else None
+
+    async def _await_reports(self) -> None:
+        for _ in range(2):  # The answer to a take in flight leads to one more report.
+            if self._pending:
+                await asyncio.wait(self._pending)
 
     async def _join(self) -> None:
         """Attach to a session, unless it has one or is closed meanwhile."""
@@ -583,7 +603,7 @@ class Consumer(WarnsIfUnused):
 
     def _receive(self, batch: ReceivedBatch, begun: int, taken: MessagesTaken) -> None:
         """Buffer fetched messages; those that this consumer can't use are returned at once."""
-        batch.token, batch.is_alone = taken.token, taken.is_alone
+        batch.token = taken.token
         moment = batch.loop.time()
         batch.start_by = min(moment + UNSTARTED_SECONDS, batch.taken_at + batch.ack_within)
         waiting = len([reader for reader in self._readers if not reader.done()])
@@ -657,7 +677,7 @@ class Consumer(WarnsIfUnused):
     def _end(self, error: Exception) -> None:
         """Fail the waiting readers, and all later reads."""
         self._error = error
-        if isinstance(error, NotFound):  # The group was removed, and its messages with it.
+        if isinstance(error, NotFound | ClusterMismatch):  # The messages are gone with the group.
             for batch in list(self._batches):
                 batch.lose(str(error))
         self._wake()

@@ -267,11 +267,8 @@ class ReceivedMessage:
                     raise state.lost_error() from error
             elif state.is_settled:
                 pass
-            elif isinstance(error, asyncio.CancelledError):
-                # The body has failed if only something that it awaited was cancelled.
-                state.abandon(error if body and not body.is_cancelled_outside else None)
             elif error is not None:
-                state.abandon(error if isinstance(error, Exception) else None)
+                state.abandon(error if state.has_failed(error, body) else None)
             elif state.is_ack_awaited or self._writes or self._publishes:
                 try:
                     await self.ack()

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 from .._base.work import error_text
 from .._workers.reads import has_given_up, has_returned
-from ..errors import Exhausted, MessageLost
+from ..errors import ClusterMismatch, Exhausted, MessageLost
 from ..protocol.consumers import Delivery, GivenBack
-from ._isolation import ISOLATION
+from ._overruns import OVERRUNS
 
 if TYPE_CHECKING:
     from .._grants.cancel_on_loss import Body
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from .._workers.slot import Slot
     from ._batch import ReceivedBatch
 
-EXHAUSTED_DELAY_MS = 1000
-"""Redelivery delay of a message whose writes were refused with `Exhausted`."""
 REASON_BYTES_MAX = 1024
 
 
@@ -29,7 +27,6 @@ class MessageState:
     """A message of a batch, until it is *settled* (acknowledged or returned) or lost."""
 
     # Defaults on the class cost nothing per message, and most messages never change them.
-    is_started = False  # Whether a reader has got the message.
     is_settled = is_lost = False
     reason_lost = ""
     lost: asyncio.Event | None = None
@@ -103,19 +100,27 @@ class MessageState:
             slot, self.slot = self.slot, None
             slot.end()
 
+    def has_failed(self, error: BaseException, body: Body | None) -> bool:
+        """Return whether an exception that ends the body is a failed try, or an interruption."""
+        if isinstance(error, asyncio.CancelledError):
+            # The body has failed if only something that it awaited was cancelled.
+            return body is not None and not body.is_cancelled_outside
+        if isinstance(error, SystemExit):  # In the program's own loop, status 0 is a normal exit.
+            return bool(error.code) or not self.is_ack_awaited
+        return isinstance(error, Exception)
+
     def abandon(self, error: BaseException | None = None) -> None:
         """Return the message without waiting; this uses a try only if it failed with ``error``."""
         if self.slot is not None and self.slot.threads:
-            ISOLATION.add_overrun(self, self.slot)
+            OVERRUNS[self.slot] = self
         self.end_slot()
         self.end_taker_slot()
         if self.is_settled or self.is_lost:
             return
         self.is_settled = True
         back = GivenBack(self.number, is_unused=True)
-        if isinstance(error, Exhausted):
-            # A transient error that is not the message's fault must not use up its tries.
-            back = GivenBack(self.number, delay_ms=EXHAUSTED_DELAY_MS, is_unused=True)
+        if isinstance(error, Exhausted | ClusterMismatch):  # These are not the message's fault.
+            back.delay_ms = self.batch.consumer._refusal_delay_ms()
         elif error is not None:
             reason = error_text(error).encode()[:REASON_BYTES_MAX].decode(errors="ignore")
             back = GivenBack(self.number, reason)
@@ -143,7 +148,7 @@ class MessageState:
         self.is_lost, self.reason_lost = True, reason
         self.end_taker_slot()
         if self.slot is not None:
-            ISOLATION.add_overrun(self, self.slot)
+            OVERRUNS[self.slot] = self
         if self.lost is not None:
             self.lost.set()
         if self.body is not None and not self.is_settled:

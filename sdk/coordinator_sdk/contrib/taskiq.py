@@ -20,6 +20,8 @@ from taskiq.exceptions import ResultGetError
 
 from .._base.arguments import Duration, check_seconds, check_ttl
 from .._connection.connection import now
+from .._connection.failures import TRANSIENT_ERRORS
+from .._parts.backoff import doubling
 from ..client import Client
 from ..errors import (
     CoordinatorError,
@@ -44,6 +46,7 @@ _log = logging.getLogger("coordinator_sdk")
 ResultT = TypeVar("ResultT")
 
 DAY = 86_400.0
+_STORE_RETRY_SECONDS = 0.1, 5.0
 _HOLD_CHECK_SECONDS = 10.0
 """How often a sender makes sure that the group still exists, and holds the tasks."""
 
@@ -317,7 +320,7 @@ class ResultBackend(AsyncResultBackend[ResultT]):
     async def set_result(self, task_id: str, result: TaskiqResult[ResultT]) -> None:
         """Store a result, or an error in its place if it is too large or not serializable."""
         try:
-            await self._store(self._key(task_id), result.model_dump_json())
+            await self._store_result(task_id, result)
         except (ValueError, TypeError, RequestTooLarge) as error:
             _log.warning("the result of task %s cannot be stored: %s", task_id, error)
             failure = TaskiqResult[None](
@@ -326,7 +329,20 @@ class ResultBackend(AsyncResultBackend[ResultT]):
                 execution_time=result.execution_time,
                 error=ValueError(f"the task has run, but its result cannot be stored: {error}"),
             )
-            await self._store(self._key(task_id), failure.model_dump_json())
+            await self._store_result(task_id, failure)
+
+    async def _store_result(self, task_id: str, result: TaskiqResult[Any]) -> None:
+        """Retry until the result is stored, since Taskiq acknowledges a task despite an error."""
+        value, backoff = result.model_dump_json(), doubling(*_STORE_RETRY_SECONDS)
+        while True:
+            try:
+                return await self._store(self._key(task_id), value)
+            except CoordinatorError as error:
+                if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
+                    raise
+                if not backoff.failures:
+                    _log.warning("retrying to store the result of task %s: %s", task_id, error)
+                await backoff.sleep()
 
     async def set_progress(self, task_id: str, progress: TaskProgress[Any]) -> None:
         """Store the progress of a task."""

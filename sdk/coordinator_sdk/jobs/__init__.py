@@ -271,7 +271,9 @@ class Run(Held):
     def _succeed(self, value: Any) -> None:
         """Record the work's return value as the outcome, for `_leave` to send."""
         try:
-            outcome = json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
+            outcome = json.dumps(
+                value, allow_nan=False, ensure_ascii=False, separators=(",", ":")
+            ).encode(errors="backslashreplace")  # A lone surrogate becomes its JSON escape.
             if len(outcome) > OUTCOME_BYTES_MAX:
                 raise ValueError(
                     f"it is {len(outcome)} bytes, but the limit is {OUTCOME_BYTES_MAX}"

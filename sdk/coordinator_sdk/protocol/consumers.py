@@ -288,7 +288,7 @@ class MessagesTaken(Struct, array_like=True):
         has_more: Whether there were more messages than the limit.
         ack_within_ms: How long the consumer has before the messages return to the group.
         is_alone: Whether the batch is a single message that may have killed its consumer, and must
-            be handled while the process handles no other.
+            be handled while the process handles no other. Only cluster format 6 sets it.
     """
 
     token: int

@@ -39,8 +39,10 @@ from ..protocol.publishing import (
     TopicPublishManyResult,
 )
 from ..protocol.topics import (
+    EARLIEST,
     LATEST,
     SELECTING,
+    SEQUENCE,
     TIME,
     Retention,
     SubscriptionInfo,
@@ -323,7 +325,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 ``last`` for the last message of each topic and all that follow, ``sequence`` for
                 messages from sequence ``position`` on, ``revision`` for messages written after
                 revision ``position``.
-            position: See ``start``.
+            position: The sequence to begin with, unless ``start`` makes it a revision.
             after: The last sequence already seen, by topic; takes precedence over ``start``.
             on_gap: What to do if retention has removed the next messages: ``raise``
                 `TopicTruncated`, or ``continue`` with the oldest retained message and record the
@@ -356,6 +358,8 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             if start != LATEST or position:
                 raise InvalidRequest("since: not allowed with start or position", field="since")
             body.start, body.position = TIME, since_ms(since)
+        elif position and start in (LATEST, EARLIEST):
+            body.start = SEQUENCE
         body.headers = to_str_dict(headers, "headers")
         return warn_if_unused(Subscription(self._link, body, credit, on_gap == "continue"))
 
@@ -398,7 +402,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 pass apply to all consumers from then on, and changes are logged. Omitted settings
                 keep their values.
             ack_within: Seconds after which an unacknowledged message is redelivered; 30 by default.
-                Longer work calls `ReceivedMessage.extend`.
+                `ReceivedMessage.extend` restarts it. Most programs set ``time_limit`` instead.
             tries: How many times a message is tried before it becomes a dead letter; 5 by default.
             start: Where a new group begins: ``earliest`` for all retained messages, ``latest`` for
                 future ones.
@@ -414,7 +418,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
                 The delay grows fourfold with each try, and includes jitter.
             backoff_max: The limit of that growth in seconds; 300 by default.
             time_limit: Seconds after which this consumer cancels the handling of a message, which
-                counts as a failed try. `ReceivedMessage.extend` does not extend this limit.
+                counts as a failed try. Unless you pass ``ack_within``, it is the only timeout.
             prefetch: Maximum number of messages that this consumer fetches ahead of its readers.
             prefetch_bytes: Maximum number of bytes that it fetches at a time; one message always
                 fits.
@@ -440,7 +444,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
             backoff_max=backoff_max,
         )
         options = consumer_options(time_limit, prefetch, prefetch_bytes)
-        return warn_if_unused(self._new_consumer(settings, check_ttl(ttl), options))
+        return warn_if_unused(self._new_consumer(self._sessions, settings, check_ttl(ttl), options))
 
     async def get(
         self,

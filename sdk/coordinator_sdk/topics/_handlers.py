@@ -20,7 +20,7 @@ from ..consumers._settings import (
     consumer_options,
     group_settings,
 )
-from ..errors import CoordinatorError
+from ..errors import ClusterMismatch, CoordinatorError, InvalidRequest
 from ..sessions import DEFAULT_TTL
 
 if TYPE_CHECKING:
@@ -49,11 +49,12 @@ class HandlerCalls(WorkerPart):
     def __init__(self, link: ClusterConnection, sessions: Sessions, namespace: str) -> None:
         super().__init__(link, sessions, namespace)
         self._consumers: weakref.WeakSet[Consumer] = weakref.WeakSet()
+        self._filters: dict[str, dict[str, str] | None] = {}
 
     def _new_consumer(
-        self, settings: ConsumerGroupSet, ttl: float, options: ConsumerOptions
+        self, sessions: Sessions, settings: ConsumerGroupSet, ttl: float, options: ConsumerOptions
     ) -> Consumer:
-        consumer = Consumer(self._link, self._sessions, settings, ttl, options)
+        consumer = Consumer(sessions._link, sessions, settings, ttl, options)
         self._consumers.add(consumer)
         return consumer
 
@@ -92,8 +93,8 @@ class HandlerCalls(WorkerPart):
             async def bill(message):
                 message.put(f"bills/{message.sequence}", b"...")
 
-        It works like `Consumer.handle`. If the group is removed, or the cluster refuses this
-        client, the error is logged and the function is no longer called.
+        It works like `Consumer.handle`, and follows a restored cluster. If the group is removed,
+        or the cluster refuses this client, the error is logged and the handler stops.
 
         Args:
             pattern: Name or pattern of the topics.
@@ -118,7 +119,7 @@ class HandlerCalls(WorkerPart):
             a `ReceivedMessage`.
 
         Raises:
-            InvalidRequest: An argument is invalid.
+            InvalidRequest: An argument is invalid, or the group has a handler with other headers.
         """
         check_workers(workers)
         settings = group_settings(
@@ -146,10 +147,21 @@ class HandlerCalls(WorkerPart):
                 return task
 
             check_function(function, is_async=True)
+            self._check_filter(group, settings.headers)
             self._add_task(start_task)
             return function
 
         return register
+
+    def _check_filter(self, group: str, headers: dict[str, str] | None) -> None:
+        """Refuse a second filter: both handlers would get only the messages of the last one."""
+        known = self._filters.setdefault(group, headers)
+        if (known or {}) != (headers or {}):
+            text = f"the handlers of group {group!r} share one filter; give each filter its group"
+            if known is not None and headers is not None:
+                raise InvalidRequest(f"headers: {text}", field="headers")
+            _log.warning(text)
+            self._filters[group] = known or headers
 
     async def _run_handler(
         self,
@@ -160,16 +172,19 @@ class HandlerCalls(WorkerPart):
         options: ConsumerOptions,
     ) -> None:
         """Handle messages until the client stops, or the cluster refuses the consumer for good."""
-        link, backoff = self._link, Backoff(self._link.policy)
+        link, sessions, backoff = self._link, self._sessions, Backoff(self._link.policy)
         while not (link.closing or link.workers.is_stopping):
             try:
-                async with self._new_consumer(settings, ttl, options) as consumer:
+                async with self._new_consumer(sessions, settings, ttl, options) as consumer:
                     backoff.reset()
                     await consumer.handle(function, workers=workers)
             except CoordinatorError as error:
                 if link.workers.is_stopping:
                     return
-                if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
+                if isinstance(error, ClusterMismatch):
+                    _log.warning("consumer group %r: moving to the new cluster", settings.name)
+                    sessions = sessions._in_next_cluster()
+                elif not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     name = settings.name
                     _log.error("consumer group %r: its handler has stopped: %s", name, error)
                     return

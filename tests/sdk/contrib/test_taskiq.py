@@ -360,3 +360,15 @@ async def test_a_sender_that_may_only_publish_holds_its_tasks(
             ):
                 with pytest.raises(PermissionDenied):
                     await change()
+
+
+async def test_a_task_stays_unacknowledged_until_its_result_has_room(client, caplog) -> None:
+    await client.quotas.set(prefix="taskiq/results/", max_bytes=1)
+    async with started("no-room") as broker:
+        try:
+            task = await broker.register_task(lambda: 7, task_name="seven").kiq()
+            await until(lambda: "retrying to store" in caplog.text, interval=0.01)
+            assert (await client.consumers.get("no-room")).under_way == 1
+        finally:
+            await client.quotas.remove(prefix="taskiq/results/")
+        assert (await task.wait_result(0.01, 30)).return_value == 7

@@ -1,4 +1,4 @@
-"""The life cycle of a consumer: stopping, retries, deadlines, prefetching and isolation."""
+"""The life cycle of a consumer: stopping, retries, deadlines, prefetching and crashes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ from coordinator_sdk import Client, InvalidRequest, MessageLost, ReceivedMessage
 from coordinator_sdk._blocking.wrappers import unwrap
 from coordinator_sdk.consumers import _consumer
 from coordinator_sdk.consumers import _settings as settings
-from coordinator_sdk.consumers._isolation import ISOLATION
 from coordinator_sdk.protocol.consumers import MessageSettle
 from coordinator_sdk.protocol.sessions import SessionClose
 from coordinator_sdk.testing import CoordinatorProcess, running
@@ -261,27 +260,16 @@ def test_an_overrunning_thread_keeps_its_slot_and_its_key(
 
 
 @pytest.mark.slow
-async def test_a_suspect_message_runs_alone_in_its_process(client: Client) -> None:
-    """A message that may have killed its consumer overlaps with no message of another group."""
+async def test_a_suspect_message_pauses_nothing(client: Client) -> None:
     await publish(client, 1)
     async with client.topics.consume("orders", group="billing", tries=2) as consumer:
         lost = await anext(consumer)
         await end_sessions(client)
         await lost.lost.wait()
-        await client.topics.publish_many([("mails", "")] * 2)
-        async with client.topics.consume("mails", group="mail", prefetch=0) as mail:
-            neighbour = await anext(mail)
-            reading = asyncio.ensure_future(anext(consumer))
-            await until(lambda: reading.done() or ISOLATION.must_pause(mail), interval=0.001)
-            assert not reading.done()
-            await neighbour.ack()
-            suspect = await reading
-            reading = asyncio.ensure_future(anext(mail))
-            for _ in range(5):
-                await suspect.extend()
-            assert (suspect.tries, reading.done()) == (1, False)
-            await suspect.ack()
-            await (await reading).ack()
+        async with await anext(consumer) as suspect:
+            await publish(client, 1)
+            async with await anext(consumer) as other:
+                assert (suspect.tries, other.tries) == (1, 0)
 
 
 @pytest.mark.process

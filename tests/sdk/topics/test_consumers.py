@@ -249,7 +249,7 @@ async def test_a_refusal_for_lack_of_room_uses_up_no_try(
     workers: list[Client], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A refusal for lack of room uses up no try, whether it hit the body or the acknowledgement."""
-    monkeypatch.setattr(_message_state, "EXHAUSTED_DELAY_MS", 1)
+    monkeypatch.setattr(Consumer, "_refusal_delay_ms", lambda consumer: 1)
     client = workers[0]
     await client.topics.create("billed", max_messages=1)
     await client.topics.publish("billed", "first")
