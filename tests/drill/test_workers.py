@@ -3,7 +3,7 @@
 import pytest
 
 from coordinator_sdk.sessions import DEFAULT_TTL
-from tests.drill.workers import Entry, check_runs, check_stop, workers
+from tests.drill.workers import Entry, check_runs, check_stop, worker_restarts
 
 BEGUN = Entry(1.0, "begun", "run", "2000")
 
@@ -34,7 +34,7 @@ def test_lost_and_repeated_runs_are_detected():
 @pytest.mark.timeout(400)
 async def test_background_work_survives_deploys_and_outages(tmp_path):
     """With default settings, restarts, a failing dependency and an outage lose no work."""
-    report = await workers(
+    report = await worker_restarts(
         tmp_path, restarts=3, dependency_seconds=3, outage_seconds=1.2 * DEFAULT_TTL
     )
     assert report["violations"] == []

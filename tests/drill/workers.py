@@ -24,7 +24,6 @@ from coordinator_sdk import Client
 from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.schedules import LOST
 from coordinator_sdk.sessions import DEFAULT_TTL
-from coordinator_sdk.testing import ClusterProcess
 from tests.chaos.load import RETRY, read_history
 from tests.drill.consumers import check_order, effects
 from tests.drill.deployed_worker import (
@@ -39,7 +38,8 @@ from tests.drill.deployed_worker import (
     RUN,
     SCHEDULE,
 )
-from tests.support.processes import running, start
+from tests.drill.long_tasks import long_tasks
+from tests.support.processes import outage, running
 
 WORKERS = 3
 CUSTOMERS = 10
@@ -193,14 +193,14 @@ class Observer:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def outage(cluster: ClusterProcess, seconds: float) -> None:
-    """Kill all members, and start them again after some time."""
-    cluster.kill()
-    await asyncio.sleep(seconds)
-    await asyncio.gather(*(start(member) for member in cluster.members))
+async def workers(scratch: Path, seed: int = 0) -> dict[str, Any]:
+    """Run the restarts and, on a cluster of their own, the long tasks."""
+    report, long = await asyncio.gather(worker_restarts(scratch, seed), long_tasks(scratch))
+    violations = report["violations"] + long.pop("violations")
+    return report | {"long_tasks": long, "violations": violations, "passed": not violations}
 
 
-async def workers(
+async def worker_restarts(
     scratch: Path,
     seed: int = 0,
     restarts: int = 30,

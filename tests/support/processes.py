@@ -61,3 +61,10 @@ async def leader_of(cluster: ClusterProcess) -> CoordinatorProcess:
 async def start(member: CoordinatorProcess) -> None:
     """Start a member and wait until it serves."""
     await asyncio.to_thread(member.start, START_SECONDS)
+
+
+async def outage(cluster: ClusterProcess, seconds: float) -> None:
+    """Kill all members, and start them again after some time."""
+    cluster.kill()
+    await asyncio.sleep(seconds)
+    await asyncio.gather(*(start(member) for member in cluster.members))
