@@ -37,10 +37,12 @@ USER_ISOLATION = 6  # Guards, leases and consumer groups reveal nothing to other
 INSTANCE_OWNERSHIP = 2  # A session must own its instance, and an operator's maintenance lasts.
 OPERATOR_PERMISSION = 6  # Permanent instances and ending maintenance need ``service:operate``.
 STATUS_SOURCES = 6  # The process, its checks, probes and operators each have their own status.
+FIRST_PROBE_REASON = 7  # A probe that fails from the start records its reason.
 
 # Locks and other grants.
 SHARED_LOCKS = 3  # There are shared locks, lock sets, deadlock detection and explained timeouts.
 SHORT_QUEUES = 6  # The waiters at the head of a queue need no owner record.
+SAFE_TICKETS = 7  # A finished ticket is not granted again, and a retry must match its ticket.
 
 # Topics and consumer groups.
 LARGE_TRIM_SLICES = 4  # Retention deletes `SLICE_MAX` messages in one entry.

@@ -96,6 +96,12 @@ def test_work_runs_only_under_the_lock(server: CoordinatorProcess, script: Scrip
         assert client.locks.get("backup").holder is None
 
 
+def test_a_stopped_command_does_not_keep_the_lock(script: Script) -> None:
+    """A job is stopped when it reads the terminal."""
+    assert script("lock.sh", "deploy", "sh", "-c", "kill -STOP $$").wait() == 1
+    assert script("lock.sh", "deploy", "true").wait() == 0
+
+
 def test_any_name_is_locked_as_it_is(server: CoordinatorProcess, script: Script) -> None:
     """Characters with a meaning in URLs do not select another lock; a bad name fails."""
     name = "a/../b c?d[1-2]#%41"

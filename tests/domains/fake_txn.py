@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from coordinator.api.reading import NowView
 from coordinator.state.domain import Domain, Meta
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.fencing import check_fencing_token
 from coordinator.state.keyspace.ranges import drain
 from coordinator.state.keyspace.records import SYSTEM, Events
@@ -144,6 +145,12 @@ class FakeMachine(NowView):
         self.apply(SessionClose(session))
         while self.state.hooks:
             self.apply(LeaseContinue())
+
+    def forget_tickets(self) -> None:
+        """Let the minute pass for which released and cancelled tickets are remembered."""
+        for key in self.timers:
+            if key.startswith(finished_tickets.PREFIXES):
+                self.run_timer(key)
 
     def end_lease(self, lease: int) -> list[KeyValue]:
         """End a lease as if its hooks did not fit into the entry; return its records."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from coordinator.domains.elections.model import ELECTIONS
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.planned_handover import HandOver
 from coordinator.state.grants.visibility import hiding_others
 from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
@@ -58,5 +59,6 @@ DOMAIN = Domain(
     },
     on_lease_end=ELECTIONS.on_lease_end,
     on_timer=_HAND_OVER.on_timer,
+    on_return=finished_tickets.on_return,
     on_removal=ELECTIONS.on_removal,
 )

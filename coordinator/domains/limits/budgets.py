@@ -28,6 +28,7 @@ import msgspec
 from msgspec.structs import replace
 
 from coordinator.state import growth
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.grant_records import (
     Limit,
     decode_permit_holder,
@@ -199,6 +200,7 @@ class BudgetQueue(PermitQueue):
             scope = request.namespace, request.name, request.session
             claim = LimitSettle(*scope, ended.owner, ended.token, ended.used)
             if is_held_by(held := txn.get(self.grant_key(claim)), claim):
+                self._finish(txn, request, decode_permit_holder(held.value).ticket)
                 self._end_batch(txn, request.namespace, request.name, held, ended.used)
         if request.try_once and txn.format >= features.LIMIT_TRY_ONCE:
             if retry_after_ms := self._refuse_try(txn, request):
@@ -257,6 +259,7 @@ class BudgetQueue(PermitQueue):
             NotHeld: The caller holds no batch with this token.
         """
         held = self._require_holder(txn, request)
+        self._finish(txn, request, decode_permit_holder(held.value).ticket)
         self._end_batch(txn, request.namespace, request.name, held, used)
         return self._result(txn.revision, True)
 
@@ -330,6 +333,7 @@ class BudgetQueue(PermitQueue):
 
     def on_return(self, txn: DomainTxn, record: KeyValue) -> None:
         """Restart the idle timer of a limit that a restore has brought back."""
+        finished_tickets.on_return(txn, record)
         if systemkey.unpack(record.key)[2] == "limit":
             txn.set_timer(record.key, decode_budget(record.value).full_in_ms())
 

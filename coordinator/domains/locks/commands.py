@@ -9,6 +9,7 @@ from __future__ import annotations
 from coordinator.domains.locks.model import LOCKS
 from coordinator.domains.locks.transactions import RULE, apply_txn
 from coordinator.state.domain import Domain, DomainCommand
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.planned_handover import HandOver
 from coordinator.state.grants.visibility import hiding_others
 from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
@@ -60,6 +61,7 @@ DOMAIN = Domain(
     },
     on_lease_end=LOCKS.on_lease_end,
     on_timer=_HAND_OVER.on_timer,
+    on_return=finished_tickets.on_return,
     on_removal=LOCKS.on_removal,
     accounting=Accounting(kinds={"limit": None}, exempt=(LockAcquire, LockRelease)),
 )

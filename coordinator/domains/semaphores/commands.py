@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from coordinator.domains.semaphores.model import SEMAPHORES
 from coordinator.state.domain import Domain, DomainCommand, DomainTxn
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.permits import resized_bytes
 from coordinator.state.grants.visibility import hiding_others
 from coordinator.state.permissions.rules import allowed, listing, or_own_grant, or_own_ticket
@@ -60,6 +61,7 @@ DOMAIN = Domain(
     },
     on_lease_end=SEMAPHORES.on_lease_end,
     on_timer=SEMAPHORES.on_timer,
+    on_return=finished_tickets.on_return,
     on_removal=SEMAPHORES.on_removal,
     accounting=Accounting(
         kinds={"limit": objects("semaphores", resized_bytes)},

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import astuple
 
 from coordinator.state.domain import session_record
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.deadlocks import Wait, keep_holds, record_holds
 from coordinator.state.grants.grant_records import (
     LOCK_SET_HEADER,
@@ -100,6 +101,8 @@ class LockQueue(GrantQueue):
         earlier = txn.get(ticket_key) or (held if holder.ticket == ticket else None)
         if earlier is not None:
             return self._existing_ticket(txn, request, earlier.lease)
+        if finished := finished_tickets.recall(txn, self.domain, request):
+            return finished
         is_shared_now = held is not None and is_shared_marker(held)
         if is_shared_now:
             is_holder = self._is_sharer(txn, request)
@@ -189,6 +192,7 @@ class LockQueue(GrantQueue):
         """Cancel a ticket: leave the queue, or release the lock if it was granted already."""
         sharer = self._sharer(txn, request)
         if sharer is not None:
+            self._finish(txn, request, request.ticket)
             return self._end_grant(txn, request.namespace, request.name, sharer)
         return super().cancel(txn, request)
 
@@ -287,6 +291,8 @@ class LockQueue(GrantQueue):
                     f"ticket {ticket!r} of {name!r} is another request's", name=name
                 )
             self._check_not_owned(txn, request, name)
+        if finished := finished_tickets.recall(txn, self.domain, request):
+            return finished
         for name in names:  # Hooks for ended sessions may still be pending.
             self._grant_next_if_no_sharers(txn, namespace, name)
             self._grant_if_available(txn, namespace, name)

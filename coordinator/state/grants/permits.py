@@ -18,6 +18,7 @@ from msgspec.structs import astuple
 
 from coordinator.state import growth
 from coordinator.state.domain import DomainTxn, session_record
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.grant_records import (
     Limit,
     PermitHolder,
@@ -106,6 +107,8 @@ class PermitQueue(GrantQueue):
         earlier = txn.get(ticket_key)
         if earlier is not None:
             return self._existing_ticket(txn, request, earlier.lease)
+        if finished := finished_tickets.recall(txn, self.domain, request):
+            return finished
         head = self.head(txn, namespace, name)
         if txn.get(self.grant_key(request)) or self._is_waiting(txn, request, name, head):
             raise WouldDeadlock(
@@ -131,9 +134,9 @@ class PermitQueue(GrantQueue):
         Raises:
             NotHeld: The caller does not have them with this token.
         """
-        return self._take_back(
-            txn, request.namespace, request.name, self._require_holder(txn, request)
-        )
+        held = self._require_holder(txn, request)
+        self._finish(txn, request, decode_permit_holder(held.value).ticket)
+        return self._take_back(txn, request.namespace, request.name, held)
 
     def _require_holder(self, txn: DomainTxn, request: Claim) -> KeyValue:
         """Return the holder record if it matches the request's session, owner and token."""
@@ -151,6 +154,7 @@ class PermitQueue(GrantQueue):
     def cancel(self, txn: DomainTxn, request: TicketRequest, reason: str = "") -> Struct:
         """Cancel a ticket, queued or granted; a ``reason`` stays readable for a while."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
+        self._finish(txn, request, ticket)
         record = txn.get(self.ticket_key(namespace, name, ticket))
         if record is None or (entry := decode_ticket(record.value)).state not in (QUEUED, GRANTED):
             return self._result(txn.revision - 1, False)
@@ -195,7 +199,7 @@ class PermitQueue(GrantQueue):
         namespace, _, kind, name, *_ = systemkey.unpack(key)
         if kind != "limit":
             super().on_timer(txn, key)
-        if kind != "ticket":
+        if kind not in ("ticket", finished_tickets.KIND):
             self._serve(txn, str(namespace), str(name))
 
     def on_lease_end(self, txn: DomainTxn, record: KeyValue) -> None:

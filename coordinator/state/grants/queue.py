@@ -7,7 +7,7 @@ the records.
 
 Every request for a grant has a *ticket*, and takes these steps:
 
-1. If the ticket exists already, the request is a retry and gets the ticket's state.
+1. If the ticket exists or has just finished, the request is a retry and gets the ticket's state.
 2. An owner that already holds or awaits the grant is refused, because it would wait for itself.
 3. If the grant is available and nobody waits, it is granted at once.
 4. Otherwise the ticket is queued under the revision of its entry, so the queue is in log order.
@@ -34,6 +34,7 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from coordinator.state.domain import DomainTxn, session_record
+from coordinator.state.grants import finished_tickets
 from coordinator.state.grants.deadlocks import (
     Wait,
     forget_holds,
@@ -50,6 +51,7 @@ from coordinator.state.grants.grant_records import (
     TicketRecord,
     Waiter,
     decode_holder,
+    decode_permit_holder,
     decode_permit_ticket,
     decode_sole_holder,
     decode_ticket,
@@ -90,6 +92,7 @@ if TYPE_CHECKING:
     from coordinator.state.grants.requests import (
         Acquire,
         Claim,
+        GrantRequest,
         OwnerRequest,
         OwnTicket,
         TicketRequest,
@@ -289,14 +292,62 @@ class GrantQueue:
         """Return the state of an existing ticket, which belongs to ``session``.
 
         Raises:
-            AlreadyExists: The request comes from another session.
+            AlreadyExists: The request comes from another session, or asks for something else.
         """
         name, ticket = request.name, request.ticket
         if session != request.session:
             raise AlreadyExists(
                 f"ticket {ticket!r} of {name!r} belongs to another session", name=name
             )
+        if txn.format >= features.SAFE_TICKETS and self.domain in finished_tickets.DOMAINS:
+            record = self._live_record(txn, request.namespace, name, ticket)
+            if record is not None and not self._is_same_request(record, request):
+                raise AlreadyExists(
+                    f"ticket {ticket!r} of {name!r} is another request's: the owner, mode or "
+                    "number of permits differs; use a new ticket",
+                    name=name,
+                )
         return self.ticket(txn, request.namespace, name, ticket)
+
+    def _live_record(self, txn: DomainTxn, namespace: str, name: str, id: str) -> KeyValue | None:
+        """Return the record of the holder or waiter that has a ticket, if there is one."""
+        record = txn.get(self.ticket_key(namespace, name, id))
+        if record is None:
+            held = txn.get(self.holder_key(namespace, name))
+            return held if held and decode_holder(held.value).ticket == id else None
+        if (ticket := decode_ticket(record.value)).state == QUEUED:
+            return txn.get(self.waiter_key(namespace, name, ticket.order))
+        return self._co_holder(txn, namespace, name, record) if ticket.state == GRANTED else None
+
+    def _terms(self, record: KeyValue) -> tuple[str, int, list[str]]:
+        """Return the owner, permits (1 for a shared lock) and other locks of a holder or waiter."""
+        _, _, kind, _, *co_holder = systemkey.unpack(record.key)
+        if kind == "waiter":
+            waiter = decode_waiter(record.value)
+            return waiter.owner, waiter.permits, waiter.also
+        if self._ticket_record is PermitTicket:
+            holder = decode_permit_holder(record.value)
+            return holder.owner, holder.permits, []
+        sole = decode_sole_holder(record.value)
+        return sole.owner, int(bool(co_holder)), sole.also
+
+    def _is_same_request(self, record: KeyValue, request: OwnTicket) -> bool:
+        owner, permits, also = self._terms(record)
+        wanted = getattr(request, "permits", 0) or int(getattr(request, "shared", False))
+        return (owner, permits, {*also}) == (request.owner, wanted, {*getattr(request, "also", ())})
+
+    def _finish(self, txn: DomainTxn, request: GrantRequest, ticket: str) -> None:
+        """Remember a ticket that is about to be released or cancelled."""
+        if not finished_tickets.applies(txn, self.domain, ticket):
+            return
+        namespace, names, state, session = request.namespace, [request.name], CANCELLED, 0
+        if record := self._live_record(txn, namespace, request.name, ticket):
+            names, session = names + self._terms(record)[2], record.lease
+            state = RELEASED if systemkey.unpack(record.key)[2] == "holder" else CANCELLED
+        elif record := txn.get(self.ticket_key(namespace, request.name, ticket)):
+            session = record.lease
+        for name in names:
+            finished_tickets.remember(txn, self.domain, (namespace, name, ticket), state, session)
 
     def release(self, txn: DomainTxn, request: Claim) -> Struct:
         """Release a grant, and grant the next waiter.
@@ -305,6 +356,7 @@ class GrantQueue:
             NotHeld: The caller does not hold it with this token.
         """
         held = self._require_holder(txn, request)
+        self._finish(txn, request, decode_holder(held.value).ticket)
         return self._end_grant(txn, request.namespace, request.name, held)
 
     def holder_for_operator(self, txn: DomainTxn, request: TokenRequest) -> KeyValue:
@@ -355,6 +407,7 @@ class GrantQueue:
     def cancel(self, txn: DomainTxn, request: TicketRequest) -> Struct:
         """Cancel a ticket: leave the queue, or release the grant if it was granted already."""
         namespace, name, ticket = request.namespace, request.name, request.ticket
+        self._finish(txn, request, ticket)
         held = txn.get(self.holder_key(namespace, name))
         if held is not None and decode_holder(held.value).ticket == ticket:
             return self._end_grant(txn, namespace, name, held)
@@ -383,7 +436,7 @@ class GrantQueue:
         if kind == "waiter":
             reason = self._explain_wait(txn, str(namespace), str(name), key) or "timeout"
             self._leave(txn, str(namespace), str(name), int(last), EXPIRED, reason)
-        elif kind == "ticket":
+        elif kind in ("ticket", finished_tickets.KIND):
             txn.delete(key)
 
     def on_lease_end(self, txn: DomainTxn, record: KeyValue) -> None:
@@ -541,6 +594,8 @@ class ExclusiveQueue(GrantQueue):
         earlier = txn.get(ticket_key) or (held if holder.ticket == request.ticket else None)
         if earlier is not None:
             return self._existing_ticket(txn, request, earlier.lease)
+        if finished := finished_tickets.recall(txn, self.domain, request):
+            return finished
         is_holder = held is not None and held.lease == session and holder.owner == request.owner
         if is_holder or self._is_waiting(txn, request, name, self.head(txn, namespace, name)):
             raise waits_for_itself(request.owner, name)

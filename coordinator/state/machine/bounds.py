@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.state import growth
+from coordinator.state.grants import finished_tickets
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.wire import features
 from coordinator_sdk.errors import Exhausted
@@ -117,6 +118,8 @@ def _lasting_growth(txn: EntryTxn) -> int:
 
 def _lasting_size(record: KeyValue | None) -> int:
     if record is None or record.lease or not record.version:
+        return 0
+    if record.key.startswith(finished_tickets.PREFIXES):  # They have a bound of their own.
         return 0
     return len(record.key) + len(record.value) + OVERHEAD_BYTES
 

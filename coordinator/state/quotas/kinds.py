@@ -57,7 +57,7 @@ def size_with(record: KeyValue, value_bytes: int) -> int:
     return len(record.key) + value_bytes + OVERHEAD_BYTES
 
 
-GRANT_RECORDS: Final = ("holder", "waiter", "ticket", "owner", "blocked", "set")
+GRANT_RECORDS: Final = ("holder", "waiter", "ticket", "owner", "blocked", "set", "finished")
 """The records of grants, which are exempt in every domain."""
 
 

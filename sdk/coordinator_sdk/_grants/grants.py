@@ -35,7 +35,7 @@ from ..errors import (
 from ..protocol.cluster import GRANTS
 from ..protocol.kv import Guard
 from ..protocol.locks import LockTicket
-from ..protocol.tickets import GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
+from ..protocol.tickets import _SDK_TICKET, GRANTED, HELD_KINDS, HOLDS_MAX, QUEUED, TicketState
 from ..sessions import LOST, Session, session_or_ttl
 from .callers import waits_for
 from .cancel_on_loss import Body
@@ -381,7 +381,7 @@ class Grant(Held, WarnsIfUnused):
         if self._leave_request is not None:
             self._leave_request.take("")
         self._token = self._position = 0
-        self._ticket = f"{random.getrandbits(64):016x}"
+        self._ticket = f"{_SDK_TICKET}{random.getrandbits(64):016x}"
         if self._given_owner is None:
             task = asyncio.current_task()
             name = self._owner_prefix or (task.get_name()[:48] if task else "task")

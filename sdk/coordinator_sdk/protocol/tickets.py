@@ -18,6 +18,8 @@ EXPIRED = "expired"
 """The ticket's deadline passed, or its session ended, before the grant."""
 RELEASED = "released"
 """The grant has ended; ``reason`` says how."""
+_SDK_TICKET = "sdk-"
+"""Begins the tickets of clients that retry by request id; their end needs no record."""
 HOLDS_MAX = 32
 """The most grants that a request can list in ``holds``."""
 HELD_KINDS = ("locks", "semaphores", "elections")

@@ -33,6 +33,7 @@ def take(
     machine: FakeMachine, session: int, units: int, ended: list[EndedBatch] | None = None
 ) -> TicketState:
     """Ask for a batch with the ticket ``t`` and the session's number."""
+    machine.forget_tickets()
     request = LimitTake(NS, NAME, session, "o", *PACE, units, f"t{session}", ended=ended or [])
     answer: TicketState = machine.apply(request)
     return answer
@@ -83,9 +84,10 @@ def test_a_batch_ends_with_the_request_for_the_next(machine):
     """One entry ends a batch and grants the next one; a token that is not live ends nothing."""
     token = take(machine, 1, 100).token
     machine.apply(LimitCancel(NS, NAME, "t9"))
+    machine.forget_tickets()
     before = machine.published
     ended = [EndedBatch("o", token + 5, 0), EndedBatch("o", token, 60)]
-    assert take(machine, 1, 40, ended[:1]).state == "granted", "asked again with its ticket"
+    assert take(machine, 1, 100, ended[:1]).state == "granted", "asked again with its ticket"
     assert machine.published == before
     request = LimitTake(NS, NAME, 1, "o", *PACE, 40, "next", ended=ended)
     assert machine.apply(request).state == "granted"
@@ -198,6 +200,7 @@ def test_an_unused_limit_is_forgotten_once_it_is_full(machine):
     assert machine.timers[key] >= 10_000
     machine.run_timer(key)
     assert shown(machine) == LimitInfo(NS, NAME)
+    machine.forget_tickets()
     assert [key for key in machine.live if b"limits" in key] == []
 
 
@@ -246,4 +249,5 @@ def test_a_batch_of_a_full_limit_costs_one_entry(machine):
     take(machine, 1, 10)
     assert not machine.timers
     settle(machine, 1, 10)
+    machine.forget_tickets()
     assert list(machine.timers.values()) == [1001]

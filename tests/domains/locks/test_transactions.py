@@ -38,13 +38,13 @@ async def test_a_transaction_runs_only_if_the_lock_is_free(small: Small, also: l
     assert (result.revision, result.succeeded) == (before + 1, True)
     assert small.node.revision == before + 1
     assert len(small.node.keyspace.stores[1].live) == records
-    for options in ({}, {"shared": True}):
-        token = take(small, 1, **options)
+    for session, options in ((1, {}), (2, {"shared": True})):
+        token = take(small, session, **options)
         before = small.node.revision
         with pytest.raises(Conflict, match="'stock'"):
             small.node.execute(request)
         assert small.node.revision == before
-        small.node.execute(LockRelease(NS, NAME, 1, "o", token))
+        small.node.execute(LockRelease(NS, NAME, session, "o", token))
         small.node.execute(request)
 
 

@@ -167,6 +167,7 @@ def test_an_unused_semaphore_leaves_no_record(machine):
     acquire(machine, 2, 4)
     machine.apply(SemaphoreCancel(NS, NAME, "t1"))
     release(machine, 2)
+    machine.forget_tickets()
     assert machine.live == before
     assert shown(machine) == SemaphoreInfo(NS, NAME)
 
@@ -207,12 +208,15 @@ def test_a_resize_overrides_the_limit_in_requests(machine):
     resize(machine, 2)
     release(machine, 1)
     assert shown(machine).limit == 2
+    machine.forget_tickets()
     assert acquire(machine, 1, 2, limit=4).state == "granted"
     assert acquire(machine, 2, 1, limit=2).state == "queued"
     release(machine, 1)
+    machine.forget_tickets()
     release(machine, 2)
     resize(machine, 8)
     assert acquire(machine, 1, limit=2).state == "granted", "programs have followed to 2"
+    machine.forget_tickets()
     assert acquire(machine, 2, limit=4).state == "granted"
     release(machine, 1)
     release(machine, 2)
@@ -238,6 +242,7 @@ def test_a_long_queue_is_served_in_steps(machine, monkeypatch):
     release(machine, 1)
     assert [state(machine, f"t{n}").state for n in (2, 3, 4)] == ["granted", "granted", "queued"]
     assert acquire(machine, 1, ticket="late").position == 4, "newcomers go behind them"
+    machine.forget_tickets()
     (key,) = machine.timers
     machine.run_timer(key)
     assert [state(machine, f"t{n}").state for n in (4, 5, 6)] == ["granted", "granted", "queued"]
@@ -283,6 +288,7 @@ def test_an_operator_revokes_permits(machine):
     assert (state(machine, "t1").state, state(machine, "t1").reason) == ("released", "stuck")
     assert state(machine, "t2").state == "granted"
     assert not machine.apply(SemaphoreCancel(NS, NAME, "t1")).changed
+    machine.forget_tickets()
     (key,) = machine.timers
     machine.run_timer(key)
     assert state(machine, "t1") == TicketState("t1", "released")
