@@ -126,17 +126,19 @@ class ChangeStream:
     def _continue_after(self, revision: int) -> None:
         self._next_revision = revision + 1
         self._spend_credit()
-        self._watch()
+        self._watch(is_opening=True)
 
     def _spend_credit(self) -> None:
         if self._credit is not None:
             self._credit -= 1
 
-    def _watch(self) -> None:
+    def _watch(self, *, is_opening: bool = False) -> None:
         if self._credit == 0 or self._is_watching or self._is_closed or self._is_sending_state:
             return
         self._join_hub()
-        if self._hub.is_lagging:
+        if self._hub.is_lagging and not is_opening:
+            self._connection.node.catch_up()
+        elif self._hub.is_lagging:
             # The streams that a failover reopens in this turn then share one pass over the history.
             self._connection.node.soon(self._connection.node.catch_up)
 
