@@ -13,6 +13,8 @@ answered for any ``Host``. These paths are public and reveal no stored data.
 from __future__ import annotations
 
 import ipaddress
+import logging
+import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
@@ -20,6 +22,8 @@ from coordinator.api.field_rules import invalid
 from coordinator.config import Config, parse_url
 from coordinator_sdk.errors import NotApplied, PermissionDenied
 
+_log = logging.getLogger(__name__)
+WARN_EVERY_SECONDS: Final = 10.0
 _PORTS: Final = {"http": ":80", "https": ":443"}
 PROBED_PATHS: Final = frozenset((b"/health", b"/livez", b"/metrics", b"/readyz", b"/version"))
 """Paths, with their subpaths, that report a member's health and reveal no stored data."""
@@ -81,6 +85,9 @@ class OriginCheck:
     Args:
         config: Names the hosts and origins that are allowed.
         members: Returns the client URLs of the members.
+
+    Attributes:
+        shares_with: The origins whose pages may read HTTP responses.
     """
 
     def __init__(self, config: Config, members: Callable[[], Iterable[str]] = tuple) -> None:
@@ -93,6 +100,8 @@ class OriginCheck:
         # *.db.example stands for every name below db.example.
         self._domains = tuple(host[1:] for host in self._hosts if host.startswith("*."))
         self._origins = {canonical_origin(origin) for origin in config.allowed_origins}
+        self.shares_with = self._origins - {"*", "null"}
+        self._warn_at = 0.0
 
     def refusal(
         self,
@@ -122,12 +131,24 @@ class OriginCheck:
             )
         for origin in origins:
             if not (self.allows(origin) or is_same_origin(origin, host, is_tls=is_tls)):
+                self._warn(origin)
                 return PermissionDenied(
                     f"origin: a page from {origin[:200]!r} may not use this member; allow it with "
                     "--allowed-origins",
                     field="origin",
                 )
         return None
+
+    def note_read(self, origin: str, host: str) -> None:
+        """Warn of a page that sends a safe request, but whose browser will hide the response."""
+        if not (origin in self.shares_with or is_same_host(origin, host) or self.is_member(origin)):
+            self._warn(origin)
+
+    def _warn(self, origin: str) -> None:
+        """Log a rejected origin, because browsers do not show the reason to the page."""
+        if time.monotonic() >= self._warn_at:
+            self._warn_at = time.monotonic() + WARN_EVERY_SECONDS
+            _log.warning("a page from %r was rejected; name it in --allowed-origins", origin[:200])
 
     def allows(self, origin: str) -> bool:
         """Return whether pages of an origin are allowed, whichever host they request."""

@@ -14,6 +14,7 @@ from coordinator.api.http.errors import raw_error_response
 from coordinator.api.login.origin_check import is_probed
 from coordinator.net.grpc.frames import PREFACE
 from coordinator.server.http.adapter import CLOSE_GRACE_SECONDS, HttpAdapter, close_gracefully
+from coordinator.server.http.cors import PREFLIGHT, cors_headers, is_preflight
 from coordinator.wire.etcd_texts import TOO_LARGE
 from coordinator_sdk.errors import CoordinatorError, Exhausted, NotFound, RequestTooLarge
 
@@ -107,7 +108,11 @@ class HttpProtocol(HttpAdapter):
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: Any) -> None:
         self._served = cycle
         shortcut, run_app = self._serving.shortcut, super()._start_asgi_task
-        if shortcut is None or not shortcut.serve(cycle, run_app):
+        origin_check, headers = self._serving.origin_check, list(cycle.scope["headers"])
+        cycle.default_headers = cycle.default_headers + cors_headers(origin_check, headers)
+        if cycle.scope["method"] == "OPTIONS" and is_preflight(origin_check, headers):
+            run_app(cycle, PREFLIGHT)
+        elif shortcut is None or not shortcut.serve(cycle, run_app):
             run_app(cycle, app)
 
     def handle_websocket_upgrade(self) -> None:
@@ -155,13 +160,13 @@ class HttpProtocol(HttpAdapter):
         if declared:
             self._check_body_size(int(declared[0]))
         is_safe = self.parser.get_method() in _SAFE_METHODS
+        hosts = [value.decode("latin-1") for name, value in self.headers if name == b"host"]
+        origins = [value.decode("latin-1") for name, value in self.headers if name == b"origin"]
+        if is_safe and origins and hosts:
+            self._serving.origin_check.note_read(origins[0], hosts[0])
         refusal = self._serving.origin_check.refusal(
-            [value.decode("latin-1") for name, value in self.headers if name == b"host"],
-            [
-                value.decode("latin-1")
-                for name, value in self.headers
-                if name == b"origin" and not is_safe
-            ],
+            hosts,
+            [] if is_safe else origins,
             is_tls=self.app_state["tls"] is not None,
             needs_host=self.parser.get_http_version() != "1.0",
             is_probe=is_safe and is_probed(self.url.partition(b"?")[0]),
@@ -221,4 +226,6 @@ class HttpProtocol(HttpAdapter):
         super()._refuse(error, status)
 
     def _error_response(self, error: CoordinatorError, status: int | None) -> bytes:
-        return raw_error_response(error, status)
+        first, _, rest = raw_error_response(error, status).partition(b"\r\n")
+        added = cors_headers(self._serving.origin_check, self.headers or ())
+        return b"\r\n".join((first, *map(b": ".join, added), rest))
