@@ -161,6 +161,9 @@ class DomainTxn(Protocol):
         has ``added_bytes`` more.
         """
 
+    def uses_quota(self, namespace: str, percent: int) -> bool:
+        """Return whether the cluster or a namespace has reached a share of its quota by now."""
+
     def perform(self, command: Any) -> Any:
         """Apply another command as a part of this entry, such as a put of a user's key.
 

@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from coordinator.domains.topics import batches, before_6, leftovers, message_ids, model, retention
+from coordinator.domains.topics import (
+    batches,
+    before_6,
+    leftovers,
+    message_ids,
+    model,
+    quota_relief,
+    retention,
+)
 from coordinator.domains.topics.accounting import ACCOUNTING
 from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics
 from coordinator.domains.topics.consumers import commands as consumers
@@ -106,7 +114,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
         record = _new_topic(txn, namespace, topic, record, Retention())
         model.write_topic(txn, namespace, topic, record)
     if (command.delay_ms or command.at_ms) and (later := planned.plan(txn, command)) is not None:
-        retention.free_quota(txn, command)
+        quota_relief.after_publish(txn, command)
         return later
     last = model.last_message(txn, namespace, topic, record.first_sequence)
     if last is None:
@@ -155,7 +163,7 @@ def apply_publish(txn: DomainTxn, command: TopicPublish) -> TopicPublishResult:
             retention.start_trimming(txn, namespace, topic, record)
     if command.id:
         message_ids.remember(txn, command, sequence)
-    retention.free_quota(txn, command)
+    quota_relief.after_publish(txn, command)
     return TopicPublishResult(txn.revision, sequence, command.id)
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers.backlog import caught_up_groups, changes_index
 from coordinator.domains.topics.consumers.deferred import must_defer
-from coordinator.domains.topics.consumers.holding import is_anything_held
+from coordinator.domains.topics.consumers.holding import is_anything_held, work_queues
 from coordinator.domains.topics.model import MessageRecord, TopicRecord
 from coordinator.wire import features, systemkey
 from coordinator_sdk.protocol.topics import TopicPublish, TopicPublishResult
@@ -51,6 +51,8 @@ class TopicEnd:
         stored = view.get(model.topic_key(namespace, topic))
         if stored is None or must_defer(view, namespace, topic):
             return
+        if topic in work_queues(view, namespace):
+            return  # A publish that reaches a quota deletes messages.
         self._record: TopicRecord = model.decode_topic(stored.value)
         first = self._record.first_sequence
         last = model.last_message(view, namespace, topic, first)

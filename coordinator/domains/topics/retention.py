@@ -19,7 +19,6 @@ from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers.holding import holding_groups, skip_removed
 from coordinator.domains.topics.model import SLICE_PAUSE_MS, TopicRecord
 from coordinator.state.domain import DomainTxn
-from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.wire import features
 from coordinator_sdk.protocol.kv import KeyValue
 from coordinator_sdk.protocol.topics import Retention, TopicPublish
@@ -28,8 +27,6 @@ AGE_TICKS = 8
 AGE_TICK_MIN_MS = 1000
 SLICE_MAX = 250
 """Most messages that an entry other than a publish deletes; enough to outrun any publisher."""
-QUOTA_SCAN_MIN = 1000
-"""How many messages even the smallest publish may examine to get below a quota."""
 SLICE_MAX_BEFORE_4 = 100
 """The same before format 4; every member must delete the same number."""
 
@@ -123,36 +120,6 @@ def find_pushed_out(
         for message, group in product(live[: model.PUBLISH_TRIM_MAX], groups):
             group.keep(message)
     return pushed_out
-
-
-def free_quota(txn: DomainTxn, command: TopicPublish) -> None:
-    """If a publish has reached a quota, delete the oldest acknowledged messages of a work queue."""
-    namespace, topic = command.namespace, command.topic
-
-    def is_full() -> bool:
-        return txn.live_bytes >= txn.quota_bytes or txn.quota_refusal(namespace) is not None
-
-    if txn.format < features.WORK_QUEUE_TRIMMING or not is_full():
-        return
-    groups, record = holding_groups(txn, namespace, topic), model.read_topic(txn, namespace, topic)
-    if record is None or not any(group.is_queue for group in groups):
-        return
-    limit = QUOTA_SCAN_MIN + len(command.payload) // OVERHEAD_BYTES
-    leaving: list[KeyValue] = []
-    for message in txn.scan(*model.messages(namespace, topic, record.first_sequence), limit)[:-1]:
-        holders = [group for group in groups if group.holds(message)]
-        if not (is_full() and all(group.may_keep(message) for group in holders)):
-            break
-        leaving.append(message)
-        if not holders:
-            skip_removed(txn, namespace, topic, record, leaving)
-            for each in leaving:
-                for group in groups:
-                    group.keep(each)
-                txn.delete(each.key)
-            leaving, record.first_sequence = [], model.sequence_of(message.key) + 1
-            record.removal = model.removal_up_to(message, txn.revision)
-    model.write_topic(txn, namespace, topic, record)
 
 
 def start_trimming(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:

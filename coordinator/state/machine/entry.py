@@ -98,6 +98,14 @@ class EntryTxn:
         self.ledger.follow(self.keys.events)
         return usage.refusal(self.ledger, namespace, overhead_of, added_bytes)
 
+    def uses_quota(self, namespace: str, percent: int) -> bool:
+        """Return whether the cluster or a namespace has reached a share of its quota by now."""
+        if self.machine.usage.has_quota(namespace):
+            self.ledger.follow(self.keys.events)
+            if self.machine.usage.refusal(self.ledger, namespace, "", 0, percent):
+                return True
+        return 100 * self.live_bytes >= percent * self.quota_bytes
+
     def charge(self, *, may_refuse: bool) -> None:
         """Add the entry's changes to the usage of their owners; `commit` must follow.
 

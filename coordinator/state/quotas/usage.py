@@ -134,7 +134,7 @@ class UsageTable:
         return min([account.room_bytes for account in accounts], default=UNLIMITED), is_uniform
 
     def refusal(
-        self, ledger: Ledger, namespace: str, overhead_of: str, added_bytes: int
+        self, ledger: Ledger, namespace: str, overhead_of: str, added_bytes: int, percent: int = 100
     ) -> NoSpace | None:
         """Implement `DomainTxn.quota_refusal`, given the changes of the entry so far."""
         account = self.namespaces[namespace]
@@ -145,9 +145,9 @@ class UsageTable:
         if overhead_of:
             is_used = account.is_allowance_used(overhead_of, change.overhead_bytes + added_bytes)
             return account.overhead_refusal() if is_used else None
-        if account.bytes + change.bytes >= account.byte_limit:
+        if 100 * (account.bytes + change.bytes) >= percent * account.byte_limit:
             return account.refusal("bytes")
-        if account.objects + change.objects >= account.object_limit:
+        if 100 * (account.objects + change.objects) >= percent * account.object_limit:
             return account.refusal("objects")
         return None
 

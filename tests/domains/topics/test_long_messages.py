@@ -8,6 +8,9 @@ import pytest
 
 from coordinator.domains.topics import model
 from coordinator.domains.topics.consumers import records, suspects
+from coordinator.domains.topics.plain_publishes import TopicEnd
+from coordinator.state.keyspace import SYSTEM
+from coordinator.state.machine.runs import BeforeRun
 from coordinator_sdk.errors import NoSpace, TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessagesTaken, MessageTake
 from coordinator_sdk.protocol.quotas import QuotaPut
@@ -85,6 +88,19 @@ def test_the_order_holds_across_patterns(seed: int) -> None:
     assert (unsettled, billing.group.waiting) == ({}, 0)
 
 
+def test_a_pattern_whose_consumer_is_busy_does_not_become_dormant() -> None:
+    billing = Billing()
+    for pattern in "ab":
+        billing.set(pattern, joins=True, ordered_by="customer")
+    billing.publish("a", customer="slow")
+    billing.take(2, pattern="a")
+    for topic in "ab":
+        billing.publish(topic, customer="1")
+    for _ in range(5):
+        assert billing.drain(pattern="b") == []
+        billing.fire("attendance")
+
+
 def test_an_idle_pattern_does_not_fetch_the_backlog_of_another() -> None:
     billing = Billing()
     for pattern in "ab":
@@ -141,3 +157,19 @@ def test_a_work_queue_removes_nothing_that_another_group_holds(limit: str) -> No
     billing.apply(ConsumerGroupSet(NS, "audit", GROUP, hold=True))
     accepted = fill(billing, acknowledges=True)
     assert len(billing.apply(MessageTake(NS, "audit", 3, 100)).deliveries) == accepted + 1 < 14
+
+
+@pytest.mark.parametrize("limit", ["namespace", "cluster"])
+def test_acknowledged_messages_leave_the_quota_to_other_writes(limit: str) -> None:
+    billing = queue_with_a_slow_task(limit)
+    billing.apply(ConsumerGroupSet(NS, "other", "other", hold=True))
+    fill(billing, acknowledges=True)
+    for _ in range(3):
+        billing.publish("results")
+    assert [billing.publish("other", 1000) for _ in range(5)][-1] == ("other", 5)
+
+
+def test_a_work_queue_bypasses_the_fast_path() -> None:
+    """Members batch entries differently, so they would otherwise delete different messages."""
+    state = queue_with_a_slow_task("cluster").state
+    assert TopicEnd(BeforeRun(state, state.keyspace.stores[SYSTEM]), NS, GROUP).sequence_max == -1

@@ -14,6 +14,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from coordinator.domains.topics import model as topics
+from coordinator.domains.topics import quota_relief
 from coordinator.domains.topics.consumers import (
     backlog,
     before_6,
@@ -287,6 +288,7 @@ def apply_settle(txn: DomainTxn, command: MessageSettle) -> ConsumerGroupResult:
     batch.save(command.extend)
     gaps = group.pop_gaps(returned_to) if returned_to and command.extend is not None else []
     group.save()
+    quota_relief.after_acknowledgement(txn, command.namespace, command.name)
     return MessagesSettled(txn.revision, True, group.record.ack_within_ms, batch.missing, gaps)
 
 
@@ -311,6 +313,7 @@ def apply_complete(txn: DomainTxn, command: MessageComplete) -> ConsumerGroupRes
         txn.perform(effect)
     batch.save(command.extend)
     group.save()
+    quota_relief.after_acknowledgement(txn, command.namespace, command.name)
     return ConsumerGroupResult(txn.revision, ack_within_ms=group.record.ack_within_ms)
 
 
@@ -489,7 +492,9 @@ COMMANDS: Final[dict[type[Any], DomainCommand]] = {
     ConsumerGroupRewind: DomainCommand(apply_rewind, rules.OPERATE, since=5),
     MessageTake: DomainCommand(apply_take, rules.TAKE, since=5),
     MessageSettle: DomainCommand(apply_settle, rules.CONSUME, since=5),
-    MessageComplete: DomainCommand(apply_complete, rules.COMPLETE, is_consuming=True, since=5),
+    MessageComplete: DomainCommand(
+        apply_complete, rules.COMPLETE, is_consuming=True, may_add_nothing=True, since=5
+    ),
     DeadLetterReplay: DomainCommand(apply_replay, rules.OPERATE, since=5),
     DeadLetterDrop: DomainCommand(apply_drop, rules.OPERATE, since=5),
 }

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import backlog, former_messages, holding, records
 from coordinator.domains.topics.consumers.records import GroupPattern
+from coordinator.wire import features
 from coordinator_sdk.errors import Exhausted
 
 if TYPE_CHECKING:
@@ -168,7 +169,13 @@ def apply_changes(group: OpenGroup) -> None:
 def count_absences(group: OpenGroup) -> None:
     """Count an absence for each pattern that no consumer has taken from, if another has one."""
     record = group.record
-    if any(each.has_consumer for each in record.patterns):
+    if present := [each.pattern for each in record.patterns if each.has_consumer]:
+        if group.txn.format >= features.ORDER_ACROSS_PATTERNS:  # A busy consumer takes nothing.
+            batches = group.txn.scan(*group.all_of("batch"), limit=records.BATCHES_COUNTED)
+            busy = {item.topic for batch in batches for item in records.decode_items(batch.value)}
+            busy -= {topic for topic in busy for each in present if topics.matches(each, topic)}
+            for pattern in [each for each in record.patterns if not each.is_dormant]:
+                pattern.has_consumer |= any(topics.matches(pattern.pattern, one) for one in busy)
         for pattern in list(record.patterns):
             pattern.absences = 0 if pattern.has_consumer else pattern.absences + 1
             pattern.has_consumer = False

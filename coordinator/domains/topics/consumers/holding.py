@@ -19,7 +19,7 @@ from coordinator_sdk.errors import Exhausted, TopicFull
 
 if TYPE_CHECKING:
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
-    from coordinator.state.domain import DomainTxn
+    from coordinator.state.domain import DomainTxn, PlainView
     from coordinator_sdk.protocol.kv import KeyValue
 
 HOLDERS_MAX: Final = 100
@@ -41,7 +41,13 @@ def is_anything_held(records: topics.TopicRecords, namespace: str) -> bool:
     return records.get(_key(namespace)) is not None
 
 
-def _patterns(txn: DomainTxn, namespace: str) -> dict[str, str]:
+def work_queues(view: DomainTxn | PlainView, namespace: str) -> list[str]:
+    """Return the holding groups that are named after their only topic; none before format 7."""
+    patterns = _patterns(view, namespace) if view.format >= features.WORK_QUEUE_TRIMMING else {}
+    return [name for name, of_group in patterns.items() if name == of_group]
+
+
+def _patterns(txn: topics.TopicRecords, namespace: str) -> dict[str, str]:
     """Return the patterns of each group that holds retention, separated by spaces, by name."""
     stored = txn.get(_key(namespace))
     return {} if stored is None else _decode_holders(stored.value)
@@ -108,9 +114,7 @@ class HoldingGroup:
         group = records.group_record(txn, namespace, name)
         assert group is not None, "a group that is removed holds nothing"
         self.name = name
-        self.is_queue = txn.format >= features.WORK_QUEUE_TRIMMING and (
-            records.patterns_of(group) == [name]
-        )
+        self.is_queue = name == topic and name in work_queues(txn, namespace)
         self._txn, self._group, self._topic = txn, group, topic
         self._place = namespace, name, group.created_revision, topic
         self._next, _ = records.read_cursor(txn, records.key("cursor", *self._place))
