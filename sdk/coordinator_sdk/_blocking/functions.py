@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from contextvars import copy_context
 from functools import partial
-from threading import Thread
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._base.work import Work, check_function
-from .._workers import sigterm
 from .._workers.slot import run_in_thread
 
 if TYPE_CHECKING:
@@ -62,23 +59,3 @@ def threaded_handler(
     """Make a synchronous handler fit for `Consumer.handle`."""
     check_function(function, is_async=False)
     return lambda message: run_in_thread(partial(function, wrap(message)), "coordinator-handler")
-
-
-def run_workers(work: Callable[[], None], workers: int) -> None:
-    """Run a function in several threads, wait for all, and raise the first error."""
-    errors: list[Exception] = []
-
-    def run() -> None:
-        try:
-            work()
-        except Exception as error:  # All workers fail for the same reason.
-            errors.append(error)
-
-    threads = [Thread(target=copy_context().run, args=(run,), daemon=True) for _ in range(workers)]
-    sigterm.update()  # The threads cannot install a signal handler.
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    if errors:
-        raise errors[0]

@@ -128,11 +128,18 @@ class Portal:
             raise
 
     def connect(self) -> None:
-        """Connect the client, in this process and in its children."""
+        """Connect the client, in this process and in its children.
+
+        A ``with`` takes over no functions, because its child may be a short-lived helper.
+        """
         background = self.background()
         background.run(self.client.connect)
         takeover, self._takeover, self._was_connect_called = self._takeover, None, True
-        if takeover and self._left_to_parent and not is_multiprocessing_child():
+        if (
+            takeover
+            and self._left_to_parent
+            and not (self.is_entered or is_multiprocessing_child())
+        ):
             takeover.claim()
             for register in self._left_to_parent:
                 self.run_now(partial(register, self.client))

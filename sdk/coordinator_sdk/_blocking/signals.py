@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from functools import partial
-from threading import Lock
+from threading import Lock, Thread
 from typing import TYPE_CHECKING
 
 from .. import signals as _signals
 from .._base.arguments import check_seconds
 from .._base.work import check_function, check_workers
+from .._workers import sigterm
 from .._workers.slot import CallerMark
 from ..protocol.signals import TopicSignal
-from .functions import run_workers
 from .with_blocks import EnteredWrapper, MessageBlock, SyncStream, WithBlock
 from .wrappers import Attribute, blocking, documented_like
 
@@ -72,7 +73,7 @@ class Questions(SyncStream[Question]):
                 question._inner._time_limit = limit
                 self._handle(function, question)
 
-        run_workers(work, workers)
+        _run_workers(work, workers)
 
     def _handle(self, function: Callable[[Question], Bytes | None], question: Question) -> None:
         try:
@@ -105,3 +106,23 @@ class Questions(SyncStream[Question]):
     def _wrap(self, item: _signals.Question) -> Question:
         self._mark.adopt()
         return Question(self._portal, item)
+
+
+def _run_workers(work: Callable[[], None], workers: int) -> None:
+    """Run a function in several threads, wait for all, and raise the first error."""
+    errors: list[Exception] = []
+
+    def run() -> None:
+        try:
+            work()
+        except Exception as error:  # All workers fail for the same reason.
+            errors.append(error)
+
+    threads = [Thread(target=copy_context().run, args=(run,), daemon=True) for _ in range(workers)]
+    sigterm.update()  # The threads cannot install a signal handler.
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    if errors:
+        raise errors[0]

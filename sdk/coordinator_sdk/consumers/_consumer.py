@@ -65,8 +65,6 @@ _log = logging.getLogger("coordinator_sdk")
 
 PREFETCH_SECONDS = 0.1
 """A consumer prefetches as many messages as its readers handle in this time."""
-ANY_TOPIC_EVERY = 4
-"""One in this many consecutive fetches asks for any topic, not just those reported as ready."""
 PASSED_ON_DELAY_MS = 1000
 """Redelivery delay of a message that this consumer must not handle now, but another one may."""
 REFUSAL_DELAY_SECONDS = 1.0, 30.0
@@ -89,9 +87,9 @@ class _ReadyStream(ClientStream[MessagesReady]):
         return ConsumerGroupFollow(group.namespace, group.name, int(self.is_armed), group.pattern)
 
     def deliver(self, raw: Raw) -> None:
-        item = ConsumerGroupFollow.decode_item(raw)
         self.is_armed = False
-        self._consumer._messages_ready(item.topics)
+        self._consumer._may_have_more = True
+        self._consumer._advance()
 
     def set_exception(self, exception: BaseException, /) -> None:
         super().set_exception(exception)
@@ -158,9 +156,7 @@ class Consumer(WarnsIfUnused):
         self._opening = asyncio.Lock()
         self._opened_by: Read | None = None
         self._joining: asyncio.Task[None] | None = None
-        self._topics: list[str] = []
         self._may_have_more = False
-        self._fetches_since_notice = 0
         self._gaps_logged_at = -GAPS_LOGGED_EVERY
         self._overload = Backoff(link.policy)
         """Counts the consecutive fetches that the cluster refused as overloaded."""
@@ -280,13 +276,13 @@ class Consumer(WarnsIfUnused):
 
     async def _handle_next(self, function: Callable[[ReceivedMessage], Awaitable[object]]) -> None:
         message = await self._next()
-        message.is_ack_awaited = False
+        message.is_ack_awaited, task = False, asyncio.current_task()
+        cancels = task.cancelling() if task else 0  # A failed TaskGroup can leave some behind.
         try:
             async with ReceivedMessage(self, message.batch, message.delivery, message) as handle:
                 await function(handle)
         except asyncio.CancelledError as error:
-            task = asyncio.current_task()
-            if task is None or task.cancelling():
+            if task is None or task.cancelling() > cancels:
                 raise
             self._log(message, error)  # Only something that the function awaited was cancelled.
         except Exception as error:
@@ -520,11 +516,6 @@ class Consumer(WarnsIfUnused):
             self._stream.is_armed = True
             self._link.grant(self._stream, 1)
 
-    def _messages_ready(self, topics: list[str]) -> None:
-        self._topics, self._may_have_more = topics or self._topics, True
-        self._fetches_since_notice = 0
-        self._advance()
-
     def _take(self, session: Session) -> None:
         for unsent in list(self._unsent):  # Newer messages must not overtake returned ones.
             unsent.flush()
@@ -534,15 +525,11 @@ class Consumer(WarnsIfUnused):
         self._started, self._started_since = 0, moment
         wanted = max(waiting, int(per_second * PREFETCH_SECONDS))
         limit = min(wanted, waiting + self._options.prefetch, TAKE_MAX)
-        self._fetches_since_notice += 1
-        # Busy topics must not starve others that have got messages meanwhile.
-        topics = self._topics if self._fetches_since_notice % ANY_TOPIC_EVERY else []
         body = MessageTake(
             self._namespace,
             self.group,
             session.id,
             limit,
-            topics,
             begin=min(waiting, limit),
             pattern=self._settings.pattern,
             max_bytes=self._options.prefetch_bytes,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import subprocess
 import sys
@@ -58,9 +59,11 @@ def handle(message):
 reading, writing = os.pipe()
 if not (child := os.fork()):
     os.close(writing)
-    client.kv.get("settings") if how == "neither" else client.connect()
-    client.topics.publish(how + "-done", "ready")
-    os.read(reading, 1)
+    if how in ("child", "both"):
+        client.connect()
+    with client:
+        client.topics.publish(how + "-done", "ready")
+        os.read(reading, 1)
     os._exit(0)
 with client.topics.subscribe(how + "-done", start="earliest") as done:
     next(done)
@@ -171,6 +174,25 @@ async def test_an_outage_uses_no_try_and_a_handler_follows_a_new_cluster():
                 assert (await started.get()).payload == b"new"
                 await client.close()
                 assert (await other.consumers.get("tasks")).waiting == 1
+
+
+async def test_a_leftover_cancellation_does_not_end_the_loop(client):
+    """Before Python 3.13, a failed TaskGroup can leave its task marked as cancelling."""
+
+    async def handle(message):
+        if message.sequence == 1:
+            with contextlib.suppress(asyncio.CancelledError):
+                asyncio.current_task().cancel()  # type: ignore[union-attr]
+                await asyncio.Event().wait()
+        elif message.sequence == 2:
+            raise asyncio.CancelledError
+        else:
+            await consumer.close()
+
+    await client.topics.publish_many([("leftover", "")] * 3)
+    async with client.topics.consume("leftover", group="leftover", tries=1) as consumer:
+        await consumer.handle(handle)
+        assert consumer._is_closed
 
 
 def test_the_handlers_of_a_group_share_one_filter(caplog):
