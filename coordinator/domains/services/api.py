@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 
-import msgspec
-
 from coordinator.api.changes import ChangeSource
-from coordinator.api.checks import NAMES, check_between, check_name
+from coordinator.api.checks import check_name
 from coordinator.api.connection import Connection
 from coordinator.api.domain_api import DomainApi
 from coordinator.api.field_rules import (
-    check_bytes,
     check_choice,
     check_count,
-    check_session,
     invalid,
 )
 from coordinator.api.http.routes import HISTORY_ERRORS
@@ -28,24 +23,23 @@ from coordinator.domains.services import heartbeats, history, model, targets
 from coordinator.domains.services.commands import DOMAIN
 from coordinator.domains.services.events import EVENTS
 from coordinator.domains.services.networks import is_ip, networks_of
-from coordinator.domains.services.probe_options import check_probe_options
 from coordinator.domains.services.probing import Prober
+from coordinator.domains.services.registration_rules import (
+    check_metadata,
+    check_register,
+    check_report,
+    check_tags,
+)
 from coordinator.domains.services.totals import ServiceTally
 from coordinator.node.node import Node
 from coordinator.state.keyspace import SYSTEM
 from coordinator_sdk import errors
 from coordinator_sdk.protocol.kv import Watch
 from coordinator_sdk.protocol.services import (
-    CRITICAL,
     DRAINING,
-    GRPC,
-    HTTP,
     PASSING,
-    PROBES,
     STATUSES,
-    WARNING,
     DepartedServiceList,
-    Probe,
     ServiceDeregister,
     ServiceDiscover,
     ServiceHistory,
@@ -54,79 +48,7 @@ from coordinator_sdk.protocol.services import (
     ServiceSetStatus,
     ServiceSnapshot,
     ServiceWatch,
-    StatusReport,
 )
-
-PORT_MAX = 65_535
-WEIGHT_MAX = 65_535
-TAGS_MAX = 64
-METADATA_MAX = 64
-INCARNATIONS_MAX = 64
-LABEL_BYTES_MAX = 256
-"""Longest tag, and longest value of a field in `LABELS`."""
-LABELS = [
-    field.name
-    for field in msgspec.structs.fields(ServiceRegister)
-    if field.type is str and field.name not in (*NAMES, "status")
-]
-"""The free-text fields of a registration, such as its zone."""
-METADATA_VALUE_BYTES_MAX = 1024
-PROBE_TARGET_BYTES_MAX = 120
-PROBE_EVERY_MS = range(1000, 86_400_001)
-PROBE_FAILURES_MAX = 1000
-
-
-def _check_register(request: ServiceRegister) -> None:
-    if not request.permanent:
-        check_session(request)
-    elif request.session or request.renews:
-        raise invalid("session", "must be 0 for a permanent instance")
-    _check_report(request.report)
-    check_count("incarnation", request.incarnation, INCARNATIONS_MAX, "of them")
-    for index, incarnation in enumerate(request.incarnation):
-        _check_label(f"incarnation[{index}]", incarnation)
-    check_between("port", request.port, 0, PORT_MAX)
-    check_between("weight", request.weight, 0, WEIGHT_MAX)
-    for field in LABELS:
-        _check_label(field, getattr(request, field), may_be_empty=True)
-    _check_address(request.address)
-    _check_tags(request.tags)
-    for index, tag in enumerate(request.tags):
-        if tag.startswith("!"):
-            raise invalid(
-                f"tags[{index}]", "must not start with '!', which excludes a tag in a query"
-            )
-    _check_metadata(request.metadata)
-    check_choice("status", request.status, STATUSES)
-    if request.probe is not None:
-        _check_probe(request, request.probe)
-    if request.probe_options is not None:
-        check_probe_options(request.probe, request.probe_options)
-
-
-def _check_probe(request: ServiceRegister, probe: Probe) -> None:
-    if not (is_ip(request.address) or re.fullmatch(r"[A-Za-z0-9_][\w.-]*", request.address, re.A)):
-        raise invalid(
-            "address",
-            (f"{request.address!r} can't be probed: an IP address or the name of a host"),
-        )
-    if not request.port:
-        raise invalid("port", "required for an instance with a probe")
-    check_choice("probe.kind", probe.kind, PROBES)
-    pattern, rule = {
-        HTTP: (
-            r"/[!-~]*",
-            "must be a path that begins with /, without spaces, escaped as in a URL",
-        ),
-        GRPC: (r"[\w.]*", "must be the name of a gRPC service, or empty for the whole server"),
-    }.get(probe.kind, ("", "must be empty for a tcp probe"))
-    is_long = len(probe.target) > PROBE_TARGET_BYTES_MAX
-    if is_long or not re.fullmatch(pattern, probe.target, re.A):
-        rule = f"at most {PROBE_TARGET_BYTES_MAX} characters" if is_long else rule
-        raise invalid("probe.target", rule)
-    if probe.every_ms not in PROBE_EVERY_MS:
-        raise invalid("probe.every_ms", "must be from 1 second to 1 day")
-    check_between("probe.failures", probe.failures, 1, PROBE_FAILURES_MAX)
 
 
 def _admit_register(connection: Connection, id: int, request: ServiceRegister) -> None:
@@ -144,43 +66,9 @@ def _admit_register(connection: Connection, id: int, request: ServiceRegister) -
     admit_record(connection, id, request)
 
 
-def _check_label(field: str, label: str, may_be_empty: bool = False) -> None:
-    if not label and not may_be_empty:
-        raise invalid(field, "must not be empty")
-    check_bytes(field, label, LABEL_BYTES_MAX)
-    if not label.isprintable():
-        raise invalid(field, "must contain only printable characters")
-
-
-def _check_address(address: str) -> None:
-    """Refuse an address that names no host; URLs, paths and host:port are accepted as they are."""
-    if address.isdigit() or address.startswith(":") and not is_ip(address) or " " in address:
-        raise invalid(
-            "address", f"{address!r} is not a host such as 10.0.0.5; the port has its own field"
-        )
-
-
-def _check_tags(tags: list[str]) -> None:
-    check_count("tags", tags, TAGS_MAX, "of them")
-    for index, tag in enumerate(tags):
-        _check_label(f"tags[{index}]", tag)
-
-
-def _check_metadata(metadata: dict[str, str]) -> None:
-    check_count("metadata", metadata, METADATA_MAX, "entries")
-    for key, value in metadata.items():
-        check_bytes(f"metadata.{key}", value, METADATA_VALUE_BYTES_MAX)
-
-
-def _check_report(report: StatusReport | None) -> None:
-    if report is not None:
-        check_choice("report.status", report.status, STATUSES)
-        check_choice("report.check", report.check, (PASSING, WARNING, CRITICAL))
-
-
 def _check_set_status(request: ServiceSetStatus) -> None:
     check_choice("status", request.status, (PASSING, DRAINING) if request.host_drain else STATUSES)
-    _check_report(request.report)
+    check_report(request.report)
     if request.report is not None and not request.session:
         raise invalid("report", "requires the session of the instance")
     if request.host_drain and request.session:
@@ -188,8 +76,8 @@ def _check_set_status(request: ServiceSetStatus) -> None:
 
 
 def _check_discover(request: ServiceDiscover) -> None:
-    _check_tags(request.tags)
-    _check_metadata(request.metadata)
+    check_tags(request.tags)
+    check_metadata(request.metadata)
     for index, status in enumerate(request.statuses):
         if status != model.ANY_STATUS:
             check_choice(f"statuses[{index}]", status, STATUSES)
@@ -236,7 +124,7 @@ API = DomainApi(
     DOMAIN,
     {
         ServiceRegister: Change(
-            _check_register,
+            check_register,
             _name_instance,
             admit=_admit_register,
             route=Route(

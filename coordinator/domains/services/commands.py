@@ -173,8 +173,15 @@ def apply_probed(txn: DomainTxn, command: ServiceProbed) -> None:
     if record is None:
         return
     instance = model.decode_instance(record.value)
-    if model.apply_probe_result(instance, command.reason):
+    if record_probe(instance, command.reason, txn.format):
         txn.put(record.key, model.encode_instance(instance), record.lease)
+
+
+def record_probe(instance: Instance, reason: str, format: int) -> bool:
+    """Apply a probe's result by the rules of a format; return whether the instance has changed."""
+    return model.apply_probe_result(instance, reason) or (
+        format >= features.FIRST_PROBE_REASON and model.apply_first_failure(instance, reason)
+    )
 
 
 def probed_record(txn: DomainTxn, command: ServiceProbed) -> KeyValue | None:

@@ -170,6 +170,16 @@ def apply_probe_result(instance: Instance, reason: str) -> bool:
     return True
 
 
+def apply_first_failure(instance: Instance, reason: str) -> bool:
+    """Record why an instance that awaits its first probe fails it; return whether it changed."""
+    sources = instance.sources
+    if sources is None or not reason or not sources.probe or sources.probe_reason:
+        return False
+    sources.probe_reason = reason
+    derive_status(instance, sources)
+    return True
+
+
 def discover(records: ListableRecords, query: ServiceDiscover) -> Iterator[list[Instance]]:
     """Yield the instances that match a query, by instance id."""
     accepts = instance_filter(query)

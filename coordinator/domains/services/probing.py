@@ -18,7 +18,7 @@ from zlib import crc32
 from coordinator.api.duties import RETRY_MS, RangeScan, is_on_duty
 from coordinator.api.reading import NowView
 from coordinator.domains.services import model
-from coordinator.domains.services.commands import ServiceProbed
+from coordinator.domains.services.commands import ServiceProbed, record_probe
 from coordinator.wire import systemkey
 
 if TYPE_CHECKING:
@@ -190,7 +190,7 @@ class Prober:
         failures.count = failures.count + 1 if reason else 0
         failures.successes = 0 if reason else failures.successes + 1
         if failures.successes >= options.successes or failures.count >= probe.failures:
-            if model.apply_probe_result(instance, reason):
+            if record_probe(instance, reason, self._node.machine.format):
                 names = instance.namespace, instance.service, instance.instance
                 replica.propose_internal(
                     ServiceProbed(*names, record.mod_revision, reason), "probe"

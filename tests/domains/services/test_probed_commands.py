@@ -8,6 +8,7 @@ import pytest
 
 from coordinator.domains.services import model
 from coordinator.domains.services.commands import DOMAIN, ServiceProbed
+from coordinator.domains.services.registration_rules import check_register
 from coordinator_sdk.protocol.services import (
     Instance,
     Probe,
@@ -116,3 +117,21 @@ def test_the_probe_list_holds_only_probed_instances(machine: FakeMachine) -> Non
     register(machine, session=2)
     machine.end_session(2)
     assert not is_listed(machine)
+
+
+@pytest.mark.parametrize(("format", "reason"), [(6, ""), (7, "500")])
+def test_a_probe_that_fails_from_the_start_records_its_reason(format: int, reason: str) -> None:
+    """Only the first reason is written, and format 6 writes none."""
+    machine = FakeMachine(DOMAIN, sessions=1, format=format)
+    register(machine, status="critical")
+    for failure in ("500", "503"):
+        report_probe(machine, failure)
+        assert status(machine) == ("critical", reason)
+    report_probe(machine, "")
+    assert status(machine) == ("passing", "")
+
+
+def test_the_name_of_a_grpc_service_may_have_a_hyphen() -> None:
+    """The health protocol allows any name."""
+    probe = Probe("grpc", "user-service")
+    check_register(ServiceRegister("default", "orders", 1, "i1", "127.0.0.1", 80, probe=probe))
