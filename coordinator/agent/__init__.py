@@ -15,5 +15,7 @@ into `catalog`, the copy that answers queries. Keys can be too many to copy, so 
 watches only those that are asked for. Blocking queries wait in `waiting`, by topic, so that a
 change wakes only those that it concerns.
 
-`http` translates requests and answers, and `program` assembles the parts.
+`config_files` reads service definitions, and `reloading` applies them to the registry. `view`
+combines the registry with the other hosts' instances. `http` and `dns` translate requests and
+answers, and `program` assembles the parts.
 """

@@ -119,14 +119,14 @@ class Catalog:
             self._apply(dropped, self.index + 1)
 
     def refresh(self, service: str) -> None:
-        """Drop the encoded answers about a service, because a local check of it has changed."""
-        self._answers.pop(topic_of(service), None)
-        self._answers.pop(EVERYTHING, None)
+        """Drop the encoded answers about a service, because it has changed on this host."""
+        for topic in (topic_of(service), EVERYTHING, NAMES):
+            self._answers.pop(topic, None)
 
     def announce(self, service: str) -> None:
         """Wake the queries for a service after a local change that the cluster has not seen."""
         if self.revision:
-            self._advance({topic_of(service), EVERYTHING}, self.index + 1)
+            self._advance({topic_of(service), EVERYTHING, NAMES}, self.index + 1)
 
     def _carry(self, instances: dict[InstanceKey, Instance]) -> None:
         logger.warning(

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import TYPE_CHECKING
 
-from coordinator.agent.definitions import TTL
+from coordinator.agent.definitions import DEREGISTER_SECONDS_MIN, TTL
 from coordinator.agent.probes import probe
 from coordinator_sdk.protocol.services import CRITICAL, PASSING, WARNING
 
@@ -25,7 +26,8 @@ class Check:
         on_change: Called after a change of status or output, with whether the status has changed.
 
     Attributes:
-        critical_since: When it became critical, on the event loop's clock.
+        critical_since: When it began to fail, on the event loop's clock; otherwise infinity.
+            As in Consul, a critical initial status is not a failure.
     """
 
     def __init__(
@@ -39,7 +41,7 @@ class Check:
         self.status = status
         self.output = output
         self._loop = asyncio.get_running_loop()
-        self.critical_since = self._loop.time()
+        self.critical_since = math.inf
         self._on_change = on_change
         self._successes = self._failures = 0
         self._activity: asyncio.TimerHandle | asyncio.Task[None]
@@ -52,7 +54,9 @@ class Check:
     def is_overdue(self) -> bool:
         """Whether it has been critical for so long that its service is to be deregistered."""
         limit = self.definition.deregister_after
-        return self.status == CRITICAL and 0 < limit <= self._loop.time() - self.critical_since
+        if not limit:
+            return False
+        return self._loop.time() - self.critical_since >= max(limit, DEREGISTER_SECONDS_MIN)
 
     def beat(self, status: str, output: str) -> None:
         """Set the status of a TTL check, and begin its TTL again."""
@@ -62,9 +66,10 @@ class Check:
 
     def restart_timers(self) -> None:
         """Begin its TTL and the time until deregistration again, and keep its status."""
-        self.critical_since = self._loop.time()
+        self.critical_since = math.inf
         if self.definition.kind == TTL:
-            self.beat(self.status, self.output)
+            self._activity.cancel()
+            self._activity = self._start_ttl()
 
     def stop(self) -> None:
         """Stop probing or waiting."""
@@ -95,8 +100,8 @@ class Check:
     def _set(self, status: str, output: str) -> None:
         output = output[: self.definition.output_max]
         is_new_status = status != self.status
-        if is_new_status and status == CRITICAL:
-            self.critical_since = self._loop.time()
+        since = min(self.critical_since, self._loop.time())
+        self.critical_since = since if status == CRITICAL else math.inf
         if is_new_status or output != self.output:
             self.status, self.output = status, output
             self._on_change(is_new_status)

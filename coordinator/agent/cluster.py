@@ -3,19 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from coordinator.agent.errors import Refusal, is_outage, refusal_of
 from coordinator_sdk import Client, _internal
-from coordinator_sdk.errors import AnswerTimeout, ClientClosed, ClusterMismatch, CoordinatorError
+from coordinator_sdk.errors import (
+    AnswerTimeout,
+    ClientClosed,
+    ClusterMismatch,
+    CoordinatorError,
+    InvalidRequest,
+)
+from coordinator_sdk.protocol.kv import Progress
 from coordinator_sdk.protocol.services import ServiceDiscover
 
 if TYPE_CHECKING:
     from coordinator.agent.catalog import Catalog
     from coordinator.agent.settings import Settings
     from coordinator_sdk.protocol.requests import BaseRequest
+    from coordinator_sdk.services import ServiceWatch
 
 T = TypeVar("T")
 
@@ -24,6 +33,8 @@ CALL_SECONDS: Final = 5.0
 CONFIRM_SECONDS: Final = 2.0
 """How often the cluster is asked whether it still answers, and how long it may take."""
 RETRY_SECONDS: Final = 0.5
+PROGRESS_SECONDS: Final = 0.05
+"""How often a watch that lags is asked for its position."""
 logger = logging.getLogger("coordinator.agent")
 
 
@@ -44,7 +55,9 @@ class Cluster:
         self.client = self._new_client()
         self.confirmed_at = 0.0
         self.problem: CoordinatorError | None = ClientClosed("the agent has not connected yet")
-        self._is_following = self._has_warned = False
+        self._has_warned = False
+        self._watch: ServiceWatch | None = None
+        """The watch that feeds the catalog, once it has delivered its first list."""
 
     @property
     def is_live(self) -> bool:
@@ -75,14 +88,18 @@ class Cluster:
             raise refusal_of(self.problem or AnswerTimeout("it is too slow")) from None
 
     async def _catch_up(self) -> None:
-        client = self.client
-        await self._read_revision()  # The member has every earlier change once it has answered.
-        async with client.services.watch(statuses=["*"]) as watch:
-            instances = await anext(watch, None)
-        if instances is None or client is not self.client or not self._is_following:
+        """Wait until the watch, and then the catalog, have reached the cluster's revision."""
+        known, revision = self._catalog.revision, await self._read_revision()
+        watch = self._watch
+        if watch is None or revision < known:
             raise Refusal("the agent is connecting to the cluster", 503)
-        if watch.revision > self._catalog.revision:
-            self._catalog.update(self._catalog.cluster, watch.revision, instances)
+        stream = _internal.stream_of(watch)
+        while stream.revision < revision:
+            with contextlib.suppress(InvalidRequest):  # The watch is being reopened.
+                await self.call(Progress(stream.id))
+            if stream.revision < revision:
+                await asyncio.sleep(PROGRESS_SECONDS)
+        await self._catalog.reached(stream.changed_revision)
 
     async def run(self) -> None:
         """Update the catalog until cancelled."""
@@ -97,8 +114,8 @@ class Cluster:
                 assert isinstance(error, CoordinatorError)
                 self._report(error)
                 # A new client would abandon connection attempts that may still succeed.
-                keeps_client = error.retryable and not self._is_following
-            self._is_following = False
+                keeps_client = error.retryable and self._watch is None
+            self._watch = None
             await asyncio.sleep(RETRY_SECONDS)
             if not keeps_client:
                 former, self.client = self.client, self._new_client()
@@ -124,11 +141,9 @@ class Cluster:
                 current = _internal.connection_of(self.client).conversation.cluster
                 if watch.revision < seen or cluster not in (0, current):
                     raise ClusterMismatch("the cluster was emptied or restored")
-                # A consistent query may have brought the catalog ahead of this watch.
-                if not seen or watch.revision > self._catalog.revision:
-                    self._is_following = True
-                    self._report(None)
-                    self._catalog.update(current, watch.revision, instances)
+                self._watch = watch
+                self._report(None)
+                self._catalog.update(current, watch.revision, instances)
                 seen, cluster = watch.revision, current
         raise ClientClosed("the watch of the services has ended")
 
@@ -143,7 +158,7 @@ class Cluster:
                     raise
                 self._report(error)
                 continue
-            if self._is_following:
+            if self._watch is not None:
                 if revision < known:
                     raise ClusterMismatch("the cluster was emptied or restored")
                 self._report(None)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from coordinator.agent.errors import Refusal, unsupported
 from coordinator.agent.fields import Fields, is_blank
@@ -19,9 +21,14 @@ RESERVED_META: Final = "agent."
 """The prefix of the metadata that agents add to their instances."""
 CHECKS_MAX: Final = 32
 INTERVAL_SECONDS_MIN: Final = 1.0
+DEREGISTER_SECONDS_MIN: Final = 60.0
+"""Consul's minimum; many programs ask for less than their own check's interval."""
 DEFAULT_TIMEOUT_SECONDS: Final = 10.0
 OUTPUT_CHARACTERS_MAX: Final = 4096
 _TOKEN: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+_NEEDLESS_BRACKETS: Final = re.compile(r"^((?:\w+://)?(?:[^/@]*@)?)\[([\w.-]+)\]")
+"""Go accepts brackets around any host, and Python only around an IPv6 address."""
+logger = logging.getLogger("coordinator.agent")
 
 
 class CheckDefinition(Struct, frozen=True):
@@ -62,8 +69,13 @@ class ServiceDefinition(Struct, frozen=True):
     checks: list[CheckDefinition]
 
 
-def parse_service(value: object) -> ServiceDefinition:
-    """Validate the body of a service's registration.
+def with_checks(service: ServiceDefinition, *lists: list[CheckDefinition]) -> ServiceDefinition:
+    """Return a service with these checks; of two with the same id, the later one counts."""
+    return replace(service, checks=list({c.id: c for checks in lists for c in checks}.values()))
+
+
+def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
+    """Validate a service's registration, or its definition in a file.
 
     Raises:
         Refusal: It is invalid, or asks for something that the agent does not support.
@@ -78,10 +90,13 @@ def parse_service(value: object) -> ServiceDefinition:
         raise Refusal(f"Meta: keys that begin with {RESERVED_META!r} are reserved")
     weights = Fields(fields.take("Weights", dict[str, Any], {}), "the weights")
     given = [fields.take("Check", dict[str, Any], {}), *fields.take("Checks", list[Any], [])]
+    if is_file:  # In a file, Consul numbers the single check last.
+        given.append(given.pop(0))
     given = [check for check in given if not is_blank(check)]
     checks = [
         _parse_check(
             Fields(check, "a check"),
+            id,
             f"service:{id}:{number}" if len(given) > 1 else f"service:{id}",
             f"Service '{name}' check",
         )
@@ -113,7 +128,7 @@ def parse_service(value: object) -> ServiceDefinition:
     return service
 
 
-def parse_added_check(value: object) -> tuple[str, CheckDefinition]:
+def parse_added_check(value: object, *, is_file: bool = False) -> tuple[str, CheckDefinition]:
     """Validate a check that is registered by itself; return its service's id, and the check.
 
     Raises:
@@ -121,27 +136,36 @@ def parse_added_check(value: object) -> tuple[str, CheckDefinition]:
     """
     fields = Fields(value, "a check")
     name, service = fields.text("Name"), fields.text("ServiceID")
+    if not name and is_file:
+        name = fields.text("ID")
     if not name:
         raise Refusal("Name: a check needs a name")
     if not service:
         raise unsupported("node-level checks: pass a ServiceID")
-    return service, _parse_check(fields, name, name)
+    return service, _parse_check(fields, service, name, name)
 
 
-def _parse_check(fields: Fields, default_id: str, default_name: str) -> CheckDefinition:
+def _parse_check(
+    fields: Fields, service: str, default_id: str, default_name: str
+) -> CheckDefinition:
     for name in ("Args", "ScriptArgs", "Script", "DockerContainerID"):
         if fields.take(name, object, None):
-            raise unsupported("script checks")
+            raise unsupported(f"script checks (the field {name!r})")
+    if fields.text("ServiceID") not in ("", service):
+        logger.warning("ServiceID is ignored in a check that is part of the service %r", service)
     targets = {kind: target for kind in (HTTP, TCP, GRPC) if (target := fields.text(kind.upper()))}
     ttl, interval = fields.seconds("TTL"), fields.seconds("Interval")
     kind, target = next(iter(targets.items()), (TTL, ""))
     failures = fields.count("FailuresBeforeCritical")
+    output_max = fields.take("OutputMaxSize", int, 0)
+    if output_max < 0:
+        raise Refusal("OutputMaxSize: must not be negative")
     check_id, id = fields.text("CheckID"), fields.text("ID")
     check = CheckDefinition(
         id=check_id or id or default_id,
         name=fields.text("Name") or default_name,
         kind=kind,
-        target=target,
+        target=_NEEDLESS_BRACKETS.sub(r"\1\2", target),
         period=ttl or max(interval, INTERVAL_SECONDS_MIN),
         timeout=fields.seconds("Timeout") or DEFAULT_TIMEOUT_SECONDS,
         notes=fields.text("Notes"),
@@ -150,7 +174,7 @@ def _parse_check(fields: Fields, default_id: str, default_name: str) -> CheckDef
         successes_before_passing=fields.count("SuccessBeforePassing"),
         failures_before_warning=fields.count("FailuresBeforeWarning") or failures,
         failures_before_critical=failures,
-        output_max=min(fields.count("OutputMaxSize") or 0xFFFF, OUTPUT_CHARACTERS_MAX),
+        output_max=min(output_max or OUTPUT_CHARACTERS_MAX, OUTPUT_CHARACTERS_MAX),
         method=fields.text("Method") or "GET",
         headers=fields.take("Header", dict[str, list[str]], {}),
         body=fields.text("Body"),
@@ -172,14 +196,14 @@ def _validate(check: CheckDefinition) -> None:
         raise Refusal("FailuresBeforeWarning: must not exceed FailuresBeforeCritical")
     if check.kind == TTL:
         if check.successes_before_passing > 1 or check.failures_before_critical > 1:
-            raise unsupported("success or failure thresholds for a TTL check")
+            logger.warning("check %r: thresholds have no effect on a TTL check", check.id)
     else:
         try:
             split_target(check.kind, check.target)
         except ValueError as error:
             raise Refusal(f"{check.kind.upper()}: {error}") from None
     if check.kind != HTTP and (check.headers or check.body or check.method != "GET"):
-        raise Refusal("Method, Header and Body apply only to HTTP checks")
+        logger.warning("check %r: Method, Header and Body apply only to HTTP checks", check.id)
     values = [value for values in check.headers.values() for value in values]
     if not all(map(_TOKEN.fullmatch, (check.method, *check.headers))):
         raise Refusal("Method or Header: a name has characters that HTTP does not allow")
@@ -206,6 +230,7 @@ def split_target(kind: str, target: str) -> tuple[str, int]:
         if url.scheme not in ("http", "https") or not url.hostname:
             raise ValueError("expected a URL that begins with http:// or https://")
         return url.hostname, url.port or (443 if url.scheme == "https" else 80)
-    if not url.port or not re.fullmatch(r"(/[\w.]{0,120})?" if kind == GRPC else "", url.path):
+    path = "".join(target.partition("/")[1:])
+    if not url.port or not re.fullmatch(r"(/[ -~]{0,120})?" if kind == GRPC else "", path):
         raise ValueError("expected host:port" + " or host:port/service" * (kind == GRPC))
     return url.hostname or "localhost", url.port

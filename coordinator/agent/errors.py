@@ -13,7 +13,7 @@ from coordinator_sdk.errors import (
 
 
 class CannotStart(Exception):
-    """The data directory or the port can't be used."""
+    """The data directory, a definition file or a port can't be used."""
 
 
 class Refusal(Exception):
@@ -26,6 +26,18 @@ class Refusal(Exception):
     def __init__(self, message: str, status: int = 400) -> None:
         super().__init__(message)
         self.status = status
+
+
+class ServiceRefusal(Refusal):
+    """A refusal that is due to one service.
+
+    Attributes:
+        id: The id of the service.
+    """
+
+    def __init__(self, id: str, message: str, status: int = 400) -> None:
+        super().__init__(message, status)
+        self.id = id
 
 
 def unsupported(what: str, status: int = 400) -> Refusal:

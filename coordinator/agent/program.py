@@ -9,17 +9,20 @@ from typing import TYPE_CHECKING, Final
 
 from coordinator.agent.catalog import Catalog
 from coordinator.agent.cluster import Cluster
-from coordinator.agent.errors import Refusal
+from coordinator.agent.errors import CannotStart, Refusal
 from coordinator.agent.http.agent_routes import AgentRoutes
 from coordinator.agent.http.application import Application
 from coordinator.agent.http.catalog_routes import CatalogRoutes
 from coordinator.agent.http.key_routes import KeyRoutes
+from coordinator.agent.http.reload_route import reload_route
 from coordinator.agent.http.rendering import Renderer
 from coordinator.agent.http.server import HttpServer, listen
 from coordinator.agent.keys import Keys
 from coordinator.agent.publisher import Publisher
 from coordinator.agent.registry import Registry
+from coordinator.agent.reloading import Reloader
 from coordinator.agent.store import Store, StoredCatalog
+from coordinator.agent.view import View
 from coordinator.agent.waiting import Waiters
 
 if TYPE_CHECKING:
@@ -31,21 +34,25 @@ if TYPE_CHECKING:
 UPKEEP_SECONDS: Final = 1.0
 COPY_AGE_SECONDS: Final = 60.0
 """How often an unchanged catalog is written again, to refresh its age."""
+START_INDEX_STEP: Final = 100_000
+"""How far a start advances the index: past any that the last run served but did not save."""
 logger = logging.getLogger("coordinator.agent")
 
 
-async def run(settings: Settings, stop: asyncio.Event, on_ready: Callable[[], None]) -> None:
-    """Run an agent until ``stop`` is set.
+async def run(
+    settings: Settings, stop: asyncio.Event, reload: asyncio.Event, on_ready: Callable[[], None]
+) -> None:
+    """Run an agent until ``stop`` is set; setting ``reload`` reloads its definition files.
 
     Raises:
-        CannotStart: The data directory or the port can't be used.
+        CannotStart: The data directory, a definition file or a port can't be used.
         InvalidRequest: An endpoint or a credential is invalid.
     """
     with (
         contextlib.closing(Store(settings.data_dir)) as store,
         listen(settings.host, settings.port) as listener,
     ):
-        await _Agent(settings, store).serve(listener, stop, on_ready)
+        await _Agent(settings, store).serve(listener, stop, reload, on_ready)
 
 
 class _Agent:
@@ -59,24 +66,48 @@ class _Agent:
         self._registry = registry = Registry(store)
         self._publisher = Publisher(settings, registry, cluster, catalog)
         self._keys = Keys(cluster, self._waiters)
+        self._view = view = View(settings, registry, catalog)
+        self._reloader = Reloader(settings, registry, self._publisher)
         renderer = Renderer(settings, registry)
         routes = [
-            *CatalogRoutes(settings, cluster, catalog, self._waiters, renderer).routes(),
+            *CatalogRoutes(settings, cluster, catalog, self._waiters, renderer, view).routes(),
             *AgentRoutes(settings, registry, self._publisher, renderer).routes(),
             *KeyRoutes(cluster, self._keys, self._waiters).routes(),
+            reload_route(self._reloader),
         ]
         self._server = HttpServer(Application(routes, settings.datacenter))
         self._saved_index, self._saved_at = 0, 0.0
         self._is_disk_failing = False
 
     async def serve(
-        self, listener: socket.socket, stop: asyncio.Event, on_ready: Callable[[], None]
+        self,
+        listener: socket.socket,
+        stop: asyncio.Event,
+        reload: asyncio.Event,
+        on_ready: Callable[[], None],
     ) -> None:
         """Serve until ``stop`` is set; an unexpected failure of any part ends the agent."""
-        self._load()
+        await self._load()
+        async with self._serving_dns():
+            await self._run(listener, stop, reload, on_ready)
+
+    async def _run(
+        self,
+        listener: socket.socket,
+        stop: asyncio.Event,
+        reload: asyncio.Event,
+        on_ready: Callable[[], None],
+    ) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
-                loops = self._cluster.run(), self._publisher.run(), self._keep_up()
+                await self._save()  # The new index is durable before any client sees it.
+                loops = (
+                    self._cluster.run(),
+                    self._publisher.run(),
+                    self._reloader.run(reload),
+                    self._keep_up(),
+                    self._remove_overdue(),
+                )
                 background = [tasks.create_task(loop) for loop in loops]
                 serving = tasks.create_task(self._server.serve([listener]))
                 on_ready()
@@ -90,16 +121,36 @@ class _Agent:
             self._keys.close()
             self._registry.stop()
             await self._save()
+            await self._publisher.renew()
             await self._cluster.close()
 
-    def _load(self) -> None:
+    def _serving_dns(self) -> contextlib.AbstractAsyncContextManager[None]:
+        if self._settings.dns_address is None:
+            return contextlib.nullcontext()
+        # The imports are late, so that an agent without DNS does not load dnspython.
+        from coordinator.agent.dns.server import serving
+        from coordinator.agent.dns.zone import Zone
+
+        return serving(Zone(self._view, self._settings.datacenter), *self._settings.dns_address)
+
+    async def _load(self) -> None:
         # After a longer stop the instances have left the cluster, and have to prove their health.
         self._registry.load(trusts_statuses=self._store.downtime < self._settings.session_ttl)
         copy = self._store.read_catalog()
         if copy is not None and copy.namespace == self._settings.namespace:
-            self._catalog.index = copy.index - 1  # Loading counts as a change.
+            self._catalog.index = copy.index + START_INDEX_STEP
             self._catalog.update(copy.cluster, copy.revision, copy.instances)
             self._cluster.confirmed_at = copy.confirmed_at
+        try:
+            await self._reloader.load()
+        except Refusal as error:
+            raise CannotStart(str(error)) from None
+
+    async def _remove_overdue(self) -> None:
+        while True:
+            await asyncio.sleep(UPKEEP_SECONDS)
+            with contextlib.suppress(Refusal):  # `_save` reports a failing disk.
+                await self._registry.remove_overdue()
 
     async def _keep_up(self) -> None:
         while True:
@@ -112,7 +163,7 @@ class _Agent:
             catalog.index != self._saved_index or confirmed_at > self._saved_at + COPY_AGE_SECONDS
         )
         try:
-            await self._registry.maintain()
+            await self._registry.save_statuses()
             self._store.mark_running()
             if catalog.revision and is_due:
                 copy = StoredCatalog(
@@ -125,7 +176,7 @@ class _Agent:
                 )
                 await self._store.write_catalog(copy)
                 self._saved_index, self._saved_at = copy.index, confirmed_at
-        except (OSError, Refusal) as error:
+        except OSError as error:
             if not self._is_disk_failing:
                 logger.error("the agent's state is not being saved: %s", error)
             self._is_disk_failing = True

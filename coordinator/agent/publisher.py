@@ -8,13 +8,15 @@ import logging
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from coordinator.agent.definitions import RESERVED_META, ServiceDefinition
-from coordinator.agent.errors import is_outage, refusal_of
+from coordinator.agent.definitions import ServiceDefinition
+from coordinator.agent.errors import Refusal, ServiceRefusal, is_outage, refusal_of
+from coordinator.agent.instances import NODE, registration_of
 from coordinator_sdk import _internal
 from coordinator_sdk.errors import CoordinatorError, NotFound, NotHeld, SessionNotFound
+from coordinator_sdk.protocol.kv import LeaseKeepAlive
 from coordinator_sdk.protocol.services import (
+    MAINTENANCE,
     ServiceDeregister,
-    ServiceRegister,
     ServiceSetStatus,
 )
 
@@ -26,9 +28,6 @@ if TYPE_CHECKING:
     from coordinator_sdk import Client
     from coordinator_sdk.sessions import Session
 
-NODE: Final = f"{RESERVED_META}node"
-NODE_ADDRESS: Final = f"{RESERVED_META}address"
-WARNING_WEIGHT: Final = f"{RESERVED_META}warning-weight"
 RETRY_SECONDS: Final = 1.0
 SETTLE_SECONDS: Final = 2.0
 """How long a request waits for its change to appear in the catalog."""
@@ -46,13 +45,19 @@ class _Written:
         name: The name of the service.
         sessions: The sessions that it may be attached to.
         definition: What was registered; None if it has to be registered again.
-        revision: The revision of the registration.
+        revision: The revision of the last write.
+        incarnation: The incarnation that was registered.
+        is_in_maintenance: Whether the agent has reported maintenance.
+        is_overruled: Whether an operator has ended that maintenance.
     """
 
     name: str
     sessions: set[int]
     definition: ServiceDefinition | None = None
     revision: int = 0
+    incarnation: str = ""
+    is_in_maintenance: bool = False
+    is_overruled: bool = False
 
 
 class Publisher:
@@ -88,7 +93,7 @@ class Publisher:
         """Wait until the catalog shows a service's last change, unless the cluster is unreachable.
 
         Raises:
-            Refusal: The cluster has refused the change.
+            ServiceRefusal: The cluster has refused the change.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(SETTLE_SECONDS):
@@ -98,7 +103,14 @@ class Publisher:
                     await self._catalog.reached(self._revision)
         error = self._refusals.get(id) or self._cluster.problem
         if error is not None and not is_outage(error):
-            raise refusal_of(error)
+            refusal = refusal_of(error)
+            raise ServiceRefusal(id, str(refusal), refusal.status)
+
+    async def renew(self) -> None:
+        """Renew the session, so that the next agent has a whole TTL in which to start."""
+        if self._session is not None and self._cluster.is_live:
+            with contextlib.suppress(CoordinatorError):
+                await self._cluster.call(LeaseKeepAlive([self._session.id]), SETTLE_SECONDS)
 
     def session_lost(self, reason: str) -> asyncio.Future[None]:
         """Register everything again; the SDK closes the old session once the result is done."""
@@ -131,7 +143,9 @@ class Publisher:
     def _on_local_change(self, service: ServiceDefinition, matters: bool) -> None:
         self._catalog.refresh(service.name)
         if matters:
-            self._refusals.pop(service.id, None)
+            if self._refusals.pop(service.id, None):  # Only local queries saw the refused state.
+                self._catalog.announce(service.name)
+            self._note_listing(service.id)
             self._mark(service.id)
             asyncio.get_running_loop().call_later(ANNOUNCE_SECONDS, self._announce, service)
 
@@ -150,6 +164,8 @@ class Publisher:
         if self._client is not self._cluster.client:
             self._client = self._cluster.client
             self._start_over()
+        for id in self._registry.services:
+            self._note_listing(id)
         for id, written in self._written.items():
             if written.definition is None or written.revision > self._catalog.revision:
                 continue
@@ -168,6 +184,27 @@ class Publisher:
             self._withdraw_leftovers()
         if self._pending:
             self._wakeup.set()
+
+    def _note_listing(self, id: str) -> None:
+        """Take note of what operators have done to a service."""
+        service, written = self._registry.services.get(id), self._written.get(id)
+        if service is None:
+            return
+        listed = self._catalog.listed.get((service.definition.name, self._instance(id)))
+        if listed is None:
+            return
+        service.listed = listed
+        if written and written.is_in_maintenance and listed.revision > written.revision:
+            status = listed.sources.process if listed.sources else listed.status
+            if status != MAINTENANCE and listed.session in written.sessions:
+                written.is_in_maintenance, written.is_overruled = False, True
+                self._mark(id)
+
+    async def _end_maintenance(self, service: LocalService) -> None:
+        async with self._registry.changing:
+            if self._registry.services.get(service.definition.id) is service:
+                with contextlib.suppress(Refusal):  # On a full disk, it is reported again instead.
+                    await self._registry.put(service.definition, None)
 
     def _withdraw_leftovers(self) -> None:
         """Remove the instances that an earlier run deregistered without reaching the cluster."""
@@ -209,6 +246,10 @@ class Publisher:
 
     async def _write(self, id: str) -> None:
         service, written = self._registry.services.get(id), self._written.get(id)
+        if service and written and written.is_overruled:
+            written.is_overruled = False
+            await self._end_maintenance(service)
+            service = self._registry.services.get(id)
         if written and (service is None or service.definition.name != written.name):
             await self._withdraw(id, written)
         if service is not None:
@@ -234,10 +275,13 @@ class Publisher:
             written.sessions.add(self._catalog.listed[key].session)
         session = await self._open_session()
         (status, reason), report = service.status(), service.report()
-        if written.definition != definition:
+        written.is_in_maintenance = False
+        if (written.definition, written.incarnation) != (definition, service.incarnation):
             former = set(written.sessions)
             written.sessions.add(session.id)
-            request = self._request(definition, session.id, status)
+            request = registration_of(self._settings, definition, session.id)
+            request.status, request.incarnation = status, [service.incarnation]
+            request.renews = service.listed.session if service.listed else 0
             request.report = report  # Formats before 6 use the status instead.
             try:
                 result = await self._cluster.call(request)
@@ -246,6 +290,7 @@ class Publisher:
                     written.sessions = former
                 raise
             written.sessions, written.revision = {session.id}, result.revision
+            written.incarnation = service.incarnation
             written.definition = definition if session is self._session else None
             self._revision = max(self._revision, result.revision)
         change = await self._cluster.call(
@@ -253,6 +298,9 @@ class Publisher:
         )
         if change.changed:
             self._revision = max(self._revision, change.revision)
+        written.revision = change.revision
+        written.is_in_maintenance = report.status == MAINTENANCE
+        self._note_listing(definition.id)
 
     async def _open_session(self) -> Session:
         session = await self._cluster.client.sessions.shared(self._settings.session_ttl)
@@ -262,21 +310,3 @@ class Publisher:
             for written in self._written.values():
                 written.definition = None
         return session
-
-    def _request(self, service: ServiceDefinition, session: int, status: str) -> ServiceRegister:
-        settings = self._settings
-        metadata = {**service.meta, NODE: settings.node, NODE_ADDRESS: settings.advertise}
-        if service.warning_weight != 1:
-            metadata[WARNING_WEIGHT] = str(service.warning_weight)
-        return ServiceRegister(
-            namespace=settings.namespace,
-            service=service.name,
-            session=session,
-            instance=self._instance(service.id),
-            address=service.address or settings.advertise,
-            port=service.port,
-            tags=service.tags,
-            metadata=metadata,
-            weight=service.weight,
-            status=status,
-        )

@@ -21,6 +21,8 @@ class Settings:
         namespace: The namespace of the services.
         session_ttl: Seconds for which the host's instances outlast the agent.
         spread: The endpoints over which agents spread out, as for the SDK's client.
+        config_dirs: The directories of service definition files.
+        dns_address: The loopback address and the port of the DNS server; None for no server.
     """
 
     data_dir: str
@@ -33,3 +35,5 @@ class Settings:
     namespace: str
     session_ttl: float
     spread: Literal["given", "all", "none"]
+    config_dirs: tuple[str, ...] = ()
+    dns_address: tuple[str, int] | None = None

@@ -1,4 +1,4 @@
-"""The agent's data directory: a file for each service, the copy of the catalog, and a lock."""
+"""The agent's data directory: a file for each service, the statuses, the catalog, and a lock."""
 
 from __future__ import annotations
 
@@ -24,15 +24,28 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 COPY_FILE: Final = "catalog.msgpack"
+STATUSES_FILE: Final = "statuses.json"
 logger = logging.getLogger("coordinator.agent")
 
 
 class StoredService(msgspec.Struct):
-    """A registration, with its maintenance reason and the status of each check."""
+    """A registration, with its maintenance reason and the status of each check.
+
+    Attributes:
+        statuses: As of this write; `StoredStatuses` has later ones.
+        incarnation: Identifies one run of the service, to which a drain applies.
+        file_checks: The ids of the checks from definition files; None if no file defines it.
+    """
 
     definition: ServiceDefinition
     maintenance: str | None
     statuses: dict[str, str]
+    incarnation: str = "initial"
+    file_checks: list[str] | None = None
+
+
+StoredStatuses = dict[str, tuple[str, dict[str, str]]]
+"""For each service, its incarnation and the status of each check."""
 
 
 class StoredCatalog(msgspec.Struct):
@@ -99,7 +112,23 @@ class Store:
                 services.append(msgspec.json.decode(path.read_bytes(), type=StoredService))
             except (OSError, ValueError) as error:
                 raise CannotStart(f"{path} is unreadable; repair or delete it: {error}") from None
+        latest = self._read_statuses()
+        for service in services:
+            if latest is None:
+                service.statuses = {}
+            elif (saved := latest.get(service.definition.id)) and saved[0] == service.incarnation:
+                service.statuses = saved[1]
         return services
+
+    def _read_statuses(self) -> StoredStatuses | None:
+        path = self._root / STATUSES_FILE
+        try:
+            return msgspec.json.decode(path.read_bytes(), type=StoredStatuses)
+        except FileNotFoundError:
+            return {}
+        except (OSError, ValueError) as error:
+            logger.warning("checks start with their initial status: %s: %s", path, error)
+            return None
 
     def read_catalog(self) -> StoredCatalog | None:
         """Read the copy of the catalog; None if there is no usable one."""
@@ -124,6 +153,11 @@ class Store:
                 write_file(self._files, directory, name, msgspec.json.encode(service))
 
         await self._run(write)
+
+    async def write_statuses(self, statuses: StoredStatuses) -> None:
+        """Write the statuses of all checks."""
+        data = msgspec.json.encode(statuses)
+        await self._run(lambda: write_file(self._files, str(self._root), STATUSES_FILE, data))
 
     async def write_catalog(self, copy: StoredCatalog) -> None:
         """Write the copy of the catalog."""

@@ -30,10 +30,9 @@ class Waiters:
         """Wait until the topic changes, the time is over, or the caller disconnects.
 
         Raises:
-            Refusal: Too many queries are waiting.
+            Refusal: Too many queries are waiting, or the agent is stopping.
         """
-        if self._is_closed:
-            return
+        self._require_open()
         if self._count >= WAITERS_MAX:
             raise Refusal(f"the agent holds at most {WAITERS_MAX} blocking queries", 429)
         loop = asyncio.get_running_loop()
@@ -56,6 +55,12 @@ class Waiters:
             waiting.discard(woken)
             if not waiting:
                 del self._topics[topic]
+        self._require_open()
+
+    def _require_open(self) -> None:
+        # After a successful answer, a proxy would rebuild its routes from an agent that is gone.
+        if self._is_closed:
+            raise Refusal("the agent is stopping", 503)
 
     def wake(self, topic: Hashable) -> None:
         """End the waits for a topic."""
@@ -63,7 +68,7 @@ class Waiters:
             _wake(woken)
 
     def close(self) -> None:
-        """End all waits, now and in future."""
+        """Fail all waits, now and in future."""
         self._is_closed = True
         for topic in self._topics:
             self.wake(topic)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
     from ._connection.connection import ClusterConnection
     from .client import Client
+    from .services import ServiceWatch
+    from .services._watch_stream import InstancesStream
     from .sessions import Session
     from .web import ServedPort
 
@@ -20,6 +22,11 @@ async def disconnect(client: Client) -> None:
     """Close a client, and leave its sessions to their TTL."""
     await client._link.stop()
     await client._journal.close()
+
+
+def stream_of(watch: ServiceWatch) -> InstancesStream:
+    """Return the stream of a watch, to see how far it has progressed."""
+    return cast("InstancesStream", watch._stream)
 
 
 def mark_lost(session: Session, reason: str) -> None:

@@ -1,5 +1,7 @@
 """An agent in a process of its own, and an HTTP client for it."""
 
+import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -51,6 +53,10 @@ class AgentProcess:
         self._process.terminate()
         return self._process.wait(PATIENCE_SECONDS)
 
+    def hang_up(self) -> None:
+        assert self._process is not None
+        self._process.send_signal(signal.SIGHUP)
+
     def kill(self) -> None:
         if self._process is not None:
             self._process.kill()
@@ -82,3 +88,17 @@ class AgentProcess:
 
     def until_live(self) -> None:
         block_until("a leader", lambda: self.http.get("status/leader").text.startswith('"127.'))
+
+
+def send(agent: AgentProcess, path: str) -> socket.socket:
+    """Send a query without waiting, and return once the agent has read it."""
+    connection = socket.create_connection(("127.0.0.1", agent.port))
+    head = f"GET /v1/{path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+    connection.sendall(head.encode())
+    agent.get("status/peers")
+    return connection
+
+
+def answer(connection: socket.socket) -> bytes:
+    with connection, connection.makefile("rb") as stream:
+        return stream.read()

@@ -10,9 +10,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import grpc
 import pytest
 
+from coordinator.agent.catalog import Catalog
+from coordinator.agent.cluster import Cluster
+from coordinator.agent.waiting import Waiters
+from coordinator.cli import serve
+from coordinator.cli.server.agent import settings_of
 from coordinator_sdk.testing import free_port
-from tests.agent.process import AgentProcess
-from tests.support.waiting import block_until
+from tests.agent.process import AgentProcess, answer, send
+from tests.support.waiting import block_until, poll
 
 pytestmark = pytest.mark.process
 TTL = {"TTL": "10m"}
@@ -24,20 +29,6 @@ def agent(server, tmp_path_factory):
         agent.until_live()
         yield agent
         assert "Traceback" not in agent.output()
-
-
-def send(agent: AgentProcess, path: str) -> socket.socket:
-    """Send a query without waiting, and return once the agent has read it."""
-    connection = socket.create_connection(("127.0.0.1", agent.port))
-    head = f"GET /v1/{path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
-    connection.sendall(head.encode())
-    agent.get("status/peers")
-    return connection
-
-
-def answer(connection: socket.socket) -> bytes:
-    with connection, connection.makefile("rb") as stream:
-        return stream.read()
 
 
 @pytest.mark.slow
@@ -240,13 +231,6 @@ def test_grpc_checks(agent):
     assert [c["Status"] for c in agent.get("health/checks/rpc")] == ["passing", "critical"]
 
 
-@pytest.mark.slow
-def test_a_service_that_stays_critical_is_deregistered(agent):
-    agent.register("dead", Check={**TTL, "DeregisterCriticalServiceAfter": "10ms"})
-    block_until("the deregistration", lambda: not agent.get("health/service/dead"))
-    assert "dead" not in agent.get("agent/services")
-
-
 async def test_a_lost_session_is_replaced(agent, client):
     agent.register("healed")
     (before,) = await client.services.discover("healed")
@@ -255,3 +239,51 @@ async def test_a_lost_session_is_replaced(agent, client):
         async for instances in watch:
             if instances and instances[0].session != before.session:
                 break
+
+
+async def test_a_drain_outlasts_the_session_and_ends_with_a_restart(agent, client):
+    async def listed():
+        return await client.services.discover("drained", statuses=["*"])
+
+    agent.register("drained")
+    (before,) = await listed()
+    agent.register("drained")
+    assert await listed() == [before]
+    await client.services.set_status("drained", "host1:drained", "draining")
+    await client.sessions.end(before.session)
+    assert agent.get("health/service/drained?passing&consistent") == []
+    assert (await poll(listed))[0].status == "draining"
+    agent.register("drained")
+    await poll(lambda: client.services.discover("drained"))
+
+
+async def test_an_operator_can_end_the_agents_maintenance(agent, client):
+    agent.register("resumed")
+    agent.put("agent/service/maintenance/resumed?enable=true")
+    await client.services.set_status("resumed", "host1:resumed", "passing")
+    block_until("the end of the maintenance", lambda: agent.passing("resumed"))
+    assert await client.services.discover("resumed")
+
+
+@pytest.mark.parametrize("path", ["kv/absent", "catalog/services"])
+def test_an_unknown_index_does_not_block_for_the_whole_wait(agent, path):
+    assert agent.index(f"{path}?index={1 << 60}&wait=10m") < 1 << 60
+
+
+async def test_a_consistent_query_opens_no_watch(server, client, monkeypatch):
+    settings = settings_of(serve.build_parser().parse_args(["agent", "--endpoints", server.url]))
+    catalog = Catalog(Waiters())
+    cluster = Cluster(settings, catalog)
+    following = asyncio.create_task(cluster.run())
+    try:
+        await catalog.reached(1)
+        monkeypatch.delattr(type(client.services), "watch")
+        async with client.services.register("fresh"):
+            await client.kv.put("unrelated", "")
+            await client.kv.delete("unrelated")
+            await cluster.require_catalog(consistent=True)
+            assert catalog.instances("fresh")
+    finally:
+        following.cancel()
+        await asyncio.wait([following])
+        await cluster.close()

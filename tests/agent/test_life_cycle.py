@@ -1,16 +1,21 @@
 """Restarts of the agent, and outages and replacements of its cluster."""
 
+import contextlib
 import re
 import shutil
+import socket
 import subprocess
 from pathlib import Path
 
+import dns.message
+import dns.query
 import pytest
 
+from coordinator.agent.dns.server import CONNECTIONS_MAX
 from coordinator_sdk import Client
 from coordinator_sdk.testing import CoordinatorProcess, free_port
-from tests.agent.process import AgentProcess
-from tests.support.waiting import block_until, poll
+from tests.agent.process import AgentProcess, answer, send
+from tests.support.waiting import PATIENCE_SECONDS, block_until, poll
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -31,8 +36,13 @@ async def test_a_restart_keeps_the_services_in_traffic(member, tmp_path):
             agent.put("agent/check/pass/service:web")
             async with client.services.watch("web") as watch:
                 (before,) = await anext(watch)
+                index = agent.index("health/service/absent")
+                blocked = send(agent, f"health/service/absent?index={index}")
+                highest = agent.index("health/state/any")
                 assert agent.stop() == 0
+                assert answer(blocked).startswith(b"HTTP/1.1 503")
                 agent.start()
+                assert agent.index("health/service/absent") > highest
                 async for instances in watch:
                     assert len(instances) == 1
                     if instances[0].session != before.session:
@@ -77,12 +87,21 @@ async def test_an_outage_and_an_emptied_cluster(member, tmp_path):
         agent.put("agent/check/pass/service:web")
         agent.put("agent/service/deregister/left")
         assert agent.passing("left") == []
+        agent.register("web", Port=81)
+        assert [entry["ServicePort"] for entry in agent.get("catalog/service/web")] == [81]
+        index = agent.index("catalog/services")
+        agent.register("new")
+        assert "new" in agent.get(f"catalog/services?index={index}")
+        assert agent.passing("new") == ["new"]
 
         assert agent.stop() == 0
         agent.start()
         assert len(agent.passing("other")) == 1
         member.start()
-        block_until("the withdrawal", lambda: "left" not in agent.get("catalog/services"))
+        async with Client(member.url) as client, client.services.watch("left") as watch:
+            while await anext(watch):
+                pass
+        agent.until_live()
 
         index = agent.index("health/service/web?consistent")
         member.kill()
@@ -125,10 +144,59 @@ async def test_the_role_in_the_manual_is_enough(member, tmp_path, monkeypatch):
         key = await client.auth.create_key("agent")
         await client.auth.init("a password for root")
     monkeypatch.setenv("COORDINATOR_API_KEY", key.secret)
-    with AgentProcess(tmp_path / "agent", member.url) as agent:
+    with AgentProcess(tmp_path / "agent", member.url, f"--config-dir={tmp_path}") as agent:
         agent.until_live()
         agent.register("web")
         block_until("the instance", lambda: agent.passing("web"))
         renamed = agent.http.put("agent/service/register", json={"ID": "web", "Name": "other"})
         assert renamed.status_code == 403
         assert agent.passing("web") == ["web"]
+        services = '{"services": [{"name": "web", "port": 1}, {"name": "forbidden"}]}'
+        (tmp_path / "a.json").write_text(services)
+        reload = agent.http.put("agent/reload")
+        assert (reload.status_code, "a.json: services[1]" in reload.text) == (403, True)
+        assert {id: s["Port"] for id, s in agent.get("agent/services").items()} == {"web": 0}
+
+
+async def test_the_session_is_renewed_at_shutdown(member, tmp_path):
+    member.start()
+    async with Client(member.url) as client:
+        with AgentProcess(tmp_path / "agent", member.url, "--session-ttl=3600") as agent:
+            agent.register("web")
+            (web,) = await poll(lambda: client.services.discover("web"))
+            younger = await client.sessions.open(3600)
+            assert agent.stop() == 0
+            left = {one.session: one.remaining_ms for one in await client.sessions.list()}
+            assert left[web.session] > left[younger.id]
+
+
+def test_files_are_loaded_reloaded_and_served_over_dns(member, tmp_path):
+    def ports(ask=dns.query.udp) -> list[int]:
+        query = dns.message.make_query("web.service.consul", "SRV")
+        response = ask(query, "127.0.0.1", PATIENCE_SECONDS, port)
+        return [record.port for records in response.answer for record in records]
+
+    member.start()
+    file, port = tmp_path / "web.json", free_port()
+    file.write_text('{"service": {"name": "web", "port": 1}}')
+    flags = f"--config-dir={tmp_path}", f"--dns-listen=127.0.0.1:{port}"
+    with AgentProcess(tmp_path / "agent", member.url, *flags) as agent:
+        agent.until_live()
+        assert ports() == ports(dns.query.tcp) == [1]
+        file.write_text('{"service": {"name": "web", "port": 2}}')
+        agent.hang_up()
+        block_until("the reload", lambda: ports() == [2])
+        file.write_text("{")
+        agent.hang_up()
+        block_until("the error", lambda: "web.json: not valid JSON" in agent.output())
+        with contextlib.ExitStack() as stack:
+            for _ in range(CONNECTIONS_MAX + 1):
+                stack.enter_context(socket.create_connection(("127.0.0.1", port)))
+            assert ports(dns.query.tcp) == [2]
+            assert agent.stop() == 0
+        refused = subprocess.run(agent.command, capture_output=True, text=True, check=False)
+        assert (refused.returncode, "web.json" in refused.stderr) == (1, True)
+        file.unlink()
+        agent.start()
+        assert ports() == []
+        assert "Traceback" not in agent.output()

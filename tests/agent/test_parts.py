@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import shutil
+from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -72,12 +74,12 @@ async def test_statuses_are_not_trusted_again_after_a_long_stop(tmp_path):
         first = Registry(store)
         await first.put(parse_service({"Name": "s", "Check": {"TTL": "1h"}}), None)
         first.services["s"].checks["service:s"].beat("passing", "")
-        await first.maintain()
+        await first.save_statuses()
         first.stop()
         for trusts, expected in ((True, "passing"), (False, "critical"), (True, "critical")):
             registry = Registry(store)
             registry.load(trusts_statuses=trusts)
-            await registry.maintain()
+            await registry.save_statuses()
             registry.stop()
             assert registry.services["s"].status()[0] == expected
 
@@ -98,10 +100,12 @@ async def test_a_failing_write_does_not_delay_deregistrations(tmp_path, monkeypa
             check = {"TTL": "1h", "DeregisterCriticalServiceAfter": limit}
             await registry.put(parse_service({"Name": name, "Check": check}), None)
         registry.services["first"].checks["service:first"].beat("passing", "")
-        await until(lambda: registry.services["overdue"].checks["service:overdue"].is_overdue)
+        registry.services["overdue"].checks["service:overdue"].beat("critical", "")
+        registry.services["overdue"].checks["service:overdue"].critical_since -= 60
         monkeypatch.setattr("coordinator.agent.store.write_file", Mock(side_effect=OSError("full")))
-        with pytest.raises(Refusal, match="full"):
-            await registry.maintain()
+        with pytest.raises(OSError, match="full"):
+            await registry.save_statuses()
+        await registry.remove_overdue()
         registry.stop()
         assert list(registry.services) == ["first"]
 
@@ -113,9 +117,10 @@ async def test_registering_again_postpones_the_deregistration(tmp_path):
         registry = Registry(store)
         routes = AgentRoutes(Mock(), registry, AsyncMock(), Mock())
         await routes._register(query)
+        registry.services["s"].checks["service:s"].beat("critical", "")
         registry.services["s"].checks["service:s"].critical_since -= 7200
         await routes._register(query)
-        await registry.maintain()
+        await registry.remove_overdue()
         registry.stop()
         assert registry.services["s"].status()[0] == "critical"
 
@@ -149,9 +154,74 @@ def test_a_damaged_registration_stops_the_start(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "flag", ["--listen=0.0.0.0:1", "--listen=127.0.0.1", "--node=a:b", "--session-ttl=0"]
+    "flag",
+    [
+        "--listen=0.0.0.0:1",
+        "--listen=127.0.0.1",
+        "--node=a:b",
+        "--session-ttl=0",
+        "--dns-listen=0.0.0.0:1",
+        "--config-dir=",
+    ],
 )
 def test_invalid_flags_are_refused(flag):
     arguments = serve.build_parser().parse_args(["agent", "--advertise=127.0.0.1", flag])
     with pytest.raises(ConfigError, match=flag.partition("=")[0]):
         settings_of(arguments)
+
+
+async def test_a_service_is_deregistered_after_a_minute_at_the_earliest():
+    registry, check = Registry(AsyncMock()), {"TTL": "1h", "DeregisterCriticalServiceAfter": "5s"}
+    await registry.register(parse_service({"Name": "s", "Check": check}))
+    running = registry.services["s"].checks["service:s"]
+    running.critical_since -= 600
+    assert not running.is_overdue, "the first heartbeat is not due yet"
+    running.beat("critical", "")
+    for remaining in (["s"], []):
+        running.critical_since -= 30
+        await registry.remove_overdue()
+        assert list(registry.services) == remaining
+
+
+async def test_statuses_are_saved_while_registrations_wait(tmp_path):
+    with contextlib.closing(Store(str(tmp_path))) as store:
+        registry, service = Registry(store), parse_service({"Name": "s", "Check": {"TTL": "1h"}})
+        await registry.register(service)
+        registry.services["s"].checks["service:s"].beat("passing", "")
+        async with registry.changing:
+            await registry.save_statuses()
+        assert store.read_services()[0].statuses == {"service:s": "passing"}
+        await registry.remove("s")
+        await registry.register(service)
+        registry.stop()
+        assert store.read_services()[0].statuses == {}, "a successor inherited the status"
+        (tmp_path / "statuses.json").write_text("{")
+        assert len(store.read_services()) == 1
+
+
+async def test_a_data_directory_of_0_6_0_opens_whole(tmp_path):
+    shutil.copytree(Path(__file__).with_name("data_0_6_0"), tmp_path, dirs_exist_ok=True)
+    with contextlib.closing(Store(str(tmp_path))) as store:
+        registry, copy = Registry(store), store.read_catalog()
+        registry.load(trusts_statuses=True)
+        registry.stop()
+    web = registry.services["web"]
+    assert web.definition == parse_service({"Name": "web", "Port": 80, "Check": {"TTL": "1h"}})
+    assert (web.maintenance, web.file_checks) == ("upgrade", None)
+    assert web.checks["service:web"].status == "passing"
+    assert copy is not None
+    assert (copy.index, copy.instances) == (9, [instance("other")])
+
+
+@pytest.mark.parametrize(
+    ("check", "target"),
+    [
+        ({"GRPC": "127.0.0.1:1/user-service"}, "127.0.0.1:1/user-service"),
+        ({"HTTP": "http://[127.0.0.1]:1/[a]"}, "http://127.0.0.1:1/[a]"),
+        ({"TCP": "[localhost]:1", "Method": "HEAD"}, "localhost:1"),
+        ({"TCP": "[::1]:1", "ServiceID": "s", "OutputMaxSize": 1 << 20}, "[::1]:1"),
+    ],
+)
+def test_checks_that_consul_accepts(check, target):
+    service = parse_service({"Name": "s", "Check": {**check, "Interval": "1s"}})
+    assert service.checks[0].target == target

@@ -6,18 +6,22 @@ import contextlib
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from msgspec.structs import replace
 from starlette.responses import Response
 
 from coordinator import __version__
-from coordinator.agent.definitions import SEVERITY, TTL, parse_added_check, parse_service
+from coordinator.agent.definitions import (
+    SEVERITY,
+    TTL,
+    parse_added_check,
+    parse_service,
+    with_checks,
+)
 from coordinator.agent.errors import Refusal
 from coordinator.agent.fields import Fields
 from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, json_answer
 from coordinator_sdk.protocol.services import CRITICAL, PASSING, WARNING
 
 if TYPE_CHECKING:
-    from coordinator.agent.definitions import CheckDefinition, ServiceDefinition
     from coordinator.agent.http.queries import Query
     from coordinator.agent.http.rendering import Renderer
     from coordinator.agent.publisher import Publisher
@@ -94,8 +98,9 @@ class AgentRoutes:
         async with registry.changing:
             former = registry.services.get(definition.id)
             if former is not None and not replaces_checks:
-                definition = _with_checks(definition, former.definition.checks, given)
-            await registry.put(definition, former.maintenance if former else None)
+                definition = with_checks(definition, former.definition.checks, given)
+            before = former.stored() if former else None
+            await registry.register(definition)
             # A program that has just restarted must not be removed for its predecessor's silence.
             for check in given:
                 registry.service(definition.id).checks[check.id].restart_timers()
@@ -105,10 +110,9 @@ class AgentRoutes:
             async with registry.changing:
                 current = registry.services.get(definition.id)
                 if current is not None and current.definition is definition:
-                    if former is None:
-                        await registry.remove(definition.id)
-                    else:
-                        await registry.put(former.definition, current.maintenance)
+                    if before is not None:
+                        before.maintenance = current.maintenance
+                    await registry.apply({definition.id: before})
             if former is not None:  # A change of name has already withdrawn the former instance.
                 await self._settled(definition.id)
             raise
@@ -133,7 +137,7 @@ class AgentRoutes:
         id, check = parse_added_check(await query.document())
         async with self._registry.changing:
             service = self._registry.service(id)
-            definition = _with_checks(service.definition, service.definition.checks, [check])
+            definition = with_checks(service.definition, service.definition.checks, [check])
             await self._registry.put(definition, service.maintenance)
         return await self._settled(id)
 
@@ -142,7 +146,7 @@ class AgentRoutes:
         async with self._registry.changing:
             service = self._registry.owner_of(id)
             kept = [check for check in service.definition.checks if check.id != id]
-            await self._registry.put(_with_checks(service.definition, kept), service.maintenance)
+            await self._registry.put(with_checks(service.definition, kept), service.maintenance)
         return await self._settled(service.definition.id)
 
     async def _update_check(self, query: Query) -> Response:
@@ -168,8 +172,3 @@ class AgentRoutes:
         with contextlib.suppress(Refusal):
             await self._publisher.settle(id)
         return Response()
-
-
-def _with_checks(service: ServiceDefinition, *lists: list[CheckDefinition]) -> ServiceDefinition:
-    """Return a service with these checks; of two with the same id, the later one counts."""
-    return replace(service, checks=list({c.id: c for checks in lists for c in checks}.values()))

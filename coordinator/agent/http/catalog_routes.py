@@ -10,8 +10,14 @@ import msgspec
 from coordinator.agent.catalog import EVERYTHING, NAMES, topic_of
 from coordinator.agent.definitions import SEVERITY
 from coordinator.agent.errors import Refusal
-from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, IndexedAnswer, json_answer
-from coordinator.agent.http.rendering import id_of, node_of
+from coordinator.agent.http.queries import (
+    READ_PARAMETERS,
+    UNKNOWN_INDEX_SECONDS,
+    Endpoint,
+    IndexedAnswer,
+    json_answer,
+)
+from coordinator.agent.instances import id_of, node_of
 from coordinator_sdk.protocol.services import PASSING
 
 if TYPE_CHECKING:
@@ -24,6 +30,7 @@ if TYPE_CHECKING:
     from coordinator.agent.http.queries import Query
     from coordinator.agent.http.rendering import Json, Renderer
     from coordinator.agent.settings import Settings
+    from coordinator.agent.view import View
     from coordinator.agent.waiting import Waiters
     from coordinator_sdk.protocol.cluster import MemberInfo
     from coordinator_sdk.protocol.services import Instance
@@ -39,12 +46,14 @@ class CatalogRoutes:
         catalog: Catalog,
         waiters: Waiters,
         renderer: Renderer,
+        view: View,
     ) -> None:
         self._settings = settings
         self._cluster = cluster
         self._catalog = catalog
         self._waiters = waiters
         self._render = renderer
+        self._view = view
 
     def routes(self) -> list[Endpoint]:
         """Return the routes."""
@@ -71,6 +80,8 @@ class CatalogRoutes:
         consistent, form = query.is_consistent, (query.scope["path"], *options)
         if consistent or not catalog.revision:
             await self._cluster.require_catalog(consistent=consistent)
+        if index > catalog.index:
+            seconds = min(seconds, UNKNOWN_INDEX_SECONDS)
         if index >= catalog.index_of(topic):
             await self._waiters.wait(topic, seconds, query.caller_left)
             if consistent:
@@ -79,8 +90,7 @@ class CatalogRoutes:
         return IndexedAnswer(body, catalog.index_of(topic), self._cluster.age)
 
     def _instances(self, name: str | None, tags: frozenset[str] = frozenset()) -> list[Instance]:
-        instances = (i for i in self._catalog.instances(name) if not self._render.is_withdrawn(i))
-        tagged = (i for i in instances if tags <= {tag.lower() for tag in i.tags})
+        tagged = self._view.instances(name, tags)
         return sorted(tagged, key=lambda instance: (node_of(instance), id_of(instance)))
 
     def _checks(self, instances: list[Instance]) -> list[Json]:
@@ -130,7 +140,7 @@ class CatalogRoutes:
     async def _services(self, query: Query) -> Response:
         def build() -> dict[str, list[str]]:
             tags: dict[str, set[str]] = {}
-            for instance in self._catalog.instances():
+            for instance in self._view.instances():
                 tags.setdefault(instance.service, set()).update(instance.tags)
             return {name: sorted(tags[name]) for name in sorted(tags)}
 
@@ -146,7 +156,7 @@ class CatalogRoutes:
 
     async def _nodes(self, query: Query) -> Response:
         return await self._answer(
-            query, EVERYTHING, lambda: self._render.nodes(self._catalog.instances())
+            query, EVERYTHING, lambda: self._render.nodes(self._view.instances())
         )
 
     async def _node(self, query: Query) -> Response:

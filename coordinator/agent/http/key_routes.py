@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from coordinator.agent.errors import Refusal, unsupported
-from coordinator.agent.http.queries import READ_PARAMETERS, Endpoint, IndexedAnswer, json_answer
+from coordinator.agent.http.queries import (
+    READ_PARAMETERS,
+    UNKNOWN_INDEX_SECONDS,
+    Endpoint,
+    IndexedAnswer,
+    json_answer,
+)
 from coordinator.agent.keys import Scope
 from coordinator_sdk import ops
 from coordinator_sdk.protocol.kv import RangeResult
@@ -49,6 +55,8 @@ class KeyRoutes:
         accepts_copy = bool(index or query.has("stale")) and not consistent
         with self._keys.using(scope) as copy:
             is_current = await self._update(copy, accepts_copy, consistent)
+            if index > copy.index:
+                seconds = min(seconds, UNKNOWN_INDEX_SECONDS)
             if index >= copy.index:
                 self._keys.follow(copy)
                 await self._waiters.wait(scope, seconds, query.caller_left)

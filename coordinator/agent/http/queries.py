@@ -19,6 +19,11 @@ if TYPE_CHECKING:
 
 DEFAULT_WAIT_SECONDS: Final = 300.0
 WAIT_SECONDS_MAX: Final = 600.0
+UNKNOWN_INDEX_SECONDS: Final = 0.5
+"""The longest wait for an index above the current one, whose caller may have missed a change.
+
+It is not 0, or a caller that never lowers its index would spin.
+"""
 BODY_SECONDS: Final = 10.0
 JSON_BYTES_MAX: Final = 65_536
 READ_PARAMETERS: Final = ("index", "wait", "stale", "consistent", "cached")

@@ -6,7 +6,7 @@ import uuid
 from typing import TYPE_CHECKING, Any
 
 from coordinator.agent.definitions import RESERVED_META, SEVERITY
-from coordinator.agent.publisher import NODE, NODE_ADDRESS, WARNING_WEIGHT
+from coordinator.agent.instances import NODE, id_of, node_address_of, node_of, warning_weight_of
 from coordinator.agent.registry import OWN_REASON
 from coordinator_sdk.protocol.services import CRITICAL, PASSING
 
@@ -19,17 +19,6 @@ if TYPE_CHECKING:
     from coordinator_sdk.protocol.services import Instance
 
 Json = dict[str, Any]
-
-
-def node_of(instance: Instance) -> str:
-    """Return the name of an instance's node; without an agent, that is its address."""
-    return instance.metadata.get(NODE) or instance.address or "unknown"
-
-
-def id_of(instance: Instance) -> str:
-    """Return the id under which an instance was registered."""
-    node = instance.metadata.get(NODE)
-    return instance.instance.removeprefix(f"{node}:") if node else instance.instance
 
 
 def _indexes(revision: int) -> Json:
@@ -66,20 +55,13 @@ class Renderer:
         self._settings = settings
         self._registry = registry
 
-    def is_withdrawn(self, instance: Instance) -> bool:
-        """Return whether this host has deregistered an instance that the cluster still lists."""
-        if instance.metadata.get(NODE) != self._settings.node:
-            return False
-        local = self._registry.services.get(id_of(instance))
-        return local is None or local.definition.name != instance.service
-
     def own_node(self) -> Json:
         """Describe this host."""
         return self._node(self._settings.node, self._settings.advertise)
 
     def node(self, instance: Instance) -> Json:
         """Describe the node of an instance."""
-        return self._node(node_of(instance), instance.metadata.get(NODE_ADDRESS, instance.address))
+        return self._node(node_of(instance), node_address_of(instance))
 
     def nodes(self, instances: Iterable[Instance]) -> list[Json]:
         """Describe this host and the nodes of some instances, ordered by name."""
@@ -102,8 +84,6 @@ class Renderer:
     def service(self, instance: Instance) -> Json:
         """Describe an instance."""
         metadata = instance.metadata
-        warning = metadata.get(WARNING_WEIGHT, "")
-        is_number = warning.isdecimal() and len(warning) <= 5  # Any client can write metadata.
         return {
             "ID": id_of(instance),
             "Service": instance.service,
@@ -111,7 +91,7 @@ class Renderer:
             "Address": instance.address,
             "Port": instance.port,
             "Meta": {k: v for k, v in metadata.items() if not k.startswith(RESERVED_META)},
-            "Weights": {"Passing": instance.weight, "Warning": int(warning) if is_number else 1},
+            "Weights": {"Passing": instance.weight, "Warning": warning_weight_of(instance)},
             "EnableTagOverride": False,
             **_indexes(instance.revision),
         }

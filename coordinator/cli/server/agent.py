@@ -6,6 +6,8 @@ import asyncio
 import ipaddress
 import logging
 import os
+import re
+import signal
 import socket
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
@@ -35,6 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             "comma-separated member URLs; COORDINATOR_ENDPOINTS by default",
         ),
         ("--listen", "ADDRESS:PORT", "127.0.0.1:8500", "a loopback address to serve on"),
+        ("--dns-listen", "ADDRESS:PORT", "", "a loopback address to serve DNS on; off by default"),
         ("--node", "NAME", "", "the unique name of this host; its host name by default"),
         (
             "--advertise",
@@ -53,6 +56,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     ):
         suffix = f" (default: {default})" if default else ""
         parser.add_argument(flag, metavar=metavar, default=default, help=text + suffix)
+    parser.add_argument(
+        "--config-dir",
+        metavar="DIR",
+        action="append",
+        default=[],
+        help="a directory of Consul's JSON service definitions, reloaded on SIGHUP; repeatable",
+    )
     parser.add_argument(
         "--spread",
         choices=("given", "all", "none"),
@@ -83,9 +93,14 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
         raise ConfigError([str(error)]) from None
     if ":" in node:
         raise ConfigError(["--node: must not contain a colon, which separates it from ids"])
+    if "" in arguments.config_dir:
+        raise ConfigError(["--config-dir: must not be empty"])
+    dns = arguments.dns_listen
+    if dns and not re.fullmatch(r"[\w-]{1,63}", arguments.datacenter, re.ASCII):
+        raise ConfigError(["--datacenter: with --dns-listen, it must be a valid DNS label"])
     return Settings(
         arguments.data_dir,
-        *_listen_address(arguments.listen),
+        *_listen_address("--listen", arguments.listen),
         endpoints=urls,
         node=node,
         advertise=arguments.advertise or _address_facing(urls),
@@ -93,10 +108,12 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
         namespace=arguments.namespace,
         session_ttl=_session_ttl(arguments.session_ttl),
         spread=arguments.spread,
+        config_dirs=tuple(arguments.config_dir),
+        dns_address=_listen_address("--dns-listen", dns) if dns else None,
     )
 
 
-def _listen_address(text: str) -> tuple[str, int]:
+def _listen_address(flag: str, text: str) -> tuple[str, int]:
     try:
         url = urlsplit(f"//{text}")
         host = "127.0.0.1" if url.hostname == "localhost" else url.hostname or ""
@@ -105,7 +122,7 @@ def _listen_address(text: str) -> tuple[str, int]:
     except ValueError:
         pass
     reason = "every caller acts with the agent's credential"
-    raise ConfigError([f"--listen: expected a loopback address and a port, because {reason}"])
+    raise ConfigError([f"{flag}: expected a loopback address and a port, because {reason}"])
 
 
 def _session_ttl(text: str) -> float:
@@ -139,6 +156,9 @@ async def run(settings: Settings, stop: asyncio.Event) -> int:
     Returns:
         The exit status.
     """
+    reload = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, reload.set)
+
     from coordinator.agent import program
     from coordinator.agent.errors import CannotStart
     from coordinator.agent.http.server import CONNECTIONS_MAX
@@ -155,7 +175,7 @@ async def run(settings: Settings, stop: asyncio.Event) -> int:
 
     watchdog = asyncio.create_task(systemd.feed_watchdog())
     try:
-        await program.run(settings, stop, announce)
+        await program.run(settings, stop, reload, announce)
     except (CannotStart, InvalidRequest) as error:
         logger.error("%s", error)
         return 1 if isinstance(error, CannotStart) else 2

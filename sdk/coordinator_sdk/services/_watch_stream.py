@@ -26,12 +26,17 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
         namespace: Namespace of the service.
         service: Name of the service; empty for all services.
         statuses: The statuses to include; ``*`` for any.
+
+    Attributes:
+        revision: The revision up to which every change has been received.
+        changed_revision: The revision of the newest list.
     """
 
     credit = 64
 
     def __init__(self, namespace: str, service: str, statuses: Iterable[str] = "*") -> None:
         super().__init__()
+        self.revision = self.changed_revision = 0
         self._namespace, self._service = namespace, service
         self._statuses = frozenset(statuses)
         self._has_snapshot = False
@@ -51,10 +56,12 @@ class InstancesStream(ClientStream[tuple[int, list[services.Instance]]]):
             changes = [self._upsert(instance) for instance in item.changed]
             changes += [self._remove((gone.service, gone.instance)) for gone in item.removed]
             is_changed = any(changes)
+        self.revision = item.revision
         if is_changed:
+            self.changed_revision = item.revision
             self.items.append((item.revision, self._instances.copy()))
             self._notify()
-        else:
+        elif item != services.ServiceChange(item.revision):  # A progress notice costs no credit.
             self.owed += 1
         self._establish()
 

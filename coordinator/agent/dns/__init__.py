@@ -1,0 +1,1 @@
+"""Consul's DNS interface: `zone` finds records, `messages` encodes them, `server` sends them."""

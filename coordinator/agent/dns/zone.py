@@ -1,0 +1,159 @@
+"""The names below ``consul.``, and their records."""
+
+from __future__ import annotations
+
+import random
+import re
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import dns.name
+from dns.rcode import Rcode
+from dns.rdataclass import IN
+from dns.rdatatype import RdataType
+from dns.rdtypes.ANY.CNAME import CNAME
+from dns.rdtypes.ANY.SOA import SOA
+from dns.rdtypes.IN.A import A
+from dns.rdtypes.IN.AAAA import AAAA
+from dns.rdtypes.IN.SRV import SRV
+
+from coordinator.agent.instances import NODE, NODE_ADDRESS, warning_weight_of
+from coordinator_sdk.protocol.services import PASSING, WARNING
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from dns.rdata import Rdata
+
+    from coordinator.agent.view import View
+    from coordinator_sdk.protocol.services import Instance
+
+DOMAIN: Final = dns.name.from_text("consul")
+AUTHORITY: Final = SOA(
+    IN, RdataType.SOA, "ns.consul.", "hostmaster.consul.", 1, 3600, 600, 86400, 0
+)
+"""Its last field tells resolvers not to cache negative answers."""
+_KINDS: Final = ("service", "node", "addr")
+_HOST_NAME: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASCII)
+
+
+class Record(NamedTuple):
+    """A record of an answer; ``glue`` is the address of an SRV record's target."""
+
+    data: Rdata
+    glue: Rdata | None = None
+
+
+Answer = tuple[Rcode, "Iterable[Record]"]
+"""Records are built on demand, because few of a large service's fit into a datagram."""
+
+
+class Zone:
+    """Answers questions from the agent's local copy."""
+
+    def __init__(self, view: View, datacenter: str) -> None:
+        self._view = view
+        self._datacenter = datacenter.lower()
+
+    def look_up(self, name: dns.name.Name, wanted: RdataType) -> Answer:
+        """Return the response code and the records for a question."""
+        if not name.is_subdomain(DOMAIN):
+            return Rcode.SERVFAIL, ()
+        if wanted in (RdataType.AXFR, RdataType.IXFR):
+            return Rcode.NOTIMP, ()
+        if name == DOMAIN and wanted in (RdataType.SOA, RdataType.NS):
+            return Rcode.NOERROR, [Record(AUTHORITY)] if wanted == RdataType.SOA else []
+        subject, kind, rest = _split(name, wanted)
+        if not subject or len(rest) > 1:
+            return Rcode.NXDOMAIN, ()
+        if kind == "addr":
+            return _host(_decode_address(".".join(subject)), wanted)
+        # NXDOMAIN would make a proxy drop servers that may well exist.
+        if rest not in ([], [self._datacenter]) or not self._view.has_catalog:
+            return Rcode.SERVFAIL, ()
+        if kind == "node":
+            return _host(self._view.node_address(".".join(subject)), wanted)
+        return self._service(subject, wanted)
+
+    def _service(self, labels: list[str], wanted: RdataType) -> Answer:
+        if len(labels) == 2 and all(label.startswith("_") for label in labels):  # RFC 2782
+            name, tag = labels[0][1:], "" if labels[1] == "_tcp" else labels[1][1:]
+        else:
+            name, tag = labels[-1], ".".join(labels[:-1])
+        tagged = self._view.instances(name, frozenset([tag] if tag else []))
+        instances = [instance for instance in tagged if instance.status in (PASSING, WARNING)]
+        if not instances:
+            return Rcode.NXDOMAIN, ()
+        random.shuffle(instances)
+        if wanted == RdataType.SRV:
+            return Rcode.NOERROR, self._locations(instances)
+        return Rcode.NOERROR, _addresses([instance.address for instance in instances], wanted)
+
+    def _locations(self, instances: list[Instance]) -> Iterator[Record]:
+        for instance in {(i.address, i.port): i for i in instances}.values():
+            address = _address_record(instance.address)
+            if address is None:
+                continue
+            if isinstance(address, CNAME):
+                target, glue = address.target, None
+            else:
+                target, glue = self._target(instance), address
+            weight = instance.weight if instance.status == PASSING else warning_weight_of(instance)
+            yield Record(SRV(IN, RdataType.SRV, 1, weight, instance.port, target), glue)
+
+    def _target(self, instance: Instance) -> dns.name.Name:
+        """Return a name that resolves to an instance's IP address; its node's, if that does."""
+        name = f"{instance.metadata.get(NODE, '')}.node.{self._datacenter}.consul"
+        if instance.metadata.get(NODE_ADDRESS) != instance.address or not _HOST_NAME.fullmatch(
+            name
+        ):
+            name = f"{ip_address(instance.address).packed.hex()}.addr.{self._datacenter}.consul"
+        return dns.name.from_text(name)
+
+
+def _split(name: dns.name.Name, wanted: RdataType) -> tuple[list[str], str, list[str]]:
+    """Return the labels before the kind of lookup, that kind, and the labels after it."""
+    labels = [label.decode(errors="replace").lower() for label in name.relativize(DOMAIN).labels]
+    for index, label in reversed(list(enumerate(labels))):
+        if label in _KINDS:
+            return labels[:index], label, labels[index + 1 :]
+        if wanted == RdataType.SRV and label.startswith("_"):  # Here "service" is optional.
+            return labels[: index + 1], "service", labels[index + 1 :]
+    return [], "", []
+
+
+def _decode_address(label: str) -> str | None:
+    try:
+        return str(ip_address(bytes.fromhex(label)))
+    except ValueError:
+        return None
+
+
+def _host(address: str | None, wanted: RdataType) -> Answer:
+    if address is None:
+        return Rcode.NXDOMAIN, ()
+    return Rcode.NOERROR, _addresses([address], wanted)
+
+
+def _addresses(addresses: list[str], wanted: RdataType) -> Iterator[Record]:
+    """Yield the IP addresses of the wanted type, or else one alias, which must stand alone."""
+    alias, has_address = None, False
+    for record in map(_address_record, dict.fromkeys(addresses)):
+        if isinstance(record, CNAME):
+            alias = record
+        elif record is not None and wanted in (record.rdtype, RdataType.ANY):
+            has_address = True
+            yield Record(record)
+    if alias is not None and not has_address:
+        yield Record(alias)
+
+
+def _address_record(address: str) -> Rdata | None:
+    """Return the record for an address; None for a URL or a path, which the SDK allows."""
+    try:
+        ip = ip_address(address)
+    except ValueError:
+        return CNAME(IN, RdataType.CNAME, address) if _HOST_NAME.fullmatch(address) else None
+    if "%" in address:  # A scope means nothing to other hosts.
+        return None
+    return A(IN, RdataType.A, str(ip)) if ip.version == 4 else AAAA(IN, RdataType.AAAA, str(ip))

@@ -1,0 +1,65 @@
+"""The instances that queries see: this host's from the registry, the others from the catalog."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from coordinator.agent.instances import NODE, node_address_of, node_of, registration_of
+from coordinator_sdk.protocol.services import Instance
+
+if TYPE_CHECKING:
+    from coordinator.agent.catalog import Catalog
+    from coordinator.agent.registry import LocalService, Registry
+    from coordinator.agent.settings import Settings
+
+
+class View:
+    """Finds instances and nodes; names and tags match in any case."""
+
+    def __init__(self, settings: Settings, registry: Registry, catalog: Catalog) -> None:
+        self._settings = settings
+        self._registry = registry
+        self._catalog = catalog
+
+    @property
+    def has_catalog(self) -> bool:
+        """Whether anything is known about other hosts."""
+        return self._catalog.revision > 0
+
+    def instances(
+        self, name: str | None = None, tags: frozenset[str] = frozenset()
+    ) -> list[Instance]:
+        """Return the instances of one or all services that have these lowercase tags."""
+        node = self._settings.node
+        found = [i for i in self._catalog.instances(name) if i.metadata.get(NODE) != node]
+        found += [
+            self._instance_of(service)
+            for service in self._registry.services.values()
+            if name is None or service.definition.name.lower() == name.lower()
+        ]
+        return [i for i in found if not tags or tags <= {tag.lower() for tag in i.tags}]
+
+    def node_address(self, name: str) -> str | None:
+        """Return the address of the node with this lowercase name; None if there is none."""
+        if name == self._settings.node.lower():
+            return self._settings.advertise
+        instances = self._catalog.instances()
+        return next((node_address_of(i) for i in instances if node_of(i).lower() == name), None)
+
+    def _instance_of(self, service: LocalService) -> Instance:
+        request = registration_of(self._settings, service.definition, session=0)
+        status, reason = service.sources().effective()
+        return Instance(
+            request.namespace,
+            request.service,
+            request.instance,
+            request.session,
+            address=request.address,
+            port=request.port,
+            tags=request.tags,
+            metadata=request.metadata,
+            weight=request.weight,
+            status=status,
+            status_reason=reason,
+            revision=service.listed.revision if service.listed else self._catalog.revision,
+        )
