@@ -1,7 +1,7 @@
 #!/bin/sh
 # Fetches programs made for etcd or Consul, for `make compat`. They go into FOLDER, so none starts by itself.
 #   compat_applications.sh FOLDER [NAME...]     those made for etcd, 1.9 GB, or those that are named
-# The agent's tests need: consul consul-node consul-python prometheus-consul traefik
+# The agent's tests need: consul consul-node consul-python dig haproxy prometheus-consul traefik
 # The test of logins with a service account needs: kubernetes kubectl
 # A program that can't be fetched is reported, and the exit status is 1.
 set -eu
@@ -49,6 +49,12 @@ with_verbs() {
         find . -name '*.so.*' -exec mv {} . \;
 }
 
+from_debian() {
+    mkdir "$folder/$name" && cd "$folder/$name" && apt-get download "$@" && mkdir libraries &&
+        for package in *.deb; do dpkg -x "$package" . || return 1; done &&
+        rm ./*.deb && find usr -name 'lib*.so*' -exec mv {} libraries \;
+}
+
 from_npm() {
     npm install --prefix "$folder/$name" --no-audit --no-fund --ignore-scripts "$@"
 }
@@ -59,7 +65,10 @@ for name in $names; do
     consul) make_one consul from_conda_forge consul=1.7.3 ;;
     consul-node) make_one consul-node from_npm consul@2.0.1 ;;
     consul-python) make_one consul-python from_pypi py-consul==1.8.0 ;;
+    dig) make_one dig from_debian bind9-dnsutils bind9-libs libfstrm0 libjemalloc2 libjson-c5 liblmdb0 \
+        libmaxminddb0 libprotobuf-c1 libuv1 ;;
     dynamo) make_one dynamo from_pypi ai-dynamo-runtime==1.6.1 ;;
+    haproxy) make_one haproxy from_debian haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1 ;;
     kubectl) make_one kubectl from_conda_forge kubernetes-client ;;
     kubernetes) make_one kubernetes from_conda_forge kubernetes-server ;;
     mooncake) make_one mooncake with_verbs mooncake-transfer-engine-non-cuda==0.3.13.post1 ;;

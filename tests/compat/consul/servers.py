@@ -20,7 +20,7 @@ from tests.support.waiting import block_until
 ROOT = Path(__file__).resolve().parents[3]
 NODE = "node-1"
 LOG_TAIL = 6000
-INHERITED = ("PATH", "HOME", "LANG", "TMPDIR")
+INHERITED = ("PATH", "HOME", "LANG", "TMPDIR", "PYTHONPATH")
 """Other variables could point a program at a proxy, or at the developer's own Consul or cluster."""
 
 
@@ -30,6 +30,11 @@ def installed(name: str, path: str) -> Path:
     if not (folder / name / path).exists():
         pytest.skip(f"{name} is not installed: make compat-applications NAMES={name}")
     return folder / name / path
+
+
+def unpacked(name: str, path: str) -> tuple[Path, dict[str, str]]:
+    """Return a program from Debian, and the variables with which it finds its libraries."""
+    return installed(name, path), {"LD_LIBRARY_PATH": str(installed(name, "libraries"))}
 
 
 def environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
