@@ -42,13 +42,24 @@ console.log("closed");
 """
 
 STRICT_CONSUMER = """
-import { connect } from "coordinator-sdk";
+import { connect, CoordinatorError, type ErrorCode, hasCode } from "coordinator-sdk";
 export type { Connection } from "coordinator-sdk/connection";
 export type { Operations } from "coordinator-sdk/protocol";
 
-export async function work(token?: string, signal?: AbortSignal): Promise<number> {
-  const client = await connect({ endpoints: "", token });
-  return client.locks.request("lock", { signal }, (lock) => lock.token);
+export function describe(error: CoordinatorError, expected: ErrorCode[]): string {
+  if (hasCode(error, "lock_lost")) return error.code satisfies "lock_lost";
+  if (hasCode(error, ...expected)) return error.code;
+  return error.message;
+}
+
+export async function work(endpoints: string, token?: string, signal?: AbortSignal) {
+  const createWebSocket = (url: string, protocols: string[]) => new WebSocket(url, protocols);
+  await using client = await connect({ endpoints, token, createWebSocket });
+  return await client.locks.request("strict", { signal }, (lock) =>
+    client.locks
+      .request(lock.name, { timeoutMs: 0, signal: lock.handOverSignal }, () => "granted")
+      .catch((error) => error instanceof CoordinatorError && describe(error, ["acquire_timeout"])),
+  );
 }
 """
 
@@ -131,13 +142,15 @@ def test_node_exits_by_itself_after_close(project: Path, url: str) -> None:
     assert run(node(), "busy.js", url, cwd=project) == "closed\n"
 
 
-def test_commonjs_and_the_strictest_settings_can_use_it(project: Path) -> None:
+def test_commonjs_and_the_strictest_settings_can_use_it(project: Path, url: str) -> None:
     """It can be required, its types are found without `exports`, and options may be undefined."""
     required = (
         'require("coordinator-sdk").connect.name + require("coordinator-sdk/package.json").type'
     )
     assert run(node(), "--print", required, cwd=project) == "connectmodule\n"
-    (project / "consumer.ts").write_text(STRICT_CONSUMER, encoding="utf-8")
-    strictly = ["--noEmit", "--strict", "--exactOptionalPropertyTypes", "--target", "es2022"]
+    (project / "consumer.cts").write_text(STRICT_CONSUMER, encoding="utf-8")
+    strictly = ["--strict", "--exactOptionalPropertyTypes", "--target", "es2022"]
     legacy = ["--module", "commonjs", "--moduleResolution", "node10", "--ignoreDeprecations", "6.0"]
-    run(tool("tsc"), *strictly, *legacy, "consumer.ts", cwd=project)
+    run(tool("tsc"), *strictly, *legacy, "consumer.cts", cwd=project)
+    program = 'require("./consumer.cjs").work(process.argv[1]).then(console.log)'
+    assert run(node(), "--eval", program, url, cwd=project) == "acquire_timeout\n"

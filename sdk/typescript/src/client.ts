@@ -8,6 +8,7 @@ import { Services } from "./services.ts";
 import { SessionPool, type Sessions } from "./sessions.ts";
 import { checkDuration } from "./time.ts";
 import { Topics } from "./topics.ts";
+import { Turns } from "./turns.ts";
 
 const CONNECT_TIMEOUT_MS = 10_000;
 /** How long closing waits for the cluster to end the sessions; otherwise they expire with their TTL. */
@@ -30,7 +31,10 @@ export interface Client extends AsyncDisposable {
   readonly sessions: Sessions;
   /** The state of the connection, and typed access to all other operations. */
   readonly connection: Connection;
-  /** Release everything that the client holds, end its streams and disconnect. Node can then exit. */
+  /**
+   * Abort the signals of locks and leaderships, and give their callbacks up to 5 s to settle. Then release everything
+   * that the client holds, end its streams and disconnect. Node can then exit.
+   */
   close(): Promise<void>;
 }
 
@@ -46,7 +50,7 @@ export async function connect(options: ClientOptions): Promise<Client> {
     connection.close();
     throw error;
   }
-  const context = { connection, sessions, namespace };
+  const context = { connection, sessions, turns: new Turns(), namespace };
   let closed: Promise<void> | undefined;
   const close = () => (closed ??= sessions.close(CLOSE_MS));
   return {

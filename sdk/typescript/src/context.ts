@@ -2,10 +2,12 @@
 
 import type { CallOptions, Connection } from "./connection/connection.ts";
 import type { SessionPool } from "./sessions.ts";
+import type { Turns } from "./turns.ts";
 
 export interface Context {
   connection: Connection;
   sessions: SessionPool;
+  turns: Turns;
   namespace: string;
 }
 

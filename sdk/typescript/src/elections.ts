@@ -5,8 +5,9 @@ import type { CallOptions } from "./connection/connection.ts";
 import type { Context, ReadOptions } from "./context.ts";
 import { hasCode } from "./errors.ts";
 import type { ElectionLeader } from "./generated/protocol.ts";
-import { acquire, type Grant, type GrantOptions, optionsAndCallback } from "./grants.ts";
+import { type Grant, type GrantOptions, optionsAndCallback } from "./grants.ts";
 import { openStream, type Source, type Stream, type StreamOptions } from "./streams.ts";
+import { acquire } from "./waiting.ts";
 
 export interface CampaignOptions extends GrantOptions {
   /** What the candidate proclaims once it is elected, such as its address. */
@@ -60,7 +61,7 @@ export class Elections {
     const [options, callback] = optionsAndCallback<CampaignOptions, Callback<T>>(second, third);
     const ticket = await acquire(this.#context, "elections", name, toValue(options.value ?? ""), options);
     const proclaim = async (value: Data, callOptions?: CallOptions) => {
-      ticket.grant.throwIfLost();
+      if (!ticket.isHeld) ticket.grant.throwIfLost();
       try {
         await this.#context.connection.call("elections.proclaim", { ...ticket.proof, ...toValue(value) }, callOptions);
       } catch (error) {

@@ -75,9 +75,12 @@ export class CoordinatorError extends Error {
   }
 }
 
+/** Requiring `stack` keeps this narrower than the class for any `C`, so a failed test does not rule out the class. */
+type ErrorWithCode<C> = CoordinatorError & { readonly code: C; stack: string };
+
 /** Whether `error` is a {@link CoordinatorError} with one of the codes. */
-export function hasCode(error: unknown, ...codes: ErrorCode[]): error is CoordinatorError {
-  return error instanceof CoordinatorError && codes.includes(error.code);
+export function hasCode<C extends ErrorCode>(error: unknown, ...codes: C[]): error is ErrorWithCode<C> {
+  return error instanceof CoordinatorError && codes.includes(error.code as C);
 }
 
 /** Build the error for an argument that breaks a rule. */

@@ -1,17 +1,19 @@
 /** The life cycle that locks and leaderships share: queued, held, then released or lost. */
 
-import type { CallOptions, Connection, StreamHandle, StreamHandlers } from "./connection/connection.ts";
+import type { CallOptions, StreamHandle, StreamHandlers } from "./connection/connection.ts";
 import type { Params } from "./connection/messages.ts";
 import type { Context } from "./context.ts";
 import { CoordinatorError, hasCode, ignore, invalid } from "./errors.ts";
 import type { Guard, TicketState } from "./generated/protocol.ts";
 import { refreshingController } from "./lifetime.ts";
 import { randomId } from "./platform.ts";
-import { checkSession, LEAVE_MS, type RenewedSession, type Session, type SessionPool } from "./sessions.ts";
-import { abortable, after, backoff, checkDuration, now, sleep, type Timer, within } from "./time.ts";
+import { LEAVE_MS, type RenewedSession, type Session, type SessionPool } from "./sessions.ts";
+import { abortable, after, backoff, now, sleep, type Timer, within } from "./time.ts";
 
-/** The cluster enforces the timeout of a wait. This is how much longer the client waits for its answer. */
-const GRACE_MS = 10_000;
+/** How long a failed wait gives its ticket to leave the queue. After that, it leaves in the background. */
+const CANCEL_MS = 250;
+/** How long after the deadline the cluster may still report the timeout itself, because it can name the holder. */
+export const EXPLAIN_MS = 250;
 
 const KINDS = {
   locks: { noun: "lock", acquire: "locks.acquire", release: "locks.release", lost: "lock_lost" },
@@ -23,7 +25,7 @@ const KINDS = {
   },
 } as const;
 
-type Kind = keyof typeof KINDS;
+export type Kind = keyof typeof KINDS;
 type AcquireOperation = (typeof KINDS)[Kind]["acquire"];
 
 export interface GrantOptions {
@@ -42,9 +44,17 @@ export interface Grant {
   readonly name: string;
   /** The fencing token, which is higher than that of every earlier grant. */
   readonly token: number;
-  /** Aborts when the grant is lost or released. If it could not be renewed, before the next holder is granted. */
+  /**
+   * Aborts when the grant is lost or released, or its client or session begins to close. If it could not be renewed,
+   * this happens before the next holder is granted.
+   */
   readonly signal: AbortSignal;
-  /** Whether it is certainly held at this moment. */
+  /**
+   * Aborts when the holder is asked to hand over, and `reason.message` says why. The grant is still held. If the
+   * request is withdrawn, this property has a new signal.
+   */
+  readonly handOverSignal: AbortSignal;
+  /** Whether `signal` has not aborted, so that it is certainly held at this moment. */
   readonly held: boolean;
   /** Throw unless it is still held. This only reads the clock; a write is safe only with `guard`. */
   throwIfLost(): void;
@@ -68,6 +78,8 @@ export class Ticket {
   readonly #id = randomId();
   readonly #place: { namespace: string; name: string };
   readonly #controller = refreshingController(() => this.#session.alive);
+  readonly #deadline: number;
+  #handOver = new AbortController();
   #state: "waiting" | "held" | "ended" = "waiting";
   #token = 0;
   #loss: CoordinatorError | undefined;
@@ -76,24 +88,32 @@ export class Ticket {
   /** Resolves when the request that joins the queue has been answered. */
   #answered: Promise<void> = Promise.resolve();
   #mayExist = false;
+  /** Whether the cluster has last reported the ticket as queued. */
+  #isQueued = false;
   #failures = 0;
   #timer: Timer | undefined;
   #detach: () => void = ignore;
+  #onEnd: () => void = ignore;
 
-  constructor(context: Context, kind: Kind, name: string, session: RenewedSession) {
+  constructor(context: Context, kind: Kind, name: string, session: RenewedSession, deadline: number) {
+    this.#deadline = deadline;
     this.#kind = kind;
     this.#session = session;
     this.#pool = context.sessions;
-    this.#leaveSession = session.addTicket();
+    this.#leaveSession = session.addTicket((error) => this.#stop(error));
     this.#place = { namespace: context.namespace, name };
     const { signal } = this.#controller;
     const token = () => {
       void session.alive; // Like every use, this checks the deadline.
       return this.#token;
     };
+    const handOverSignal = () => this.#handOver.signal;
     this.grant = {
       name,
       signal,
+      get handOverSignal() {
+        return handOverSignal();
+      },
       get token() {
         return token();
       },
@@ -114,28 +134,33 @@ export class Ticket {
     return { kind: this.#kind, ...this.proof };
   }
 
+  /** Unlike `grant.held`, this stays true while a closing session waits for the callback. */
+  get isHeld(): boolean {
+    return this.#session.alive && this.#state === "held";
+  }
+
   get #title(): string {
     return `${KINDS[this.#kind].noun} ${JSON.stringify(this.#place.name)}`;
   }
 
   /** Join the queue and wait for the grant. If the wait fails, the ticket leaves the queue. */
-  async acquire(extra: object, deadline: number, signal: AbortSignal | undefined): Promise<void> {
+  async acquire(extra: object, signal: AbortSignal): Promise<void> {
     const outcome = new Promise<void>((resolve, reject) => (this.#outcome = { resolve, reject }));
-    const giveUp = after(deadline + GRACE_MS - now(), () => {
-      if (now() >= deadline) this.#outcome.reject(noAnswer(this.#session.connection));
-    });
     this.#detach = this.#session.attach((error) => this.#onSessionLost(error));
-    this.#join(extra, deadline);
+    this.#join(extra);
     try {
       await abortable(outcome, signal);
-      signal?.throwIfAborted();
+      signal.throwIfAborted();
       this.grant.throwIfLost();
     } catch (error) {
-      await within(LEAVE_MS, this.#leaveQueue().finally(this.#leaveSession));
+      await within(CANCEL_MS, this.#leaveQueue().finally(this.#leaveSession));
       throw error;
-    } finally {
-      clearTimeout(giveUp);
     }
+  }
+
+  /** Fail the wait if the ticket is known to be queued, and its time is up. */
+  checkDeadline(): void {
+    if (this.#isQueued && now() >= this.#deadline + EXPLAIN_MS) this.#outcome.reject(this.#notGranted("timeout"));
   }
 
   /** Run the callback, then release. Fails if the grant was lost meanwhile, even if the callback succeeded. */
@@ -144,9 +169,11 @@ export class Ticket {
     try {
       result = await callback();
     } catch (error) {
+      const interruption: unknown = this.grant.signal.reason;
       await this.#release().catch(ignore); // The callback's error matters more.
-      const isCausedByLoss = error instanceof Error && error.name === "AbortError";
-      throw (isCausedByLoss && this.#loss) || error;
+      // Not `instanceof`: under Jest, Node's own errors belong to another realm.
+      const isAbort = (error as Error | undefined)?.name === "AbortError";
+      throw (isAbort && (this.#loss ?? interruption)) || error;
     }
     await this.#release();
     if (this.#loss) throw this.#loss;
@@ -160,14 +187,24 @@ export class Ticket {
     this.#end(this.#loss);
   }
 
-  #join(extra: object, deadline: number): void {
+  /** End the wait, or ask the callback to stop. In that case, return a promise for the end of the grant. */
+  #stop(error: CoordinatorError): Promise<void> | void {
+    if (this.#state !== "held") return this.#outcome.reject(error);
+    return new Promise((resolve) => {
+      this.#onEnd = resolve;
+      this.#controller.abort(this.#lossError(error.message));
+    });
+  }
+
+  #join(extra: object): void {
     const params = () => ({
       ...this.#place,
       ...extra,
       session: this.#session.id,
       owner: this.#id,
       ticket: this.#id,
-      timeout_ms: deadline === Infinity ? null : Math.max(0, Math.ceil(deadline - now())),
+      // This removes the ticket of a client that is paused or cut off at its deadline.
+      timeout_ms: this.#deadline === Infinity ? null : Math.max(0, Math.ceil(this.#deadline - now())),
       follow: true,
     });
     this.#answered = new Promise((answered) => {
@@ -208,13 +245,17 @@ export class Ticket {
 
   #onState({ state, token, reason }: TicketState): void {
     this.#failures = 0;
-    this.#mayExist = state === "queued" || state === "granted";
-    if (!this.#mayExist) this.#onGone(reason || state);
-    else if (state === "granted" && this.#state === "waiting") {
+    this.#isQueued = state === "queued";
+    this.#mayExist = this.#isQueued || state === "granted";
+    if (!this.#mayExist) return this.#onGone(reason || state);
+    if (this.#isQueued) return this.checkDeadline();
+    if (this.#state === "waiting") {
       this.#state = "held";
       this.#token = token;
       this.#outcome.resolve();
     }
+    if (reason) this.#handOver.abort(new DOMException(reason, "AbortError"));
+    else if (this.#handOver.signal.aborted) this.#handOver = new AbortController();
   }
 
   #onStreamEnd(error: CoordinatorError): void {
@@ -244,6 +285,7 @@ export class Ticket {
     clearTimeout(this.#timer);
     if (!this.#stream?.mayBeApplied) this.#stream?.cancel();
     this.#controller.abort(reason);
+    this.#onEnd();
   }
 
   async #leaveQueue(): Promise<void> {
@@ -257,7 +299,7 @@ export class Ticket {
   }
 
   async #release(): Promise<void> {
-    if (!this.grant.held) return this.#leaveSession();
+    if (!this.isHeld) return this.#leaveSession();
     this.#end(new CoordinatorError("not_held", `${this.#title} has been released`));
     try {
       await within(LEAVE_MS, this.#sendRelease().finally(this.#leaveSession));
@@ -303,55 +345,12 @@ export class Ticket {
 /** The ticket of each grant, by its signal. */
 const tickets = new WeakMap<AbortSignal, Ticket>();
 
-/** Wait for a grant. `extra` has the parameters that are particular to its kind. */
-export async function acquire(
-  context: Context,
-  kind: Kind,
-  name: string,
-  extra: object,
-  { signal, timeoutMs, ttlMs, session: own }: GrantOptions,
-): Promise<Ticket> {
-  checkDuration("timeoutMs", timeoutMs);
-  const given = checkSession(own);
-  const deadline = now() + (timeoutMs ?? Infinity);
-  for (;;) {
-    signal?.throwIfAborted();
-    const session = given ?? (await abortable(sharedSession(context, ttlMs, deadline), signal));
-    if (!given && !session.alive) continue; // It was retired before this request could use it.
-    session.signal.throwIfAborted();
-    const ticket = new Ticket(context, kind, name, session);
-    try {
-      await ticket.acquire(extra, deadline, signal);
-      return ticket;
-    } catch (error) {
-      if (hasCode(error, "acquire_timeout") && now() < deadline) {
-        await session.verify(); // The end of a session also ends its tickets before their time.
-        session.signal.throwIfAborted();
-      }
-      if (!hasCode(error, "session_not_found")) throw error;
-      session.lose(error.message);
-      if (given) throw error;
-    }
-  }
-}
-
-async function sharedSession(context: Context, ttlMs: number | undefined, deadline: number): Promise<RenewedSession> {
-  const session = await within(deadline + GRACE_MS - now(), context.sessions.shared(ttlMs));
-  if (session) return session;
-  throw noAnswer(context.connection);
-}
-
-/** Unlike `acquire_timeout`, this error does not claim that somebody else holds the grant. */
-function noAnswer(connection: Connection): CoordinatorError {
-  return connection.obstacle ?? new CoordinatorError("connect_failed", "the cluster did not respond in time");
-}
-
 /** Send a write with the guard of a grant, if there is one. A refused guard also ends the grant. */
 export async function guarded<T>(grant: Grant | undefined, write: (guard?: Guard) => Promise<T>): Promise<T> {
   if (grant === undefined) return write();
   const ticket = grant && tickets.get(grant.signal);
   if (!ticket) throw invalid("guard", "must be a Lock or Leadership object");
-  if (!ticket.grant.held) {
+  if (!ticket.isHeld) {
     const cause = grant.signal.reason as Error;
     throw new CoordinatorError("guard_failed", cause.message, { name: grant.name }, { cause });
   }

@@ -3,7 +3,8 @@
 import type { Context, ReadOptions } from "./context.ts";
 import { hasCode, invalid } from "./errors.ts";
 import type { LockHolder, LockWaiter } from "./generated/protocol.ts";
-import { acquire, type Grant, type GrantOptions, optionsAndCallback, type Ticket } from "./grants.ts";
+import { type Grant, type GrantOptions, optionsAndCallback, type Ticket } from "./grants.ts";
+import { acquire } from "./waiting.ts";
 
 export type LockMode = "exclusive" | "shared";
 

@@ -14,6 +14,9 @@ interface Process {
   getBuiltinModule?<K extends keyof Builtins>(name: K): Builtins[K];
 }
 
+/** Opens a WebSocket that offers the given subprotocols. The result must implement the standard interface. */
+export type WebSocketFactory = (url: string, protocols: string[]) => { send(text: string): void; close(): void };
+
 const process = (globalThis as { process?: Process }).process;
 
 /** Return one of Node's modules; undefined in a browser. */

@@ -14,6 +14,8 @@ import { after, now, sleep, type Timer, within } from "./time.ts";
 export const DEFAULT_TTL_MS = 10_000;
 /** How long a release waits for an unreachable cluster. */
 export const LEAVE_MS = 5000;
+/** How long closing waits for the callbacks of locks and leaderships. */
+const STOP_MS = 5000;
 const MARGIN_MIN_MS = 250;
 const RETRY_MAX_MS = 500;
 /** Timers may stand still during a suspend, so the deadline is checked at least this often. */
@@ -43,7 +45,10 @@ export interface Session extends AsyncDisposable {
   readonly alive: boolean;
   /** Aborts with `session_lost` when it is lost or closed. */
   readonly signal: AbortSignal;
-  /** End it, and with it everything that is attached. Without an answer in 5 s, it expires with its TTL. */
+  /**
+   * End it, and with it everything that is attached. Callbacks first get time to stop, as in `client.close`.
+   * Without an answer in 5 s, it expires with its TTL.
+   */
   close(): Promise<void>;
 }
 
@@ -53,7 +58,7 @@ export interface Sessions {
   open(options?: SessionOptions): Promise<Session>;
 }
 
-/** Is told of the loss of a session. The session is closed in the cluster once the returned promise settles. */
+/** Is told of the end of a session. The session is closed in the cluster once the returned promise settles. */
 type Dependent = (error: CoordinatorError) => Promise<unknown> | void;
 
 export class RenewedSession implements Session {
@@ -62,12 +67,15 @@ export class RenewedSession implements Session {
   readonly connection: Connection;
   readonly #controller = refreshingController(() => this.alive);
   readonly #dependents = new Set<Dependent>();
+  readonly #tickets = new Set<Dependent>();
   readonly #unsubscribe: () => void;
   #loss: CoordinatorError | undefined;
   #deadline = 0;
   #renewAt: number;
   #refusal = "";
-  #tickets = 0;
+  /** Set once the session begins to close. */
+  #closing: CoordinatorError | undefined;
+  #stopped: Promise<unknown> | undefined;
   #isRetired = false;
   #timer: Timer | undefined;
 
@@ -99,14 +107,16 @@ export class RenewedSession implements Session {
   }
 
   get isIdle(): boolean {
-    return !this.#tickets && !this.#dependents.size;
+    return !this.#tickets.size && !this.#dependents.size;
   }
 
-  /** Count a ticket as a user of the session, until the returned function is called. */
-  addTicket(): () => void {
-    this.#tickets++;
+  /** Count a ticket as a user of the session, until the returned function is called. Closing calls `stop`. */
+  addTicket(stop: Dependent): () => void {
+    this.signal.throwIfAborted();
+    if (this.#closing) throw this.#closing;
+    this.#tickets.add(stop);
     return () => {
-      this.#tickets--;
+      this.#tickets.delete(stop);
       if (this.#isRetired) this.retire();
     };
   }
@@ -114,7 +124,7 @@ export class RenewedSession implements Session {
   /** End the session once no ticket uses it. Its registrations then move to another. */
   retire(): void {
     this.#isRetired = true;
-    if (!this.#tickets) this.lose("it is no longer used");
+    if (!this.#tickets.size) this.lose("it is no longer used");
   }
 
   /** Tell `dependent` when the session is lost. Returns how to undo that. */
@@ -144,9 +154,22 @@ export class RenewedSession implements Session {
       .catch(ignore);
   }
 
+  /** Stop the tickets, and accept no more. If callbacks are running, return a bounded wait for them. */
+  stopTickets(error: CoordinatorError): Promise<unknown> | undefined {
+    if (!this.#closing) {
+      this.#closing = error;
+      const running = [...this.#tickets].map((stop) => stop(error)).filter(Boolean);
+      if (running.length) this.#stopped = within(STOP_MS, Promise.all(running));
+    }
+    return this.#stopped;
+  }
+
   async close(): Promise<void> {
+    const closed = new CoordinatorError("session_lost", "the session was closed", { session: this.id });
+    const stopped = this.stopTickets(closed);
+    if (stopped) await stopped;
     if (this.#loss) return;
-    this.#end("the session was closed");
+    this.#end(closed.message);
     await within(LEAVE_MS, this.connection.call("sessions.close", { session: this.id }).catch(ignore));
   }
 
@@ -289,11 +312,13 @@ export class SessionPool {
     return (this.#successor ??= new SessionPool(this.#connect));
   }
 
-  /** End all sessions, waiting at most `waitMs` for the cluster, and close the connection. */
+  /** Let the callbacks stop, end all sessions, waiting at most `waitMs` for the cluster, and close the connection. */
   async close(waitMs: number): Promise<void> {
     const error = new CoordinatorError("client_closed", "the client has been closed");
     this.#closing.abort(error);
     for (const listener of this.#closeListeners) listener(error);
+    // A callback may use any of the sessions.
+    await Promise.all([...this.#live].map((session) => session.stopTickets(error)));
     const closed = Promise.all([...this.#live].map((session) => session.close()));
     await Promise.all([within(waitMs, closed), this.#successor?.close(waitMs)]);
     this.connection.close();

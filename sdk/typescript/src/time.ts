@@ -59,6 +59,13 @@ export function after(ms: number, action: () => void): Timer {
   return setTimeout(action, Math.min(ms, TIMER_MAX_MS));
 }
 
+/** Run `action` once `now()` has reached `time`, and never earlier. Returns how to cancel that. */
+export function at(time: number, action: () => void): () => void {
+  const start = (): Timer => after(Math.max(1, time - now()), () => (now() < time ? (timer = start()) : action()));
+  let timer = start();
+  return () => clearTimeout(timer);
+}
+
 /** Settle like `promise`, or reject with the signal's reason as soon as that aborts. */
 export function abortable<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!signal) return promise;

@@ -17,8 +17,8 @@ const PROGRAM = `
   await client.locks.request(name, async () => {
     console.log("ready");
     await once(process.stdin.resume(), "end");
-    await client.close();
-  }).catch(() => {});
+    void client.close();
+  });
 `;
 
 for (const mode of ["open", "hanging"] as const) {
@@ -41,6 +41,16 @@ test("connecting fails with an error that names the endpoints", async (t) => {
   const failure = { code: "connect_failed", message: new RegExp(proxy.url) };
   await assert.rejects(connect({ endpoints: proxy.url, connectTimeoutMs: 50 }), failure);
   await assert.rejects(connect({ endpoints: [] }), { code: "invalid_request" });
+});
+
+test("in a web page, the error mentions --allowed-origins", async (t) => {
+  const proxy = await Proxy.start(t);
+  proxy.mode = "down";
+  const failure = () => connect({ endpoints: proxy.url, connectTimeoutMs: 50 }).catch((error) => error.message);
+  assert.doesNotMatch(await failure(), /--allowed-origins/);
+  Object.assign(globalThis, { location: { origin: "http://127.0.0.1:8080" } });
+  t.after(() => Reflect.deleteProperty(globalThis, "location"));
+  assert.match(await failure(), /--allowed-origins/);
 });
 
 test("the error says why a connection could not be made", async (t) => {

@@ -1,14 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Client } from "../src/index.ts";
 import { IDLE_SESSIONS_MAX } from "../src/sessions.ts";
-import { aborted, hold, open, openProxied, take, unique, until } from "./support.ts";
+import { aborted, hold, open, openProxied, queued, take, unique, until } from "./support.ts";
 
 const SHORT_TTL_MS = 1000;
-
-const queued = (client: Client, name: string, count: number) =>
-  until(async () => (await client.locks.query(name)).queue.length === count);
 
 test("a lock is granted in the order of asking, with rising tokens", async (t) => {
   const [{ locks, kv }, name] = [await open(t), unique()];
@@ -64,7 +60,7 @@ test("a wait that is aborted while its grant is in doubt frees the lock", async 
   controller.abort();
   proxy.cut();
   await assert.rejects(waiting, { name: "AbortError" });
-  assert.deepEqual((await direct.locks.query(name)).holders, []);
+  await until(async () => !(await direct.locks.query(name)).holders.length);
   assert.ok(session.alive);
 });
 
@@ -140,15 +136,6 @@ test("a paused holder learns of its loss at its next use, before any timer runs"
   for (const check of checks) check();
 });
 
-test("closing the client aborts its holders and waiters, and frees the lock", async (t) => {
-  const [direct, client, name] = [await open(t), await open(t), unique()];
-  const { lock } = await hold(client, name);
-  const waiting = assert.rejects(client.locks.request(name, assert.fail), { code: "client_closed" });
-  await queued(direct, name, 1);
-  await Promise.all([client.close(), waiting, aborted(lock.signal)]);
-  assert.deepEqual(await direct.locks.query(name), { holders: [], queue: [] });
-});
-
 test("observers see every term and proclamation, across a broken connection", async (t) => {
   const [{ elections, kv }, { client, proxy }, name] = [await open(t), await openProxied(t), unique()];
   const changes = await client.elections.observe(name, { bufferSize: 1 });
@@ -180,11 +167,38 @@ test("unused sessions do not pile up when each request has another TTL", async (
   await holder.release();
 });
 
-test("a cluster that does not answer is not mistaken for a lock that is taken", async (t) => {
-  const [{ client, proxy }, name, ttlMs] = [await openProxied(t), unique(), 60_000];
-  await client.locks.request(name, { ttlMs }, () => {});
-  proxy.cut("down");
-  await until(() => client.connection.state !== "connected");
-  const request = client.locks.request(name, { ttlMs, ifAvailable: true }, () => "called");
-  await assert.rejects(request, { code: "connect_failed" });
+test("requests are granted in the order of their calls, whatever their options", async (t) => {
+  const [client, name, { signal }] = [await open(t), unique(), new AbortController()];
+  const session = await client.sessions.open();
+  const variants = [{ signal }, {}, { ttlMs: 30_000 }, { session }, { signal, timeoutMs: 60_000 }, {}];
+  for (const request of [client.locks.request, client.locks.request, client.elections.campaign]) {
+    const order: number[] = [];
+    await Promise.all(variants.map((options, index) => request(name, options, () => order.push(index))));
+    assert.deepEqual(order, [...variants.keys()]);
+  }
+  const first = hold(client, name, { signal, ttlMs: 40_000 });
+  const invalid = assert.rejects(client.locks.request(name, { ttlMs: -1 }, assert.fail), { code: "invalid_request" });
+  assert.equal(await client.locks.request(name, { ifAvailable: true }, (lock) => lock), null);
+  await Promise.all([first, invalid]);
+});
+
+test("a holder sees a hand-over request and its withdrawal, and can still write", async (t) => {
+  const [client, other, name, controller] = [await open(t), await open(t), unique(), new AbortController()];
+  const { lock, release } = await hold(client, name);
+  const leaving = assert.rejects(other.locks.request(name, { signal: controller.signal }, assert.fail));
+  await queued(other, name, 1);
+  await other.connection.call("locks.hand_over", { name, within_ms: 60_000 });
+  await aborted(lock.handOverSignal);
+  // Sent together, so that the successor has left when the time is up.
+  const hurried = other.connection.call("locks.hand_over", { name, within_ms: 500 });
+  controller.abort();
+  await Promise.all([hurried, leaving, until(() => !lock.handOverSignal.aborted)]);
+
+  const next = other.locks.request(name, () => {});
+  await queued(other, name, 1);
+  await other.connection.call("locks.hand_over", { name, within_ms: 60_000, reason: "deploy" });
+  await aborted(lock.handOverSignal);
+  assert.match(lock.handOverSignal.reason.message, /deploy/);
+  await client.kv.put(name, "", { guard: lock });
+  await Promise.all([release(), next]);
 });

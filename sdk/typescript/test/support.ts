@@ -40,6 +40,9 @@ export function afterwards(t: TestContext, step: (typeof STEPS)[number], action:
   cleanUps.get(t)!.push({ step, action });
 }
 
+/** Ends the callbacks of `hold`, for which closing a client would wait. */
+const unreleased = new WeakMap<Client, Set<() => void>>();
+
 /** Connect a client. After the test, it must be left with empty tables, and is closed. */
 export async function open(t: TestContext, options: Partial<ClientOptions> = {}): Promise<Client> {
   const credentials = options.token || options.user ? {} : login;
@@ -52,7 +55,9 @@ export async function open(t: TestContext, options: Partial<ClientOptions> = {})
     const close = connection.close.bind(connection);
     connection.close = () => {};
     try {
-      await client.close();
+      const closed = client.close();
+      for (const release of unreleased.get(client) ?? []) release();
+      await closed;
       await assertEmptyTables(connection);
     } finally {
       close();
@@ -92,6 +97,9 @@ export async function until(condition: () => unknown): Promise<void> {
   while (!(await condition())) await sleep(POLL_MS, undefined, { ref: false });
 }
 
+export const queued = (client: Client, name: string, count: number) =>
+  until(async () => (await client.locks.query(name)).queue.length === count);
+
 export async function aborted(signal: AbortSignal): Promise<void> {
   if (!signal.aborted) await once(signal, "abort");
 }
@@ -115,7 +123,9 @@ export async function hold(client: Client, name: string, options = {}) {
     granted.resolve(lock!);
     return released.promise;
   });
-  done.catch(granted.reject);
+  const releases = unreleased.get(client) ?? new Set();
+  unreleased.set(client, releases.add(released.resolve));
+  done.catch(granted.reject).finally(() => releases.delete(released.resolve));
   return { lock: await granted.promise, release: () => (released.resolve(), done) };
 }
 

@@ -14,7 +14,7 @@ from tests.support import production
 from tests.support.nodejs import CLIENT, run_client_tests
 
 QUICK = ("protocol", "keys", "topics")
-SLOW = ("grants", "services", "exit", "fleet")
+SLOW = ("grants", "deadlines", "services", "exit", "fleet")
 """These wait for sessions to expire or for a member that hangs, or simulate many clients."""
 
 
@@ -53,9 +53,21 @@ def test_failover_and_timeouts_with_each_credential(tmp_path: Path) -> None:
         run_client_tests(["credentials"], cluster.members, production.environment())
 
 
+@pytest.mark.slow
+def test_client_certificates(tmp_path: Path) -> None:
+    options = [f"--trusted-ca-file={production.certificate('ca')}", "--client-cert-auth"]
+    variables = {
+        **production.environment(),
+        "TEST_CERT": production.certificate(production.USER),
+        "TEST_KEY": production.certificate(f"{production.USER}-key"),
+    }
+    with production.ProductionCluster(tmp_path, 1, options=options) as cluster:
+        run_client_tests(["certificates"], cluster.members, variables)
+
+
 def test_every_test_file_is_run() -> None:
     found = {path.name.removesuffix(".test.ts") for path in CLIENT.glob("test/*.test.ts")}
-    separate = {"authentication", "standby", "failover", "credentials", "leaks"}
+    separate = {"authentication", "standby", "failover", "credentials", "certificates", "leaks"}
     assert found == {*QUICK, *SLOW, *separate}
 
 

@@ -2,6 +2,7 @@
 
 import { CoordinatorError, hasCode, ignore, invalid } from "../errors.ts";
 import { CHANGES, SENT_ONCE } from "../generated/protocol.ts";
+import { hasOrigin, type WebSocketFactory } from "../platform.ts";
 import { after, backoff, checkDuration, now, type Timer } from "../time.ts";
 import { Authentication, type Credentials } from "./authentication.ts";
 import { Connector, LOGIN_MS, type Send } from "./connector.ts";
@@ -44,7 +45,9 @@ export interface ConnectionOptions extends Credentials {
   spread?: Spread | undefined;
   /** How long a call is retried. Default: 30,000. */
   timeoutMs?: number | undefined;
-  /** The name that this program reports to the cluster. */
+  /** Opens each socket instead of the global `WebSocket`, for example to present a client certificate in Node. */
+  createWebSocket?: WebSocketFactory | undefined;
+  /** The name that this program reports for its connection. Sessions are named after the script. */
   agent?: string | undefined;
   /** Whether to accept another cluster at the same endpoints, instead of failing with `cluster_mismatch`. */
   followCluster?: boolean | undefined;
@@ -187,7 +190,9 @@ export class Connection {
       return new CoordinatorError("no_leader", `${this.endpoint} has no leader, and no other member reports one`);
     }
     const reason = this.#error ? ` (${this.#error.message})` : "";
-    const message = `no Coordinator server is reachable at ${this.endpoints.join(", ")}${reason}`;
+    // A browser does not tell a page why its handshake failed.
+    const hint = hasOrigin() ? "; a page on another origin must be listed in the server's --allowed-origins" : "";
+    const message = `no Coordinator server is reachable at ${this.endpoints.join(", ")}${reason}${hint}`;
     return new CoordinatorError("connect_failed", message, { endpoints: this.endpoints }, { cause: this.#error });
   }
 
@@ -505,7 +510,7 @@ export class Connection {
   }
 
   #openLine(endpoint: string): Line {
-    return new Line(endpoint, () => this.#conversation.takeId());
+    return new Line(endpoint, () => this.#conversation.takeId(), this.#options.createWebSocket);
   }
 
   async #greet(send: Send): Promise<Result<"hello">> {

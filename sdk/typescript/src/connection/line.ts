@@ -1,6 +1,7 @@
 /** A socket to one member, with the requests that precede its use: the credential and the greeting. */
 
 import { CoordinatorError, ignore } from "../errors.ts";
+import type { WebSocketFactory } from "../platform.ts";
 import { after, type Timer } from "../time.ts";
 import type { Header, Operation, Params, Result, ServerMessage } from "./messages.ts";
 import { Socket } from "./socket.ts";
@@ -30,13 +31,13 @@ export class Line {
   readonly #waiters = new Map<number, Waiter>();
   readonly #timers = new Set<Timer>();
 
-  constructor(endpoint: string, takeId: () => number) {
+  constructor(endpoint: string, takeId: () => number, createWebSocket?: WebSocketFactory) {
     this.endpoint = endpoint;
     this.#takeId = takeId;
     this.opened = new Promise((resolve, reject) => {
       this.#waiters.set(0, { resolve, reject });
       try {
-        this.socket = new Socket(endpoint, {
+        this.socket = new Socket(endpoint, createWebSocket, {
           opened: resolve,
           received: (message) => this.#receive(message),
           closed: (reason) => this.fail(lost(`${endpoint}: ${reason}`)),

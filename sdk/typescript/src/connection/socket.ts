@@ -1,5 +1,7 @@
 /** One WebSocket to one member. */
 
+import { ignore } from "../errors.ts";
+import type { WebSocketFactory } from "../platform.ts";
 import type { ServerMessage } from "./messages.ts";
 import { Transport } from "./transport.ts";
 
@@ -18,9 +20,9 @@ export class Socket {
   readonly #socket: WebSocket;
   readonly #transport = new Transport();
 
-  constructor(endpoint: string, handlers: SocketHandlers) {
+  constructor(endpoint: string, create: WebSocketFactory | undefined, handlers: SocketHandlers) {
     const url = `${endpoint.replace(/^http/, "ws")}/v1/ws`;
-    const socket = (this.#socket = this.#transport.open(url, SUBPROTOCOL));
+    const socket = (this.#socket = this.#transport.open(url, SUBPROTOCOL, create));
     const fail = (reason: string) => {
       this.close();
       handlers.closed(reason);
@@ -30,7 +32,7 @@ export class Socket {
       handlers.opened();
     };
     socket.onclose = (event) => fail(event.reason || "the connection was closed");
-    socket.onerror = () => fail(this.#transport.failure ?? "the connection failed");
+    socket.onerror = (event) => fail(this.#transport.failure || (event as ErrorEvent).message || "the connection failed");
     socket.onmessage = (event) => {
       const message = parse(event.data);
       if (message) handlers.received(message);
@@ -50,7 +52,8 @@ export class Socket {
   /** Close the socket; no handler is called afterwards. */
   close(): void {
     const socket = this.#socket;
-    socket.onopen = socket.onclose = socket.onerror = socket.onmessage = null;
+    socket.onopen = socket.onclose = socket.onmessage = null;
+    socket.onerror = ignore; // The `ws` package throws an error that has no listener.
     this.#transport.stopObserving();
     if (socket.readyState === WebSocket.CLOSED) return;
     if (socket.readyState === WebSocket.CONNECTING) {

@@ -5,11 +5,13 @@
  * handshake or the closing one would keep the process from exiting.
  */
 
-import { builtin, randomId } from "../platform.ts";
+import { builtin, randomId, type WebSocketFactory } from "../platform.ts";
 
 interface TcpSocket {
   destroy(error: Error): void;
 }
+
+const standardWebSocket: WebSocketFactory = (url, protocols) => new WebSocket(url, protocols);
 
 const channels = builtin("node:diagnostics_channel");
 
@@ -20,14 +22,14 @@ export class Transport {
   readonly #subscriptions: (() => void)[] = [];
 
   /** Open a WebSocket. Its request is recognized by a mark among the offered subprotocols. */
-  open(url: string, subprotocol: string): WebSocket {
-    if (!channels) return new WebSocket(url, [subprotocol]);
+  open(url: string, subprotocol: string, create = standardWebSocket): WebSocket {
+    if (!channels) return create(url, [subprotocol]) as WebSocket;
     const mark = `socket.${randomId()}`;
     // A new TCP socket is created within the constructor; one that is reused shows when the request is sent.
     const stop = subscribe("net.client.socket", ({ socket }: { socket: TcpSocket }) => (this.#socket = socket));
     let webSocket: WebSocket;
     try {
-      webSocket = new WebSocket(url, [subprotocol, mark]);
+      webSocket = create(url, [subprotocol, mark]) as WebSocket;
     } finally {
       stop();
     }
