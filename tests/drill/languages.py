@@ -83,7 +83,7 @@ async def languages(scratch: Path, seconds: float = SECONDS, seed: int = 0) -> d
         for _, started in workers:
             started.send("stop")
         async with asyncio.timeout(FINISH_SECONDS):
-            events = [(each, *event) for each, one in workers for event in await _journal(one)]
+            events = [(each, *event) for each, one in workers for event in await journal(one)]
         async with Client(*cluster.urls, connect_timeout=60) as client:
             names = sorted({name for _, _, name, _ in events})
             violations = [text for name in names for text in await _check(client, name, events)]
@@ -126,7 +126,7 @@ async def _trouble(
     return faults
 
 
-async def _journal(one: Worker) -> list[list[Any]]:
+async def journal(one: Worker) -> list[list[Any]]:
     """Collect the events of a worker's counting, up to its end."""
     events = []
     for _ in LOCKS:
