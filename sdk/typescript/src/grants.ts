@@ -76,6 +76,8 @@ export class Ticket {
   readonly #leaveSession: () => void;
   /** Names both the ticket and its owner, so that every request is an owner of its own. */
   readonly #id = randomId();
+  /** The prefix spares the cluster a record of its end, because retries have request ids. */
+  readonly #ticket = `sdk-${this.#id}`;
   readonly #place: { namespace: string; name: string };
   readonly #controller = refreshingController(() => this.#session.alive);
   readonly #deadline: number;
@@ -202,7 +204,7 @@ export class Ticket {
       ...extra,
       session: this.#session.id,
       owner: this.#id,
-      ticket: this.#id,
+      ticket: this.#ticket,
       // This removes the ticket of a client that is paused or cut off at its deadline.
       timeout_ms: this.#deadline === Infinity ? null : Math.max(0, Math.ceil(this.#deadline - now())),
       follow: true,
@@ -238,7 +240,7 @@ export class Ticket {
       item: (ticket) => this.#onState(ticket),
       ended: (error) => this.#onStreamEnd(error),
     };
-    const params = { ...this.#place, ticket: this.#id, follow: true };
+    const params = { ...this.#place, ticket: this.#ticket, follow: true };
     const options = { timeoutMs: Infinity, resumes: true };
     this.#stream = this.#session.connection.stream(`${this.#kind}.ticket`, params, handlers, options);
   }
@@ -294,7 +296,7 @@ export class Ticket {
     if (!this.#session.alive) return this.#stream?.cancel(); // The ticket ends with the session.
     if (isUnanswered) await this.#answered; // A cancellation must not overtake the request.
     if (!this.#mayExist) return;
-    const params = { ...this.#place, ticket: this.#id };
+    const params = { ...this.#place, ticket: this.#ticket };
     await this.#persist(() => this.#session.connection.call(`${this.#kind}.cancel`, params)).catch(ignore);
   }
 
