@@ -138,6 +138,7 @@ async def service_with_checks_and_its_queries(caller: Caller, name: str) -> None
         "status/peers",
     ):
         await caller.get(path)
+    await caller.put("agent/reload")
     await caller.put(f"agent/check/deregister/{name}")
     await caller.put(f"agent/service/maintenance/{name}?enable=true&reason={name}")
     await caller.put(f"agent/service/deregister/{name}")
@@ -215,7 +216,7 @@ async def agent(
             "", host, port, (cluster.url,), NODE, host, "dc1", "default", 60.0, "given"
         )
         running, stop = program._Agent(settings, store), asyncio.Event()
-        serving = asyncio.create_task(running.serve(listener, stop, lambda: None))
+        serving = asyncio.create_task(running.serve(listener, stop, asyncio.Event(), lambda: None))
         await until(
             lambda: running._cluster.is_live, interval=POLL_SECONDS, deadline=PATIENCE_SECONDS
         )
