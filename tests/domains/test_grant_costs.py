@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from itertools import count
 from typing import Any, NamedTuple
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from coordinator.api.grants import NewGrants
 from coordinator_sdk.protocol.locks import LockAcquire, LockRelease
 from coordinator_sdk.protocol.semaphores import SemaphoreAcquire, SemaphoreRelease
-from coordinator_sdk.protocol.tickets import TicketState
+from coordinator_sdk.protocol.tickets import _SDK_TICKET, TicketState
 from tests.domains.small_node import Small, TestedConnection
 from tests.support.call_counts import counted_calls
 
@@ -31,19 +32,21 @@ class Costs(NamedTuple):
 
 
 class Client:
-    """A connection that takes a lock or a permit, and releases it."""
+    """A connection that takes a lock or a permit as the SDKs do, and releases it."""
 
     def __init__(self, small: Small, session: int, limit: int) -> None:
         self.connection: TestedConnection = small.connect()
         self.connection.grants = NewGrants(self.connection)
         self._claim = "default", "a", small.node.open_session(session), "owner"
         self._limit = limit
+        self._tickets = (f"{_SDK_TICKET}{session}-{number}" for number in count())
         self.acquire()
 
     def acquire(self) -> None:
-        request: Any = LockAcquire(*self._claim, follow=True)
+        ticket = next(self._tickets)
+        request: Any = LockAcquire(*self._claim, ticket=ticket, follow=True)
         if self._limit:
-            request = SemaphoreAcquire(*self._claim, self._limit, follow=True)
+            request = SemaphoreAcquire(*self._claim, self._limit, ticket=ticket, follow=True)
         self._id = self.connection.send_request(request)
 
     def release(self) -> None:

@@ -150,11 +150,14 @@ class Readers(Queue):
     def __init__(self, member: AnyMembers, seed: int) -> None:
         super().__init__(member, "locks", seed)
         self.sharing: set[int] = set()
+        self._asked: set[int] = set()
 
     def ask(self, session: int) -> Any:
         """Ask for it, or how that stands."""
-        if session not in self.wanted and self.rng.random() < 0.7:
+        prefers_sharing = session not in self.wanted and self.rng.random() < 0.7
+        if prefers_sharing and session not in self._asked:  # A retry must keep its mode.
             self.sharing.add(session)
+        self._asked.add(session)
         is_shared = session in self.sharing
         return self.member.execute(
             LockAcquire(*NAME, session, "me", f"t{session}", shared=is_shared)

@@ -258,8 +258,8 @@ class BudgetQueue(PermitQueue):
         Raises:
             NotHeld: The caller holds no batch with this token.
         """
-        held = self._require_holder(txn, request)
-        self._finish(txn, request, decode_permit_holder(held.value).ticket)
+        held, ticket = self._require_holder(txn, request)
+        self._finish(txn, request, ticket)
         self._end_batch(txn, request.namespace, request.name, held, used)
         return self._result(txn.revision, True)
 

@@ -173,7 +173,8 @@ class WorkerQueue(ExclusiveQueue):
         Raises:
             NotHeld: It is not.
         """
-        return self._require_holder(txn, claim)
+        held, _ = self._require_holder(txn, claim)
+        return held
 
 
 WORKERS = WorkerQueue(DOMAIN, ScheduleResult)

@@ -263,11 +263,14 @@ def is_shared_marker(held: KeyValue) -> bool:
     return not held.lease
 
 
+def claimed_holder(held: KeyValue, claim: Claim) -> Holder | None:
+    """Return a record's holder if it has the token, session and owner of a guard or request."""
+    if held.create_revision != claim.token or held.lease != claim.session:
+        return None
+    holder = decode_holder(held.value)
+    return holder if holder.owner == claim.owner else None
+
+
 def is_held_by(held: KeyValue | None, claim: Claim) -> TypeGuard[KeyValue]:
-    """Return whether a holder record has the token, session and owner of a guard or request."""
-    return (
-        held is not None
-        and held.create_revision == claim.token
-        and held.lease == claim.session
-        and decode_holder(held.value).owner == claim.owner
-    )
+    """Return whether a holder record matches a guard or request."""
+    return held is not None and claimed_holder(held, claim) is not None

@@ -33,13 +33,13 @@ from coordinator.state.grants.grant_records import (
     SoleHolder,
     TicketRecord,
     Waiter,
+    claimed_holder,
     decode_holder,
     decode_sole_holder,
     decode_ticket,
     decode_waiter,
     encode,
     holder_of,
-    is_held_by,
     is_shared_marker,
     order_of,
     permit_key,
@@ -139,7 +139,7 @@ class LockQueue(GrantQueue):
             NotHeld: The caller does not hold it with this token.
         """
         namespace = request.namespace
-        held = self._require_holder(txn, request)
+        held, _ = self._require_holder(txn, request)
         holder, token = decode_holder(held.value), held.create_revision
         if held.key == self.holder_key(namespace, request.name):
             names = _held_locks(request.name, held)
@@ -203,15 +203,15 @@ class LockQueue(GrantQueue):
             return None
         return self._co_holder(txn, request.namespace, request.name, record)
 
-    def _require_holder(self, txn: DomainTxn, request: Claim) -> KeyValue:
-        """Return the holder record of the request's owner, exclusive or shared."""
+    def _require_holder(self, txn: DomainTxn, request: Claim) -> tuple[KeyValue, str]:
+        """Return the holder record and ticket of the request's owner, exclusive or shared."""
         held = txn.get(self.holder_key(request.namespace, request.name))
-        if is_held_by(held, request):
-            return held
+        if held and (holder := claimed_holder(held, request)):
+            return held, holder.ticket
         if held is not None and is_shared_marker(held):
             held = txn.get(permit_key(self.domain, request))
-            if is_held_by(held, request):
-                return held
+            if held and (holder := claimed_holder(held, request)):
+                return held, holder.ticket
         raise not_held(request, held)
 
     def _is_sharer(self, txn: DomainTxn, request: LockAcquire) -> bool:

@@ -24,13 +24,13 @@ from coordinator.state.grants.grant_records import (
     PermitHolder,
     PermitTicket,
     PermitWaiter,
+    claimed_holder,
     decode_limit,
     decode_permit_holder,
     decode_ticket,
     decode_waiter,
     encode,
     holder_of,
-    is_held_by,
     order_of,
     permit_key,
     waiter_fields,
@@ -134,16 +134,16 @@ class PermitQueue(GrantQueue):
         Raises:
             NotHeld: The caller does not have them with this token.
         """
-        held = self._require_holder(txn, request)
-        self._finish(txn, request, decode_permit_holder(held.value).ticket)
+        held, ticket = self._require_holder(txn, request)
+        self._finish(txn, request, ticket)
         return self._take_back(txn, request.namespace, request.name, held)
 
-    def _require_holder(self, txn: DomainTxn, request: Claim) -> KeyValue:
-        """Return the holder record if it matches the request's session, owner and token."""
+    def _require_holder(self, txn: DomainTxn, request: Claim) -> tuple[KeyValue, str]:
+        """Return the holder record and its ticket, if session, owner and token match."""
         name, token = request.name, request.token
         held = txn.get(self.grant_key(request))
-        if is_held_by(held, request):
-            return held
+        if held and (holder := claimed_holder(held, request)):
+            return held, holder.ticket
         raise NotHeld(
             f"permits of {name!r} are not held with token {token} by this session and owner",
             name=name,

@@ -50,6 +50,7 @@ from coordinator.state.grants.grant_records import (
     SetWaiter,
     TicketRecord,
     Waiter,
+    claimed_holder,
     decode_holder,
     decode_permit_holder,
     decode_permit_ticket,
@@ -62,7 +63,6 @@ from coordinator.state.grants.grant_records import (
     has_waiter_of,
     holder_key,
     holder_of,
-    is_held_by,
     order_of,
     waiter_fields,
 )
@@ -355,8 +355,8 @@ class GrantQueue:
         Raises:
             NotHeld: The caller does not hold it with this token.
         """
-        held = self._require_holder(txn, request)
-        self._finish(txn, request, decode_holder(held.value).ticket)
+        held, ticket = self._require_holder(txn, request)
+        self._finish(txn, request, ticket)
         return self._end_grant(txn, request.namespace, request.name, held)
 
     def holder_for_operator(self, txn: DomainTxn, request: TokenRequest) -> KeyValue:
@@ -421,11 +421,11 @@ class GrantQueue:
         """Return whether a waiter can be granted as soon as a holder's grant ends."""
         return True
 
-    def _require_holder(self, txn: DomainTxn, request: Claim) -> KeyValue:
-        """Return the holder record if it matches the request's session, owner and token."""
+    def _require_holder(self, txn: DomainTxn, request: Claim) -> tuple[KeyValue, str]:
+        """Return the holder record and its ticket, if session, owner and token match."""
         held = txn.get(self.holder_key(request.namespace, request.name))
-        if is_held_by(held, request):
-            return held
+        if held and (holder := claimed_holder(held, request)):
+            return held, holder.ticket
         raise not_held(request, held)
 
     # ------------------------------------------------------------- timers and ended sessions
@@ -616,7 +616,7 @@ class ExclusiveQueue(GrantQueue):
         Raises:
             NotHeld: The caller does not hold it with this token.
         """
-        held = self._require_holder(txn, request)
+        held, _ = self._require_holder(txn, request)
         holder = decode_sole_holder(held.value)
         holder.value = request.value
         txn.put(held.key, encode_sole_holder(holder), held.lease)
