@@ -53,12 +53,13 @@ INTERFACE = [
         "_pick_again _record_response _abandon _snapshot",
         "The gRPC and httpx adapters report each attempt to the picker.",
     ),
+    Allowed("topics", "_link _in_next_cluster", "Handlers follow sessions to a restored cluster."),
     Allowed("config", "_copy _task _cluster", "A followed document is built on a local copy."),
     Allowed("_base", "_factory", "A decorator creates a new grant for each call."),
     Allowed("testing", "_title _dependents _rotation", "Test tools inspect what a client holds."),
     Allowed(
         "_internal",
-        "_link _journal _end _set_failure _describe",
+        "_link _journal _end _set_failure _describe _stream",
         "This module is the interface for the agent and the CLI.",
     ),
     Allowed(SERVER, "_internal", "The agent and the CLI reach the SDK's objects only through it."),
@@ -66,7 +67,7 @@ INTERFACE = [
         SERVER,
         "_base.health _connection.process _grants.grants _workers.registry consumers._settings "
         "config._document_type config._unknown_fields web._run_channel _explain _utf8_of "
-        "_refusal_reason",
+        "_refusal_reason _SDK_TICKET",
         "Defaults, types and functions are imported where needed, to keep startup fast.",
     ),
 ]

@@ -12,11 +12,10 @@ from coordinator.domains.topics import (
     leftovers,
     message_ids,
     model,
-    quota_relief,
     retention,
 )
 from coordinator.domains.topics.accounting import ACCOUNTING
-from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics
+from coordinator.domains.topics.consumers import backlog, deferred, deleted_topics, quota_relief
 from coordinator.domains.topics.consumers import commands as consumers
 from coordinator.domains.topics.consumers import rules as consumer_rules
 from coordinator.domains.topics.consumers.holding import skip_removed

@@ -9,7 +9,6 @@ from unittest import mock
 import pytest
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.commands import DOMAIN
 from coordinator.domains.topics.consumers import (
     deferred,
     deleted_topics,
@@ -26,7 +25,6 @@ from coordinator.domains.topics.selection import FILTER_SCAN_MAX
 from coordinator.state.keyspace.records import SYSTEM
 from coordinator.state.machine.entry import EntryTxn
 from coordinator.state.machine.runs import BeforeRun
-from coordinator.wire import systemkey
 from coordinator_sdk.errors import Exhausted, NotFound, TopicFull
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
@@ -39,64 +37,14 @@ from coordinator_sdk.protocol.consumers import (
     MessageTake,
 )
 from coordinator_sdk.protocol.publishing import MessageDraft, TopicPublishMany
-from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete, TopicPublish
-from tests.domains.fake_txn import FakeMachine, whole
-
-NS, GROUP = "default", "billing"
-Message = tuple[str, int]
-
-
-class Billing(FakeMachine):
-    """A state machine with shorthands for one group."""
-
-    def __init__(self) -> None:
-        super().__init__(DOMAIN, sessions=9)
-
-    @property
-    def group(self) -> records.ConsumerGroupRecord:
-        group = records.group_record(self, NS, GROUP)
-        assert group is not None
-        return group
-
-    def set(self, pattern: str = "orders.>", **settings: Any) -> None:
-        self.apply(ConsumerGroupSet(NS, GROUP, pattern, **settings))
-
-    def publish(self, topic: str = "orders.a", size: int = 0, **headers: str) -> Message:
-        return topic, self.apply(TopicPublish(NS, topic, bytes(size), headers)).sequence
-
-    def take(self, session: int = 1, limit: int = 100, **options: Any) -> Any:
-        return self.apply(MessageTake(NS, GROUP, session, limit, **{"begin": limit} | options))
-
-    def settle(self, taken: Any, session: int = 1, **fates: Any) -> Any:
-        return self.apply(MessageSettle(NS, GROUP, session, taken.token, **fates))
-
-    def drain(self, **options: Any) -> list[Message]:
-        """Take and acknowledge all that is available."""
-        seen: list[Message] = []
-        while (taken := self.take(**options)).token or taken.has_more:
-            seen += places(taken)
-            if taken.token:
-                self.settle(taken, done=[each.number for each in taken.deliveries])
-        return seen
-
-    def timers_of(self, kind: str) -> dict[bytes, int]:
-        return {key: ms for key, ms in self.timers.items() if systemkey.unpack(key)[2] == kind}
-
-    def fire(self, kind: str) -> None:
-        for key in self.timers_of(kind):
-            self.run_timer(key)
-
-    def kinds(self) -> list[Any]:
-        return [parts[2] for key in self.keys if (parts := systemkey.unpack(key))[1] == "topics"]
+from coordinator_sdk.protocol.topics import Retention, TopicCreate, TopicDelete
+from tests.domains.fake_txn import whole
+from tests.domains.topics.billing import GROUP, NS, Billing, Message, places
 
 
 def counted_reads() -> Any:
     """Return a context that counts the records that commands read by key."""
     return mock.patch.object(EntryTxn, "get", autospec=True, side_effect=EntryTxn.get)
-
-
-def places(taken: Any) -> list[Message]:
-    return [(each.message.topic, each.message.sequence) for each in taken.deliveries]
 
 
 def ranges(gaps: list[Any]) -> list[tuple[int, int]]:

@@ -15,7 +15,7 @@ from coordinator_sdk.errors import NoSpace, TopicFull
 from coordinator_sdk.protocol.consumers import ConsumerGroupSet, MessagesTaken, MessageTake
 from coordinator_sdk.protocol.quotas import QuotaPut
 from coordinator_sdk.protocol.topics import Retention, TopicCreate
-from tests.domains.topics.test_consumer_delivery import GROUP, NS, Billing, places
+from tests.domains.topics.billing import GROUP, NS, Billing, places
 
 
 def with_suspects(count: int, tries: int) -> Billing:

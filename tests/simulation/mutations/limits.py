@@ -10,9 +10,9 @@ from coordinator.domains.limits.budgets import BudgetQueue, LimitRecord
 def count_on_with_another_clock(refill: Any) -> Any:
     """A new leader goes on from what the clock of the last one said."""
 
-    def mutant(self: LimitRecord, term: int, clock_ms: int) -> None:
+    def mutant(self: LimitRecord, term: int, clock_ms: int, wall_ms: int = 0) -> None:
         self.term = term
-        refill(self, term, clock_ms)
+        refill(self, term, clock_ms, wall_ms)
 
     return mutant
 

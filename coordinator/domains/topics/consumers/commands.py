@@ -14,7 +14,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from coordinator.domains.topics import model as topics
-from coordinator.domains.topics import quota_relief
 from coordinator.domains.topics.consumers import (
     backlog,
     before_6,
@@ -22,6 +21,7 @@ from coordinator.domains.topics.consumers import (
     former_messages,
     group_patterns,
     holding,
+    quota_relief,
     records,
     rules,
     suspects,
