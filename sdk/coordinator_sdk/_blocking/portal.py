@@ -135,12 +135,7 @@ class Portal:
         background = self.background()
         background.run(self.client.connect)
         takeover, self._takeover, self._was_connect_called = self._takeover, None, True
-        if (
-            takeover
-            and self._left_to_parent
-            and not (self.is_entered or is_multiprocessing_child())
-        ):
-            takeover.claim()
+        if takeover and self._left_to_parent and not self.is_entered and takeover.claim():
             for register in self._left_to_parent:
                 self.run_now(partial(register, self.client))
         self._on_connected()

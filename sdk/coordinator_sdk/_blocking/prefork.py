@@ -1,7 +1,8 @@
 """Pass handlers and schedules from a preforking server's master on to its workers.
 
 Any call starts the registered functions, even one that a master makes while it imports the
-application. A fork alone does not reveal such a master, but a child that calls ``connect()`` does.
+application. A fork alone does not reveal such a master, but a worker that calls ``connect()`` does.
+Any other forked child may be a short-lived helper, so it leaves the functions to its parent.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from ..client import Client
 
 _log = logging.getLogger("coordinator_sdk")
+_SERVER_MODULES = ("gunicorn.arbiter", "uwsgi", "celery.concurrency.prefork")
 
 
 class Takeover:
@@ -31,15 +33,18 @@ class Takeover:
         with self._parent, self._child:
             await asyncio.get_running_loop().sock_recv(self._parent, 1)
         _log.warning(
-            "a forked process has called connect(), and takes over the handlers and schedules; to "
+            "a forked worker has called connect(), and takes over the handlers and schedules; to "
             "keep them in this process, call connect() before it forks"
         )
         await client._stop_taking_work(None)
 
-    def claim(self) -> None:
-        """Tell the parent that this process runs the functions."""
+    def claim(self) -> bool:
+        """Tell the parent that this process runs the functions; False unless it is a worker."""
+        if is_multiprocessing_child() or sys.modules.keys().isdisjoint(_SERVER_MODULES):
+            return False
         with contextlib.suppress(OSError):  # An earlier child has told it.
             self._child.send(b"!")
+        return True
 
 
 def is_multiprocessing_child() -> bool:

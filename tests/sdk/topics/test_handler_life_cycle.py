@@ -50,6 +50,8 @@ FORKS = """
 import os, sys, time
 from coordinator_sdk.sync import Client
 client, how = Client(sys.argv[1]), sys.argv[2]
+if how != "helper":
+    import gunicorn.arbiter
 client.connect() if how == "both" else client.kv.get("settings")
 
 @client.topics.handler(how, group=how)
@@ -63,6 +65,8 @@ if not (child := os.fork()):
         client.connect()
     with client:
         client.topics.publish(how + "-done", "ready")
+    if how == "helper":
+        client.close()
         os.read(reading, 1)
     os._exit(0)
 with client.topics.subscribe(how + "-done", start="earliest") as done:
@@ -106,7 +110,8 @@ def test_a_normal_exit_returns_the_running_message_unused(server):
 
 
 @pytest.mark.parametrize(
-    ("connects", "handles"), [("child", "child"), ("both", "parent"), ("neither", "parent")]
+    ("connects", "handles"),
+    [("child", "child"), ("both", "parent"), ("neither", "parent"), ("helper", "parent")],
 )
 def test_handlers_run_in_the_process_that_connects_first(server, connects, handles):
     result = run(FORKS, server.url, connects)
