@@ -27,6 +27,8 @@ from tests.support.waiting import block_until
 DEFAULT_ADDRESS = "127.0.0.1:2379"
 EXAMPLES = ("/v1/locks/jobs%2Ftickets%2F5", "/v1/locks/jobs/tickets/5")
 """Paths on the pages that have a name in the place of a parameter."""
+AGENT_PATHS = ("/v1/agent/reload",)
+"""Paths on the pages that the agent serves, not a member."""
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
 
@@ -259,7 +261,7 @@ def test_every_route_on_the_pages_exists(server: CoordinatorProcess, repository:
         f"{page.name}: {method} {path}"
         for page in repository.glob("docs/**/*.md")
         for method, path in re.findall(r"`(GET|PUT|POST|DELETE) (/v1/[^`?]+)", page.read_text())
-        if method.lower() not in paths.get(path, {}) and path not in EXAMPLES
+        if method.lower() not in paths.get(path, {}) and path not in EXAMPLES + AGENT_PATHS
     ]
     assert unknown == []
 

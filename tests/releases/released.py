@@ -56,6 +56,12 @@ class Release:
         return probes + (["--dns-zones", "svc.example"] if self.format >= 5 else [])
 
     @property
+    def format_refusal(self) -> str:
+        """What its server says about data of a newer format."""
+        words = "but this release supports only" if self.format >= 6 else "this release knows"
+        return f"{words} up to format {self.format}"
+
+    @property
     def can_return(self) -> bool:
         """Whether members of today's release can become members of this one again."""
         return self.format == FORMAT

@@ -156,10 +156,7 @@ def open_directory(release: Release, tmp_path: Path) -> None:
         return
     server.spawn()
     assert server.wait_until_ended() != 0
-    assert (
-        f"revision format {FORMAT}, this release knows up to format {release.format}"
-        in server.output()
-    )
+    assert f"revision format {FORMAT}, {release.format_refusal}" in server.output()
 
 
 def open_backup(release: Release, tmp_path: Path) -> None:

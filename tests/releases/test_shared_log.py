@@ -57,4 +57,4 @@ async def test_replicas_of_two_releases_share_a_log(
             else:
                 other.spawn()
                 assert other.wait_until_ended() != 0
-                assert f"this release knows up to format {release.format}" in other.output()
+                assert release.format_refusal in other.output()

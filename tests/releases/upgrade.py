@@ -94,7 +94,7 @@ async def upgrade_under_load(release: Release, tmp_path: Path) -> None:
         release.take(late)
         late.spawn()
         assert late.wait_until_ended() != 0
-        assert f"this release knows up to format {release.format}" in late.output()
+        assert release.format_refusal in late.output()
     except BaseException as error:
         error.add_note(cluster.output())
         raise
