@@ -328,6 +328,9 @@ class Config:
         LOG_GROUP,
         is_secret=True,
     )
+    postgres_allow_fsync_off: bool = _flag(
+        False, "Accept fsync = off, if storage is durable by other means.", LOG_GROUP, switch
+    )
     etcd_password: str = field(default="", repr=False)
     etcd_password_file: str = field(default="", repr=False)
     postgres_password: str = field(default="", repr=False)

@@ -23,6 +23,7 @@ from coordinator.node.upgrade import Upgrade
 from coordinator.state.domain import Domain
 from coordinator.state.keyspace.watch import WatchHub
 from coordinator.state.machine.machine import Machine
+from coordinator.state.machine.membership import member_infos
 from coordinator_sdk.errors import NotApplied
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from coordinator.replica.effects import Append, Proposal
     from coordinator.wire.raft import Message
     from coordinator_sdk.errors import CoordinatorError
+    from coordinator_sdk.protocol.cluster import MemberInfo
 
 OnLeaseTimes = Callable[["list[int] | CoordinatorError"], None]
 """Called with the remaining milliseconds of each lease, or with an error."""
@@ -185,6 +187,21 @@ class ClusterView(ABC):
     @abstractmethod
     def reaches_leader(self) -> bool:
         """Return whether writes sent to this member would get through."""
+
+    @property
+    def has_served(self) -> bool:
+        """Whether this member has run before, so that it has a state to serve without a leader."""
+        own = self._replica.machine.members.get(self._member_id)
+        return own is not None and own.is_started
+
+    def members(self) -> list[MemberInfo]:
+        """Return the members that are listed and advertised to clients, by id."""
+        return member_infos(self._replica.machine)
+
+    def refresh_statuses(self) -> None:
+        """Keep `statuses` current; call it every few seconds."""
+        if others := [each for each in self._replica.machine.members if each != self._member_id]:
+            self.statuses.ask(others)
 
     def reachable_members(self) -> list[int]:
         """Return the other members that this one can reach."""

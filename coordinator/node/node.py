@@ -27,7 +27,6 @@ from coordinator.node.traffic import Traffic
 from coordinator.replica.effects import VALID_MS, Proposal, refused_retry
 from coordinator.state.keyspace.records import USER
 from coordinator.state.keyspace.watch import WatchHub
-from coordinator.state.machine import membership
 from coordinator.state.machine.commands import LARGE
 from coordinator.state.machine.requests import Outcome
 from coordinator.storage.errors import StorageClosed, StorageError
@@ -213,12 +212,16 @@ class Node:
             ended.cancel()
 
     async def _join(self) -> None:
-        if await self._wait_for_leader():
-            await self._publish_member()
-            await self._wait_for_first_format()
-        else:
+        if not await self._wait_for_leader():
             _log.warning("%s; serving this member's local state until then", self.awaited())
-            self._publishing = asyncio.create_task(self._publish_member())
+        elif await self._publish_member():
+            await self._wait_for_first_format()
+            return
+        self._publishing = asyncio.create_task(self._publish_when_possible())
+
+    async def _publish_when_possible(self) -> None:
+        while not await self._publish_member():  # noqa: ASYNC110
+            await asyncio.sleep(0.5)
 
     async def _wait_for_leader(self) -> bool:
         """Wait until reads and writes work; False if a restarted member stays leaderless."""
@@ -227,8 +230,7 @@ class Node:
             self.read(partial(_resolve, answer))
             while not answer.done():
                 await asyncio.wait((answer,), timeout=0.2)
-                own = self.machine.members.get(self.member_id)
-                if self.cluster.leader_watch.is_leaderless and own is not None and own.is_started:
+                if self.cluster.leader_watch.is_leaderless and self.cluster.has_served:
                     return False
             if answer.result() is None:
                 return True
@@ -242,20 +244,24 @@ class Node:
         while self.machine.format < FORMAT and not self.machine.conf_state.voters:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
-    async def _publish_member(self) -> None:
+    async def _publish_member(self) -> bool:
+        """Record this member's attributes in the state; False if the log accepts no writes."""
         assert self._booted is not None
         while (
             command := publication(self.config, self._booted.identity, self.machine)
         ) is not None:
             try:
                 await self.execute(command)
-                return
+                break
+            except NoSpace:
+                return False
             except NotFound as error:
                 if error.details.get("removed"):
                     raise MemberRemoved("this member was removed from the cluster") from None
                 raise MembershipEnded(str(error)) from None
             except (Unavailable, OutcomeUnknown):
                 await asyncio.sleep(0.5 if self.cluster.leader_watch.is_leaderless else 0.05)
+        return True
 
     async def stop(self) -> None:
         """Flush and close everything. Safe to call more than once."""
@@ -503,7 +509,7 @@ class Node:
 
     def members(self) -> list[MemberInfo]:
         """Return the members of the cluster, by id."""
-        return membership.member_infos(self.machine)
+        return self.cluster.members()
 
     @property
     def is_disk_full(self) -> bool:
@@ -553,7 +559,7 @@ class Node:
     def client_urls(self, *, others_only: bool = False) -> list[str]:
         """Return the client URLs of all members, this one's first."""
         own = self.member_id
-        members = self.machine.members
+        members = {each.member: each for each in self.members()}
         # Each member rotates the list to its own id, so that failovers spread over the members.
         order = sorted(members, key=lambda member: (member < own, member))
         urls = [] if others_only else list(self.config.advertise_client_urls)
@@ -573,7 +579,8 @@ class Node:
             return False
         # Until a new member has published its format, the newest commands are refused.
         own = self.machine.members.get(self.member_id)
-        return own is not None and own.is_started and self.replica.standing.lead != 0
+        is_published = own is not None and own.is_started
+        return (is_published or self.cluster.lacks_space) and self.replica.standing.lead != 0
 
     # Callbacks of the loop and the cluster view.
 

@@ -5,12 +5,14 @@ Layout:
     lock            held by the running process, contains its process id
     replica         replica id, directory id and cluster id
     state.db        the state database
+    before-failover/  the state database from before the last failover that lost commits
     tls/            self-generated certificates
 
 Anything that is missing or damaged here is restored from the shared log.
 """
 
 import os
+import shutil
 from contextlib import suppress
 from pathlib import Path
 
@@ -78,6 +80,18 @@ class ReplicaDirectory(DataDirectory):
         """Remove the state database, which must not be open."""
         for suffix in ("", "-wal", "-shm", INSTALL_SUFFIX):
             discard(self._files, f"{self.state_path}{suffix}")
+
+    def set_state_aside(self) -> Path:
+        """Move the closed state database into a folder, in place of an older copy; return that."""
+        folder = self.path / "before-failover"
+        with os_errors(f"moving the state to {folder}"):
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir()
+            for suffix in ("-wal", ""):
+                with suppress(FileNotFoundError):
+                    shutil.move(f"{self.state_path}{suffix}", folder)
+        self.forget_state()
+        return folder
 
     def forget_identity(self) -> None:
         """Remove the identity, so that the next start picks a new id and loads the log's state."""

@@ -65,3 +65,7 @@ SCHEDULE_ACCOUNTING = 6  # Starts are confirmed, missed times are counted, and a
 LIMIT_CATCH_UP = 6  # Small bursts catch up while clients keep waiting.
 LIMIT_TRY_ONCE = 6  # ``try_once`` has an effect.
 LIMIT_REFILL_FROM_TRY = 7  # The units of a try are refilled from its time, not from its report.
+
+# Shared logs.
+TIMER_START_TIMES = 7  # A timer records when it began, so that it outlasts the replicas.
+STATUS_ANNOUNCED = 7  # A replica that knows this format announces changes of its status.

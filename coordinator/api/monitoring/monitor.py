@@ -162,10 +162,7 @@ class Monitor:
             self._time_a_read()
 
     def _check_deep(self, wall_ms: int) -> None:
-        node = self._node
-        others = [member for member in node.machine.members if member != node.member_id]
-        if others:
-            node.cluster.statuses.ask(others)
+        self._node.cluster.refresh_statuses()
         finders = (self._find_floods, *self._finders)
         self._deep_findings = [each for find in finders for each in self._run_finder(find, wall_ms)]
 

@@ -178,6 +178,10 @@ class EtcdLog:
             raise LogRewound(f"the log in etcd no longer has the batch at position {reached}")
         return Appended(position, is_new=False)
 
+    async def has_failed_over(self, timeline: int) -> bool:
+        """Return False, because etcd has no timelines."""
+        return False
+
     async def end(self) -> int:
         """Return the last position."""
         reached, _ = self._last

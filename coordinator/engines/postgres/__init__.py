@@ -47,4 +47,9 @@ def open_log(config: Config) -> PostgresLog:
         def read_password() -> str:
             return config.postgres_password
 
-    return PostgresLog(config.postgres_url, config.postgres_schema, read_password)
+    return PostgresLog(
+        config.postgres_url,
+        config.postgres_schema,
+        read_password,
+        allow_fsync_off=config.postgres_allow_fsync_off,
+    )

@@ -13,6 +13,7 @@ import secrets
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
+from coordinator.engines.postgres.dialer import Dialer
 from coordinator.engines.postgres.errors import READ_ONLY, STATEMENT_LOST, log_error, state_of
 from coordinator.engines.shared.core.ports import LogError, LogFull, LogUnreachable
 
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 
 CALL_SECONDS: Final = 3.0
 """Default timeout of a call, without connecting."""
+READ_ONLY_SECONDS: Final = 0.5
+"""How long a session that refuses writes is kept, so that not every refusal costs a login."""
 
 _ABANDONED: Final = """
 SELECT CASE wait_event_type WHEN 'Lock' THEN 'Lock' ELSE coalesce(wait_event, 'CPU') END
@@ -65,6 +68,9 @@ class PostgresConnection:
         self._on_connect = on_connect
         self._lock = asyncio.Lock()
         self._connection: Any = None
+        self._dialer = Dialer(server)
+        self._server_start_time = 0
+        self._connected_at = 0.0
         self._shared_label = f"/* coordinator {quote(schema, safe='')} {purpose} "
         self._label = f"{self._shared_label}{secrets.token_hex(8)} */ "
         self._process = 0
@@ -106,6 +112,7 @@ class PostgresConnection:
     def close(self) -> None:
         """Disconnect for good."""
         self._is_closed = True
+        self._dialer.close()
         self.disconnect()
 
     async def _run(self, start: Callable[[Any], Awaitable[Any]], seconds: float) -> Any:
@@ -113,9 +120,13 @@ class PostgresConnection:
         try:
             async with asyncio.timeout(seconds) as timeout, self._lock:
                 self._check_open()
+                if self._server_start_time != self._server.start_time:
+                    self.disconnect()  # Another connection has found a new primary.
                 if self._connection is None or self._connection.is_closed():
                     timeout.reschedule(None)  # Connecting has its own timeout for each server.
-                    self._connection = await self._server.connect()
+                    session = await self._dialer.connect()
+                    self._connection, self._connected_at = session.connection, now()
+                    self._server_start_time = session.start_time
                     self._is_prepared = False
                     timeout.reschedule(now() + seconds)
                 return await self._call(self._connection, start)
@@ -185,6 +196,9 @@ class PostgresConnection:
             if await connection.fetchval("SELECT pg_is_in_recovery()"):
                 self.disconnect()
                 raise LogUnreachable(f"{self._server.name} is a standby now") from error
+            # A session keeps the setting that it began with, even after writes are allowed again.
+            if asyncio.get_running_loop().time() - self._connected_at >= READ_ONLY_SECONDS:
+                self.disconnect()
             raise LogFull(
                 f"{self._server.name} rejects writes because default_transaction_read_only is on; "
                 "hosting services set this when the disk is nearly full"

@@ -25,6 +25,11 @@ def state_of(error: BaseException) -> str:
     return getattr(error, "sqlstate", None) or ""
 
 
+def is_function_refused(error: LogError) -> bool:
+    """Return whether a statement failed as its function is unsupported, forbidden or missing."""
+    return state_of(error.__cause__ or error) in ("0A000", "42501", "42883", "55000")
+
+
 def log_error(error: Exception, server: str) -> LogError:
     """Translate an error.
 

@@ -11,15 +11,25 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from coordinator.engines.postgres import server_settings
-from coordinator.engines.postgres.connection import PostgresConnection
-from coordinator.engines.postgres.errors import CREATED_CONCURRENTLY, state_of
+from coordinator.engines.postgres.connection import CALL_SECONDS, PostgresConnection
+from coordinator.engines.postgres.errors import CREATED_CONCURRENTLY, is_function_refused, state_of
 from coordinator.engines.postgres.server import PostgresServer, ReadPassword
-from coordinator.engines.postgres.tables import RELATIONS, TABLES, Statements, creation_script
+from coordinator.engines.postgres.tables import (
+    READ_BYTES,
+    READ_BYTES_MIN,
+    RELATIONS,
+    TABLES,
+    TIMELINE,
+    TIMELINE_MAX,
+    Statements,
+    creation_script,
+)
 from coordinator.engines.postgres.wakeup import PollInterval, Wakeup
 from coordinator.engines.shared.core.ports import (
     WINDOW,
     Appended,
     LogError,
+    LogFull,
     LoggedBatch,
     LogRefused,
     LogRewound,
@@ -54,15 +64,28 @@ class PostgresLog:
         url: The connection URL.
         schema: The schema that holds the log.
         read_password: Returns the password for each connection; by default the driver finds one.
+        allow_fsync_off: Whether to accept a server that does not sync its files.
 
     Raises:
         LogRefused: The URL is invalid.
     """
 
-    def __init__(self, url: str, schema: str, read_password: ReadPassword | None = None) -> None:
+    def __init__(
+        self,
+        url: str,
+        schema: str,
+        read_password: ReadPassword | None = None,
+        *,
+        allow_fsync_off: bool = False,
+    ) -> None:
         self._server = PostgresServer(url, read_password)
         self._schema = schema
         self._statements = Statements.of(schema)
+        self._allow_fsync_off = allow_fsync_off
+        self._has_timelines = True
+        self._probed_start_time = 0
+        self._has_discarded = False
+        self._read_bytes = READ_BYTES
         self._writer = PostgresConnection(self._server, schema, "writer")
         self._reader = PostgresConnection(self._server, schema, "reader")
         self._follower = PostgresConnection(self._server, schema, "follower", self._listen)
@@ -86,17 +109,23 @@ class PostgresLog:
         """Connect, create the log if it does not exist, and return the cluster id."""
         (row,) = await self._snapshots.fetch(server_settings.QUERY)
         settings = server_settings.ServerSettings(*row)
-        if reasons := server_settings.refusals(settings):
+        if reasons := server_settings.refusals(settings, allow_fsync_off=self._allow_fsync_off):
             raise LogRefused(f"{self._server.name}: {'; '.join(reasons)}")
         for text in server_settings.warnings(settings):
             _log.warning("%s: %s", self._server.name, text)
         while not self._cluster:
             if not await self._has_tables():
                 await self._make_tables()
-            rows = await self._snapshots.fetch(self._statements.cluster)
+            try:
+                rows = await self._snapshots.fetch(self._statements.cluster)
+            except LogUnreachable as error:
+                if is_function_refused(error):
+                    raise LogRefused(f"{error}; pg_logical_emit_message() is required") from error
+                raise
             if not rows:
                 raise LogRefused(f"{self._server.name}: the table 'cluster' is empty")
             self._cluster = rows[0]["id"]
+        await self._probe_timeline(self._snapshots)
         # Reconnect: this connection caches no statements, as a pooler was not yet ruled out.
         self._snapshots.disconnect()
         return self._cluster
@@ -119,6 +148,8 @@ class PostgresLog:
         script = creation_script(self._schema, cluster, with_schema=not has_schema)
         try:
             await self._snapshots.run(script)
+        except LogFull as error:
+            raise LogUnreachable(str(error)) from error  # Wait until it accepts writes.
         except LogError as error:
             if state_of(error.__cause__ or error) not in CREATED_CONCURRENTLY:
                 raise
@@ -140,9 +171,11 @@ class PostgresLog:
 
     async def append(self, name: str, seen: int, data: bytes, timeline: int = 0) -> Appended:
         """Append a batch durably, unless it is there, is stale, or is for another timeline."""
-        newest = self._newest
+        if self._probed_start_time != self._server.start_time:
+            await self._probe_timeline(self._writer)  # A restart may have changed the settings.
+        newest, statements = self._newest, self._statements
         (row,) = await self._writer.fetch(
-            self._statements.append,
+            statements.append if self._has_timelines else statements.append_by_start_time,
             *(self._cluster, newest.position, newest.name, name, seen, data, seen + WINDOW),
             timeline,
         )
@@ -212,7 +245,15 @@ class PostgresLog:
         """Return the next batches after a position, and the end of the log."""
         newest = self._newest
         expected = self._cluster, newest.position, newest.name
-        rows = await self._follower.fetch(self._statements.read, *expected, after)
+        now = asyncio.get_running_loop().time
+        nbytes, began = self._read_bytes, now()
+        try:
+            rows = await self._follower.fetch(self._statements.read, *expected, after, nbytes)
+        finally:  # Over a slow link, request only as much as arrives before the timeout.
+            if now() - began > CALL_SECONDS / 2:
+                self._read_bytes = max(nbytes // 2, READ_BYTES_MIN)
+            elif now() - began < CALL_SECONDS / 4:
+                self._read_bytes = min(nbytes * 2, READ_BYTES)
         first = self._first_row(rows, newest, self._follower)
         if first["trimmed"] > after:
             raise LogTrimmed(f"the log was trimmed up to {first['trimmed']}")
@@ -230,7 +271,13 @@ class PostgresLog:
     # ------------------------------------------------------------ snapshots
 
     async def save_piece(self, snapshot: str, number: int, data: bytes) -> None:
-        """Write a piece of an unpublished snapshot."""
+        """Write a piece of an unpublished snapshot.
+
+        A process first discards other such snapshots, or short-lived replicas would pile them up.
+        """
+        while not self._has_discarded:
+            discard = self._statements.discard_unpublished
+            self._has_discarded = not await self._snapshots.fetch(discard, snapshot)
         query = self._statements.save_piece
         await self._snapshots.fetch(query, snapshot, number, data, seconds=LONG_SECONDS)
 
@@ -262,6 +309,29 @@ class PostgresLog:
         await self._snapshots.fetch(self._statements.discard_snapshots, seconds=LONG_SECONDS)
 
     # ------------------------------------------------------------ detecting failovers and rewinds
+
+    async def has_failed_over(self, timeline: int) -> bool:
+        """Return whether the log has moved on from a timeline."""
+        current = await self._probe_timeline(self._snapshots)
+        # Start times have no order, because a standby may have started before its primary.
+        return current != timeline if timeline > TIMELINE_MAX else current > timeline
+
+    async def _probe_timeline(self, connection: PostgresConnection) -> int:
+        """Return the server's timeline, or its start time if timelines cannot reveal lost commits.
+
+        That is so if the host refuses the WAL functions, or if it does not sync its own files.
+        """
+        query = f"SELECT {TIMELINE} WHERE current_setting('fsync')::boolean"
+        try:
+            rows, reason = await connection.fetch(query), "fsync is off"
+        except LogError as error:
+            if not is_function_refused(error):
+                raise
+            rows, reason = [], str(error).splitlines()[0]
+        if self._has_timelines and not rows:
+            _log.info("every restart of PostgreSQL counts as a failover (%s)", reason)
+        self._has_timelines, self._probed_start_time = bool(rows), self._server.start_time
+        return (rows[0][0] or 0) if rows else self._server.start_time
 
     def _first_row(
         self, rows: list[Any], newest: LoggedBatch, connection: PostgresConnection

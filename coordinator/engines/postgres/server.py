@@ -1,33 +1,48 @@
-"""Finds the primary among the servers of a PostgreSQL, and connects to it."""
+"""The servers of a PostgreSQL: their addresses, and how to open a session on one."""
 
 from __future__ import annotations
 
 import asyncio
 import os
-from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import asyncpg
 
 from coordinator.config.postgres_rules import parse_postgres_url
 from coordinator.engines.postgres.certificates import require_files, system_context
-from coordinator.engines.postgres.errors import log_error
 from coordinator.engines.postgres.passfile import password_from_file
-from coordinator.engines.shared.core.ports import LogError, LogRefused, LogUnreachable
+from coordinator.engines.shared.core.ports import LogRefused, LogUnreachable
 
 ReadPassword = Callable[[], str]
-CONNECT_SECONDS: Final = 1.5
-"""Initial timeout for one server without ``connect_timeout``; short, for quick failovers."""
-CONNECT_SECONDS_MAX: Final = 24.0
-"""The timeout doubles up to this value while servers do not answer in time."""
+Host = tuple[str, int | None]
 DURABLY: Final = """
 set_config('synchronous_commit',
     CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
     ELSE current_setting('synchronous_commit') END, true)
 """
 """Makes the transaction sync before it is acknowledged, whatever the user's settings say."""
-_GREETING: Final = "SELECT pg_backend_pid() AS process, pg_is_in_recovery() AS is_standby"
+START_TIME: Final = "(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint"
+"""When the server started, in microseconds; it tells apart the servers behind one address."""
+_GREETING: Final = f"""
+SELECT pg_backend_pid() AS process, pg_is_in_recovery() AS is_standby, {START_TIME} AS start_time,
+    current_setting('transaction_read_only')::boolean AS is_read_only
+"""
+
+
+class Session(NamedTuple):
+    """A new asyncpg connection to a primary, and what its server said about itself."""
+
+    connection: Any
+    host: Host
+    start_time: int
+    is_read_only: bool
+
+
+def name_of(host: Host) -> str:
+    """Return the display name of a server."""
+    address, port = host
+    return f"PostgreSQL at {address or 'the default address'}{f':{port}' if port else ''}"
 
 
 class PostgresServer:
@@ -39,6 +54,9 @@ class PostgresServer:
             URL, the environment and ``.pgpass``.
 
     Attributes:
+        hosts: All servers, beginning with the one that was last used.
+        start_time: The `START_TIME` of the server that was last used; 0 before the first session.
+        connect_seconds: The URL's ``connect_timeout``, if it has one.
         is_pooled: Whether there is a connection pooler. Then each transaction may get another
             session, so prepared statements and notifications don't work. True until known.
         loses_statements: Whether a lost prepared statement has revealed the pooler.
@@ -50,56 +68,29 @@ class PostgresServer:
         except ValueError as error:
             raise LogRefused(f"the URL of PostgreSQL: {error}") from None
         self._address = address
-        self._hosts = deque(address.hosts)
+        self.hosts: list[Host] = list(address.hosts)
         self._read_password = read_password
-        self._connect_seconds = CONNECT_SECONDS
+        self.connect_seconds = address.connect_seconds
         self.is_pooled = True
         self.loses_statements = False
-        self._has_connected = False
+        self.start_time = 0
 
     @property
     def name(self) -> str:
         """Display name of the server that the next connection tries first."""
-        host, port = self._hosts[0]
-        return f"PostgreSQL at {host or 'the default address'}{f':{port}' if port else ''}"
+        return name_of(self.hosts[0])
 
-    async def connect(self) -> Any:
-        """Connect to the primary.
+    def use(self, session: Session) -> None:
+        """Make a session's server the one that all connections of the replica use."""
+        self.hosts.sort(key=lambda host: host != session.host)
+        self.start_time = session.start_time
+
+    async def open_session(self, host: str, port: int | None) -> Session:
+        """Connect to one server, without a timeout.
 
         Raises:
-            LogUnreachable: No server answers as the primary, or they refuse credentials that worked
-                before: during a rotation, the two sides may briefly have different ones.
-            LogRefused: All servers refuse with a permanent error, and none ever accepted.
+            LogUnreachable: It is a standby.
         """
-        errors: list[LogError] = []
-        timeouts = 0
-        now = asyncio.get_running_loop().time
-        for _ in range(len(self._hosts)):
-            server, name, began = self._hosts[0], self.name, now()
-            try:
-                async with asyncio.timeout(self._address.connect_seconds or self._connect_seconds):
-                    connection = await self._connect_to(*server)
-            except Exception as error:
-                errors.append(log_error(error, name))
-                timeouts += isinstance(error, TimeoutError)
-                if self._hosts[0] == server:  # Else another connection has moved on already.
-                    self._hosts.rotate(-1)
-            else:
-                self._has_connected = True
-                self._allow(2 * (now() - began))
-                return connection
-        # A silent former primary must not slow down the search while its standby is promoted.
-        if timeouts == len(errors) or (timeouts and not self._has_connected):
-            self._allow(2 * self._connect_seconds)
-        text = "; ".join(map(str, errors))
-        if not self._has_connected and all(isinstance(error, LogRefused) for error in errors):
-            raise LogRefused(text)
-        raise LogUnreachable(text)
-
-    def _allow(self, seconds: float) -> None:
-        self._connect_seconds = min(max(seconds, CONNECT_SECONDS), CONNECT_SECONDS_MAX)
-
-    async def _connect_to(self, host: str, port: int | None) -> Any:
         try:
             connection = await asyncpg.connect(
                 self._address.url,
@@ -117,14 +108,14 @@ class PostgresServer:
         try:
             greeting = await connection.fetchrow(_GREETING)
             if greeting["is_standby"]:
-                raise LogUnreachable(f"{self.name} is a standby")
+                raise LogUnreachable(f"{name_of((host, port))} is a standby")
         except BaseException:
             connection.terminate()
             raise
         # A pooler announces another process id than that of the session behind it.
         has_other_pid = greeting["process"] != connection.get_server_pid()
         self.is_pooled = has_other_pid or self.loses_statements
-        return connection
+        return Session(connection, (host, port), greeting["start_time"], greeting["is_read_only"])
 
     def _credentials(self, host: str, port: int | None) -> dict[str, Any]:
         """Return the driver's arguments that come from files, which may change. Blocks."""

@@ -41,13 +41,16 @@ class ServerSettings(Struct, frozen=True):
     standbys: int
 
 
-def refusals(settings: ServerSettings) -> list[str]:
+def refusals(settings: ServerSettings, *, allow_fsync_off: bool = False) -> list[str]:
     """List the reasons why the server can't keep a log; each says what to do."""
     reasons = []
     if settings.version < VERSION_MIN:
         reasons.append(f"release {settings.version} is too old: {VERSION_MIN} or newer is needed")
-    if settings.fsync != "on":
-        reasons.append("fsync is off, so acknowledged writes are lost in a crash: turn it on")
+    if settings.fsync != "on" and not allow_fsync_off:
+        reasons.append(
+            "fsync is off, so acknowledged writes are lost in a crash: turn it on, or set "
+            "--postgres-allow-fsync-off if the host's storage is durable by other means"
+        )
     if settings.isolation not in ("read committed", "read uncommitted"):
         reasons.append(
             f"transactions are '{settings.isolation}' by default: for Coordinator's database "

@@ -10,7 +10,7 @@ import re
 from dataclasses import dataclass, fields
 from typing import Final
 
-from coordinator.engines.postgres.server import DURABLY
+from coordinator.engines.postgres.server import DURABLY, START_TIME
 from coordinator.engines.shared.core.ports import WINDOW
 from coordinator.wire.limits import BATCH_BYTES_MAX
 
@@ -26,6 +26,7 @@ WHERE nspname = $1 AND relname = ANY($2::text[])
 """
 """Which of some names are taken in a schema, and whether ``cluster`` is the table of a log."""
 READ_BYTES: Final = 4 * BATCH_BYTES_MAX
+READ_BYTES_MIN: Final = 64 << 10
 READ_ROWS: Final = 1000
 TRIM_ROWS: Final = 2000
 
@@ -53,11 +54,13 @@ A commit becomes visible without them when its wait is cancelled, its session is
 server restarts. So the query commits an empty change, which follows all visible commits in the WAL.
 It does so in its own transaction, because a second statement might reach another server.
 """
-_TIMELINE: Final = """
+TIMELINE: Final = """
     CASE WHEN NOT pg_is_in_recovery()
     THEN ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint END
 """
 """The server's timeline, with which the name of a WAL file begins. A promotion changes it."""
+TIMELINE_MAX: Final = 1 << 32
+"""Above this, a number is the server's start time, which stands in for a timeline on some hosts."""
 
 _CREATE: Final = """
 CREATE TABLE $schema.cluster (
@@ -151,6 +154,12 @@ END
 $body$;
 
 """
+_APPEND: Final = f"""
+    SELECT appended.*, timeline, {_WARNINGS}
+    FROM (SELECT $timeline AS timeline) AS server, $schema.append_batch(
+        $1, $2, $3, $4, $5, $6, CASE WHEN $8::bigint IN (0, timeline) THEN $7::bigint ELSE 0 END
+    ) AS appended
+"""
 
 
 @dataclass(frozen=True)
@@ -158,12 +167,8 @@ class Statements:
     """The parameterized statements for the tables of one schema."""
 
     cluster: str = "SELECT id, $confirm[true] FROM $schema.cluster"
-    append: str = f"""
-        SELECT appended.*, timeline, {_WARNINGS}
-        FROM (SELECT {_TIMELINE} AS timeline) AS server, $schema.append_batch(
-            $1, $2, $3, $4, $5, $6, CASE WHEN $8::bigint IN (0, timeline) THEN $7::bigint ELSE 0 END
-        ) AS appended
-    """
+    append: str = _APPEND.replace("$timeline", TIMELINE)
+    append_by_start_time: str = _APPEND.replace("$timeline", START_TIME)
     end: str = """
         SELECT pg_is_in_recovery() AS is_standby, $same($1, $2, $3) AS is_same,
             $confirm[(SELECT max(position) FROM $schema.log) > $4],
@@ -179,7 +184,7 @@ class Statements:
                     SELECT * FROM $schema.log WHERE position > $4
                     ORDER BY position LIMIT {READ_ROWS}
                 ) AS next
-            ) AS sized WHERE nbytes <= {READ_BYTES} OR position = $4 + 1
+            ) AS sized WHERE nbytes <= $5 OR position = $4 + 1
         ) AS batch ON true ORDER BY position
     """
     trim: str = f"SELECT *, {_WARNINGS} FROM $schema.trim_log($1, {WINDOW}, {TRIM_ROWS})"
@@ -193,6 +198,14 @@ class Statements:
     discard_snapshots: str = """
         DELETE FROM $schema.snapshots USING $schema.cluster
         WHERE name IS DISTINCT FROM snapshot AND former IS DISTINCT FROM snapshot
+    """
+    # The lock keeps `publish_snapshot` from counting pieces that are being deleted. It also blocks
+    # appends, so few pieces are deleted at a time.
+    discard_unpublished: str = """
+        DELETE FROM $schema.snapshots WHERE (name, number) IN (
+            SELECT name, number FROM $schema.snapshots WHERE name <> $1
+                AND name IS DISTINCT FROM (SELECT snapshot FROM $schema.cluster FOR UPDATE) LIMIT 8
+        ) RETURNING number
     """
 
     @classmethod

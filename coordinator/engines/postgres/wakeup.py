@@ -6,8 +6,8 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-LISTENING_SECONDS: Final = 1.0
-"""Poll interval while notifications work, because one can be lost."""
+LISTENING_SECONDS: Final = 1.25
+"""Poll interval while notifications work, because one can be lost; heartbeats are more frequent."""
 POLL_SECONDS: Final = (0.005, 0.1)
 """The shortest and the longest poll interval without notifications."""
 

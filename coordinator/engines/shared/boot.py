@@ -1,21 +1,22 @@
 """Builds a replica from its cached state, or from the snapshot in the shared log.
 
 The data directory is only a cache. It is used unless the log's snapshot is newer; a missing or
-damaged state is fetched from the log.
+damaged state is fetched from the log, and so is one with changes that a failover has lost.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from coordinator.engines.shared import streams
 from coordinator.engines.shared.core.batch import LogPlace, facts_of, place_of
 from coordinator.engines.shared.core.order import SharedOrder, begin
-from coordinator.engines.shared.core.ports import LogError, LogUnreachable, SharedLog
+from coordinator.engines.shared.core.ports import LogError, LogTrimmed, LogUnreachable, SharedLog
+from coordinator.engines.shared.core.timelines import can_raise
 from coordinator.engines.shared.driver import require_cluster, unusable
 from coordinator.engines.shared.retry import LogRetry, ThrottledWarnings
 from coordinator.node.cluster_view import ReleaseTooOld
@@ -44,6 +45,10 @@ JITTER_MS: Final = (100, 400)
 """Range of a replica's random delay before it expires leases while off duty, or takes over."""
 TIMEOUT_SECONDS: Final = 5.0
 """How long a replica with a cached state waits for the log before it serves that state."""
+LOST_CHANGES: Final = (
+    "a failover of the database has lost commits, which may include acknowledged writes; moved "
+    "this replica's state at revision %d to %s, and reloading the state from the shared log"
+)
 
 
 @dataclass
@@ -137,6 +142,13 @@ async def boot_replica(
             if former is None or (cached.is_empty and former.cluster_id != cluster):
                 cache.create_identity(member_id=draw.getrandbits(62) + 1, cluster_id=cluster)
             require_cluster(cluster, cache.require().cluster_id)
+            if await retry.call(lambda: _has_lost_changes(cached, shared_log)):
+                await cached.store.close()
+                copy = await asyncio.to_thread(cache.set_state_aside)
+                _log.error(LOST_CHANGES, cached.machine.keyspace.revision, copy)
+                cached = await _load(cache, directory, domains)
+                opened.push_async_callback(cached.store.close)
+                retry = LogRetry(draw, on_failure=ThrottledWarnings().warn)  # Nothing is cached.
             installer = await fetch_snapshot(
                 shared_log, directory, cached.machine, cached.place, retry
             )
@@ -204,6 +216,22 @@ async def _load(
             await store.close()
         _log.warning("the state in %s %s; loading it from the shared log", cache.path, problem)
         await asyncio.to_thread(cache.forget_state)
+
+
+async def _has_lost_changes(cached: _CachedState, log: SharedLog) -> bool:
+    """Return whether a failover has removed batches from the log that the state includes.
+
+    Only then is it safe to continue without them, because the revision is raised on a new timeline.
+    """
+    machine, place = cached.machine, cached.place
+    if not (place.position and can_raise(machine) and await log.has_failed_over(machine.timeline)):
+        return False
+    if await log.end() < place.position:
+        return True
+    with suppress(LogTrimmed):  # Then the log's snapshot replaces the state.
+        async for batches in log.follow(place.position - 1):
+            return batches[0].name != place.name
+    return False
 
 
 def require_release(machine: Machine) -> None:

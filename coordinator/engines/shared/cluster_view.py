@@ -18,10 +18,12 @@ from coordinator.node.cluster_view import ClusterView, LogUnusable
 from coordinator.node.membership.bootstrap import publication
 from coordinator.node.snapshots.transfer import ReceivedSnapshot, load_received
 from coordinator.state.machine import formats
+from coordinator.wire import features
 from coordinator.wire.command import FORMAT
 from coordinator.wire.etcd_texts import BAD_TRANSFEREE
 from coordinator.wire.peer import decode_frame
 from coordinator_sdk.errors import Conflict, Unavailable
+from coordinator_sdk.protocol.cluster import MemberInfo
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -87,6 +89,8 @@ class SharedClusterView(ClusterView):
         super().__init__(booted, self._links, host)
         self.engine = host.config.engine
         self._publish_ms = 0
+        self._is_leaving = False
+        self._alive: list[int] = []
         self.membership = NoTransfer(booted.replica)
         self.leader_watch = LogWatch(
             order, system_of(self.engine), boottime_ns=host.environment.boottime_ns
@@ -100,6 +104,7 @@ class SharedClusterView(ClusterView):
             catch_up=self._catch_up,
         )
         order.on_message = self._receive
+        order.on_batch = self._links.on_batch_read
         order.on_duplicate_id = self._stop_duplicate
 
     # ------------------------------------------------------------ lifecycle
@@ -110,6 +115,7 @@ class SharedClusterView(ClusterView):
 
     async def leave(self) -> None:
         """Pass the duties on, announce the departure, and wait briefly for pending batches."""
+        self._is_leaving = True
         self._order.leave()
         self._schedule()
         now = asyncio.get_running_loop().time
@@ -166,6 +172,31 @@ class SharedClusterView(ClusterView):
     def reaches_leader(self) -> bool:
         """Return whether the log answers."""
         return not self.leader_watch.is_leaderless
+
+    @property
+    def has_served(self) -> bool:
+        """Whether the state is from an earlier run, which a clean stop removes from the members."""
+        return super().has_served or not self._booted.is_connected
+
+    def members(self) -> list[MemberInfo]:
+        """Return this replica and those that it has heard recently, by id.
+
+        The stored list proves nothing: in a copy of the database, it names the original's replicas.
+        """
+        own, config = self._member_id, self._host.config
+        alive = {own, *self._order.liveness.alive()}
+        members = {each.member: each for each in super().members() if each.member in alive}
+        if own not in members:  # The log has not accepted its publication yet.
+            urls = list(config.advertise_client_urls or config.listen_client_urls)
+            members[own] = MemberInfo(own, config.name, [], urls, False, True)
+        return [members[member] for member in sorted(members)]
+
+    def refresh_statuses(self) -> None:
+        """Announce changes instead of polling, as each reply is a commit that all replicas read."""
+        members, others = self._replica.machine.members, self.reachable_members()
+        announcing = [each for each in others if members[each].format >= features.STATUS_ANNOUNCED]
+        self.statuses.ask(others, announcing)
+        self.statuses.announce(announcing)
 
     # ------------------------------------------------------------ client requests
 
@@ -226,6 +257,9 @@ class SharedClusterView(ClusterView):
         machine, now_ms = replica.machine, replica.now_ms
         self.leader_watch.tick(now_ms)
         self._links.tick(now_ms, machine.members)
+        if (alive := self._order.liveness.alive()) != self._alive:
+            self._alive = alive
+            machine.members_version += 1  # Clients then read `members` again.
         self._upgrade.tick()
         self.comparison.tick()
         if machine.differs_from and not self._booted.has_diverged:
@@ -242,7 +276,7 @@ class SharedClusterView(ClusterView):
         machine, identity = self._replica.machine, self._booted.identity
         if self._publish_ms == 0 and identity.member_id not in machine.members:
             return  # The node makes the first publication when it starts.
-        if now_ms < self._publish_ms + PUBLISH_MS:
+        if self._is_leaving or now_ms < self._publish_ms + PUBLISH_MS:
             return
         self._publish_ms = now_ms
         command = publication(self._host.config, identity, machine)

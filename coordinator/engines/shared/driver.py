@@ -33,10 +33,9 @@ _log = logging.getLogger("coordinator.node.shared_log")
 
 REWOUND: Final = (
     "{error}. Entries that this replica has read are no longer in the log: the log's storage was "
-    "rolled back to an earlier state. To continue with that state, start every replica with an "
-    "empty --data-dir; fencing tokens may then be issued again, except after a failover of "
-    "PostgreSQL. To keep the later state, restore a backup into an empty log, with `coordctl "
-    "snapshot restore`"
+    "rolled back to an earlier state. After a failover of PostgreSQL, restarting this replica is "
+    "enough. Otherwise, restore a backup into an empty log with `coordctl snapshot restore`, or "
+    "start every replica with an empty --data-dir, after which fencing tokens may be issued again"
 )
 
 

@@ -1,8 +1,8 @@
 """Emulates peer links over the shared log, because replicas have no direct connections.
 
 A frame is split into messages that list their recipients. Messages travel in batches like commands,
-change no state, and are read only by replicas that are running at the time. A replica that has sent
-none for a while counts as disconnected.
+change no state, and are read only by replicas that are running at the time. A replica that has
+written no batch for a while counts as disconnected.
 """
 
 from __future__ import annotations
@@ -167,6 +167,11 @@ class LogLinks:
             self._partial[sender] = frame
             return None
         return frame.data
+
+    def on_batch_read(self, member: int) -> None:
+        """Link to a batch's writer. Messages alone would not do: none is sent without a link."""
+        if member in self._known_members:
+            self._mark_alive(member)
 
     def _mark_alive(self, member: int) -> None:
         is_new = member not in self._heard_ms

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from coordinator.wire.peer import StatusReply, StatusRequest
 from coordinator_sdk.protocol.cluster import ClusterStatusResult
@@ -13,6 +13,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from coordinator.node.peers.outbox import Outbox
+
+ANNOUNCED: Final = 1 << 62
+"""The call number of a status that nobody has asked for."""
+ANNOUNCE_SECONDS: Final = 60.0
+"""How often an unchanged status is announced, because an announcement can be lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,23 +58,40 @@ class StatusExchange:
         self._schedule = schedule
         self._clock = clock
         self._calls = 0
+        self._announced: tuple[object, ...] = ()
+        self._announced_at = 0.0
         self._requested: dict[int, tuple[int, float]] = {}
         self.received: dict[int, ReceivedStatus] = {}
         self.status: Callable[[], ClusterStatusResult] | None = None
         self.findings: list[ClusterFinding] = []
 
-    def ask(self, members: Iterable[int]) -> None:
-        """Ask these members for their status, and forget that of all others."""
+    def ask(self, members: Iterable[int], announcing: Iterable[int] = ()) -> None:
+        """Ask these members for their status, and forget that of all others.
+
+        Those that are ``announcing`` their changes are asked only until their status is known.
+        """
         wanted = set(members)
         for by_member in (self.received, self._requested):
             for gone in [member for member in by_member if member not in wanted]:
                 del by_member[gone]
         now = self._clock()
-        for member in sorted(wanted):
+        for member in sorted(wanted - (self.received.keys() & announcing)):
             self._calls += 1
             self._requested[member] = (self._calls, now)
             self._outbox.request_status(member, StatusRequest(self._calls))
         self._schedule()
+
+    def announce(self, members: Iterable[int]) -> None:
+        """Send this member's status to others, if its findings or request counts have changed."""
+        if self.status is None:
+            return
+        status, now = self.status(), self._clock()
+        news = (self.findings, status.reads, status.writes, status.errors)
+        if news != self._announced or now >= self._announced_at + ANNOUNCE_SECONDS:
+            self._announced, self._announced_at = news, now
+            for member in members:
+                self._outbox.reply_status(member, StatusReply(ANNOUNCED, status, self.findings))
+            self._schedule()
 
     def answer(self, member: int, request: StatusRequest) -> None:
         """Send a member the status of this one."""
@@ -81,6 +103,11 @@ class StatusExchange:
     def receive(self, member: int, reply: StatusReply) -> None:
         """Store a member's reply, unless a newer request has been sent since."""
         call, sent_at = self._requested.get(member, (0, 0.0))
+        now, former = self._clock(), self.received.get(member)
         if call == reply.call:
-            now = self._clock()
-            self.received[member] = ReceivedStatus(reply.status, now, now - sent_at, reply.findings)
+            round_trip = now - sent_at
+        elif reply.call == ANNOUNCED and former is not None:
+            round_trip = former.round_trip
+        else:
+            return
+        self.received[member] = ReceivedStatus(reply.status, now, round_trip, reply.findings)

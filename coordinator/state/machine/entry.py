@@ -136,7 +136,8 @@ class EntryTxn:
             self._report_leases()
         if self._timers_undo:
             records = self.machine.timers.records
-            self.machine.hash_effect([(key, records.get(key)) for key, _ in self._timers_undo])
+            changed = [(key, records.get(key)) for key, _ in self._timers_undo]
+            self.machine.hash_effect([(key, timer and timer.hashed()) for key, timer in changed])
             self._report_timers()
         return commit
 
@@ -207,7 +208,9 @@ class EntryTxn:
         if not -(1 << 63) <= duration_ms < 1 << 64:
             # Fail this entry now: a timer that can't be stored would stop the member later.
             raise OverflowError(f"the duration of a timer must fit into 64 bits: {duration_ms}")
-        timers.start(key, TimerRecord(domain, self.meta.index, duration_ms))
+        timers.start(
+            key, TimerRecord(domain, self.meta.index, duration_ms, self.machine.timer_start_ms)
+        )
 
     def cancel_timer(self, key: bytes) -> None:
         """Cancel a timer, if there is one."""

@@ -620,6 +620,12 @@ class Machine:
             else:
                 self.hooks.append(record)
 
+    @property
+    def timer_start_ms(self) -> int:
+        """The start time that a new timer records; 0 for none."""
+        is_recorded = self.has_shared_log and self.format >= features.TIMER_START_TIMES
+        return self.clock_ms if is_recorded else 0
+
     def fire_timer(self, txn: EntryTxn, key: bytes, record: TimerRecord) -> None:
         """Run a timer that is due."""
         if self.format >= features.SKIPPED_RECORDS:

@@ -182,6 +182,11 @@ def change_replicas(machine: Machine, here: Sequence[int], gone: Sequence[int]) 
         machine.members_version += 1
         machine.hash_effect(machine.conf_state)
     machine.raise_format()
+    if started_ms := machine.timer_start_ms:
+        # Timers from an older format or from a backup count from now on.
+        for key, timer in list(machine.timers.records.items()):
+            if not timer.started_ms:
+                machine.timers.start(key, replace(timer, started_ms=started_ms))
 
 
 def update(machine: Machine, body: MemberUpdate) -> MemberChangeResult:

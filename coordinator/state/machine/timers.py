@@ -23,11 +23,21 @@ STALE_SKIPS_MAX = 4000
 
 
 class TimerRecord(Struct, array_like=True, gc=False):
-    """A running timer. ``generation`` is the index of the entry that started it."""
+    """A running timer.
+
+    Attributes:
+        generation: The index of the entry that started it.
+        started_ms: On a shared log, the cluster's clock at that entry or later. 0 if unknown.
+    """
 
     domain: str
     generation: int
     duration_ms: int
+    started_ms: int = 0
+
+    def hashed(self) -> tuple[str, int, int]:
+        """Return the fields that the hash chain includes, which are the same in every format."""
+        return self.domain, self.generation, self.duration_ms
 
 
 class TimerListener(Protocol):

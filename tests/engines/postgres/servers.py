@@ -28,12 +28,15 @@ RELEASES = (15, 16, 17, 18)
 def programs() -> list[Path]:
     """Give the folders with programs of each release there is; the test skips if there is none.
 
-    Those of the system come last, as the most tests run on the last one.
+    Most tests run on the last one: that of ``POSTGRES_VERSION``, or else the system's.
     """
     fetched = Path(os.environ.get("COMPAT_CLIENTS", ROOT / ".data/compat-clients"))
     folders = [*sorted(fetched.glob("postgresql-*/bin")), *installed()]
     if not folders:
         pytest.skip("POSTGRESQL IS NOT INSTALLED: make system-deps")
+    if wanted := os.environ.get("POSTGRES_VERSION"):
+        folders.sort(key=lambda folder: release(folder) == int(wanted))
+        assert release(folders[-1]) == int(wanted), f"PostgreSQL {wanted} is not installed"
     return folders
 
 
@@ -120,7 +123,6 @@ async def take_no_changes(server: LocalPostgres) -> AsyncIterator[None]:
         yield
     finally:
         await administer(server, "ALTER ROLE coordinator RESET default_transaction_read_only")
-        await end_sessions(server)
 
 
 @contextlib.asynccontextmanager

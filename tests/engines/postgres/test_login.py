@@ -82,10 +82,9 @@ async def test_a_client_certificate_counts_with_the_system_authorities(
 
 @pytest.mark.slow
 async def test_a_slow_login_succeeds(make_log: MakeLog, postgres: LocalPostgres) -> None:
-    """A login that outlasts the default timeout succeeds at once with `connect_timeout`, and after
-    retries without it."""
+    """A slow login continues while the caller retries, unless `connect_timeout` ends it."""
     slow = f"{postgres.url}?options=-c%20post_auth_delay%3D2"
     with pytest.raises(LogUnreachable, match="no answer"):
         await make_log(f"{slow}&connect_timeout=1").open()
-    await make_log(f"{slow}&connect_timeout=30").open()
+    await reached(make_log(f"{slow}&connect_timeout=30").open)
     await reached(make_log(slow).open)

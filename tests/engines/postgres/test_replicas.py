@@ -168,7 +168,6 @@ async def test_readers_drop_what_a_failover_lost(folder: Path, tmp_path: Path) -
                     await cache.reached(lost)
                     await pair.promote_stopped_standby()
                     assert await asyncio.to_thread(replica.wait_until_ended, 30) == 1
-                    replica.wipe()
                     await asyncio.to_thread(replica.start)
                     await cache.reached((await client.kv.put("other", b"")).revision, timeout=30)
                     assert [record.value for record in cache.range(prefix="key")] == [b"kept"]

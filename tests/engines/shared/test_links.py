@@ -96,6 +96,13 @@ def test_a_silent_replica_is_lost_until_it_sends_again():
     assert replica.news[3:] == [("linked", 2), ("lost", 3)]
 
 
+def test_links_return_after_an_outage_in_which_all_were_lost():
+    links = Replica(1, [1, 2]).links
+    links.tick(SILENT_MS + 1, [1, 2])
+    links.on_batch_read(2)
+    assert links.send(2, b"again")
+
+
 def test_a_malformed_message_is_blamed_on_its_sender():
     """Undecodable bytes are reported as an error of their sender."""
     with pytest.raises(ValueError, match="unreadable message"):

@@ -124,6 +124,10 @@ class MemoryLog:
         self._require_open()
         return self.system.append(name, seen, data, timeline)
 
+    async def has_failed_over(self, timeline: int) -> bool:
+        """See `SharedLog.has_failed_over`."""
+        return self.system.timeline > timeline
+
     async def end(self) -> int:
         """See `SharedLog.end`."""
         self._require_open()

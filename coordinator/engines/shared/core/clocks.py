@@ -5,22 +5,28 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from coordinator.replica.expiry.deadlines import BUSY_MS, LeaderClock
+from coordinator.wire import systemkey
 from coordinator.wire.command import LeaseExpire
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from coordinator.engines.shared.core.batch import BatchContents
     from coordinator.replica.expiry.deadlines import ProposeInternal
     from coordinator.state.machine.machine import Machine
 
 LOST_MS: Final = 3000
-"""Silence of the log after which every lease and timer restarts in full, because renewals may have
-been impossible."""
+"""Silence of the log after which leases and timers restart, because renewals may have been
+impossible."""
+GRACE_MS: Final = 60_000
+"""After a start or an outage, leases and timers have at least this long, or their full duration."""
 QUIET_MS: Final = 1500
 """The longest silence of a healthy log. Any excess is not counted against leases and timers,
 because renewals may not have got through."""
 CLOCK_VALID_MS: Final = 600_000
 """How long a silent replica's last wall clock reading counts for the median."""
+_GRANT_TIMERS: Final = frozenset(("waiter", "leave"))
+"""Kinds of timers that end a place in a queue or a grant, which no wall clock may do."""
 
 
 class SharedClock(LeaderClock):
@@ -51,6 +57,7 @@ class SharedClock(LeaderClock):
         self._heard_ms = 0
         self._awaited_ms = 0
         """When a due deadline last had to wait for a batch to confirm it."""
+        self._resume_ms: int | None = None
         self.lag_ms = 0
         self.is_on_duty = False
 
@@ -67,6 +74,24 @@ class SharedClock(LeaderClock):
         """Restart every lease and timer with its full duration."""
         super().start_leading(now_ms)
         self._heard_ms = now_ms
+        self._resume_ms = now_ms + GRACE_MS
+
+    def resume_long_timers(self, wall_ms: int) -> None:
+        """Once after each start, count the time that timers had already run; call it often.
+
+        Otherwise a timer would never fire if no replica lives as long as it lasts. By now the
+        agreed time includes the clocks of all replicas, and `GRACE_MS` allows for their skew.
+        """
+        if self._resume_ms is None or self._heard_ms < self._resume_ms:
+            return
+        self._resume_ms = None
+        for key, record in self.machine.timers.records.items():
+            deadline_ms = self._timers.get((key, record.generation))
+            if not record.started_ms or record.duration_ms <= GRACE_MS or deadline_ms is None:
+                continue
+            if _GRANT_TIMERS.isdisjoint(systemkey.unpack(key)[2:3]):
+                left_ms = record.started_ms + record.duration_ms + GRACE_MS - wall_ms
+                self._timers.set((key, record.generation), min(deadline_ms, self._now_ms + left_ms))
 
     def observe(self, now_ms: int) -> None:
         """Record that a batch has arrived, and make up for a long silence before it."""
@@ -75,7 +100,12 @@ class SharedClock(LeaderClock):
         if not self.is_running:
             return
         if silent_ms > LOST_MS:
+            leases = self.machine.keyspace.leases.by_id
+            remaining = {lease: self.remaining_ms(lease, now_ms) for lease in leases}
             self.start_leading(now_ms)
+            for lease, left_ms in remaining.items():
+                if left_ms > silent_ms + GRACE_MS:  # The outage has not endangered this lease.
+                    self._leases.set(lease, now_ms + left_ms)
         elif silent_ms > QUIET_MS:
             self._stalled_ms += silent_ms - QUIET_MS
             self._now_ms = now_ms - self._stalled_ms
@@ -149,10 +179,21 @@ class WallClocks:
     def __init__(self) -> None:
         self._offsets: dict[int, tuple[int, int]] = {}
         """By replica: its wall clock's offset from the local monotonic clock, and when measured."""
+        self._last_batch_ms: int | None = None
+        self._backlog_until_ms = 0
 
-    def observe(self, member: int, wall_ms: int, now_ms: int) -> None:
-        """Record a reading of a replica's wall clock."""
-        self._offsets[member] = (wall_ms - now_ms, now_ms)
+    def observe(self, batch: BatchContents, now_ms: int) -> None:
+        """Record the reading of a replica's wall clock in a batch that has just arrived.
+
+        Batches that follow a silence may be a backlog, whose delay would look like clock skew.
+        """
+        if self._last_batch_ms is not None and now_ms - self._last_batch_ms > QUIET_MS:
+            self._backlog_until_ms = now_ms + QUIET_MS
+        self._last_batch_ms = now_ms
+        if batch.is_leaving:
+            self._offsets.pop(batch.member, None)
+        elif now_ms >= self._backlog_until_ms:
+            self._offsets[batch.member] = (batch.wall_ms - now_ms, now_ms)
 
     def time_ms(self, own: int, wall_ms: int, now_ms: int) -> int:
         """Return the median time, given this replica's own wall clock."""

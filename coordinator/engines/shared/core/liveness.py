@@ -15,19 +15,23 @@ if TYPE_CHECKING:
 
 DUTY_BEAT_MS: Final = 1000
 """Heartbeat interval of the replica on duty."""
-BEAT_MS: Final = 60_000
+BEAT_MS: Final = 15_000
 """Heartbeat interval of the other replicas."""
 SILENT_MS: Final = 2000
 """Silence of the replica on duty after which another takes over, plus that one's jitter."""
-GONE_MS: Final = 600_000
+ALIVE_MS: Final = 30_000
+"""Silence after which a replica is no longer listed or advertised to clients."""
+GONE_MS: Final = 120_000
 """Silence after which a replica is removed from the cluster."""
-PAUSE_MS: Final = 10_000
-"""After a longer gap between two checks, this replica itself was paused: every replica then counts
-as just heard from."""
+HELLO_MS: Final = 10_000
+"""The same for a replica that this process has never heard, although live ones answer its hello."""
 
 
 class ReplicaLiveness:
     """Records when each replica last wrote a batch.
+
+    Silence counts against a replica's membership only while batches arrive, because an outage of
+    the log, or a pause of this process, says nothing about the others.
 
     Args:
         member: Id of this replica.
@@ -37,15 +41,30 @@ class ReplicaLiveness:
         self._member = member
         self._heard_ms: dict[int, int] = {}
         self._left: dict[int, None] = {}
-        self._checked_ms = 0
+        self._last_batch_ms = 0
+        self._log_ms = 0
+        """A clock that runs only while batches arrive."""
+        self._wrote_ms: dict[int, int] = {}
+        """When each replica last wrote, by that clock."""
 
     def observe(self, member: int, now_ms: int, *, is_leaving: bool) -> None:
         """Record that a replica has written a batch."""
-        self._heard_ms[member] = now_ms
+        self._log_ms += min(now_ms - self._last_batch_ms, SILENT_MS)
+        self._heard_ms[member] = self._last_batch_ms = now_ms
         if is_leaving:
             self._left[member] = None
         else:
             self._left.pop(member, None)
+        self._wrote_ms[member] = self._log_ms
+
+    def alive(self) -> list[int]:
+        """Return the replicas that have written recently, and have not left."""
+        oldest_ms = self._log_ms - ALIVE_MS
+        return [
+            member
+            for member, wrote_ms in self._wrote_ms.items()
+            if wrote_ms >= oldest_ms and member not in self._left
+        ]
 
     def is_duty_vacant(self, duty_replica: int, now_ms: int, jitter_ms: int) -> bool:
         """Return whether no replica is on duty, or the one on duty has left or is silent."""
@@ -55,29 +74,21 @@ class ReplicaLiveness:
 
     def successor(self) -> int:
         """Return the other replica that wrote most recently; 0 if there is none."""
-        others = [
-            each for each in self._heard_ms if each != self._member and each not in self._left
-        ]
+        others = [each for each in self.alive() if each != self._member]
         return max(others, key=self._heard_ms.__getitem__, default=0)
 
     def next_membership_change(
-        self, configured: Collection[int], now_ms: int
+        self, voters: Collection[int], published: Collection[int]
     ) -> ReplicasChange | None:
-        """Return the command that adds new replicas and removes gone ones; None if unchanged.
-
-        Call it more often than `PAUSE_MS`.
-        """
-        heard_ms, left = self._heard_ms, self._left
-        gap_ms = now_ms - self._checked_ms
-        self._checked_ms = now_ms
-        for member in [*heard_ms, *configured]:
-            if gap_ms > PAUSE_MS or member not in heard_ms:
-                heard_ms[member] = now_ms
-            elif heard_ms[member] < now_ms - GONE_MS and member != self._member:
-                left[member] = None
-        gone = [member for member in configured if member in left]
-        new = [member for member in heard_ms if member not in left and member not in configured]
-        for member in [member for member in left if member not in configured]:
-            del left[member]
-            heard_ms.pop(member, None)
+        """Return the command that adds new replicas and removes gone ones; None if unchanged."""
+        for member, wrote_ms in list(self._wrote_ms.items()):
+            if wrote_ms < self._log_ms - GONE_MS:
+                del self._wrote_ms[member], self._heard_ms[member]
+                self._left.pop(member, None)
+        gone = [
+            member
+            for member in sorted({*voters, *published} - {self._member})
+            if member in self._left or (member not in self._wrote_ms and self._log_ms > HELLO_MS)
+        ]
+        new = [member for member in self.alive() if member not in voters]
         return ReplicasChange(new, gone) if new or gone else None

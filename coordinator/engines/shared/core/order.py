@@ -47,7 +47,7 @@ from coordinator.engines.shared.core.validation import BatchValidator
 from coordinator.replica.effects import Effects, Proposal, superseded
 from coordinator.state.machine import membership
 from coordinator.wire import features
-from coordinator.wire.command import TimerFire
+from coordinator.wire.command import ReplicasChange, TimerFire
 from coordinator.wire.etcd_texts import TIMED_OUT
 from coordinator.wire.raft import ConfState, Entry, EntryType
 from coordinator_sdk.errors import InvalidRequest, OutcomeUnknown
@@ -102,6 +102,8 @@ class SharedOrder:
             by `coordinator.engines.shared.core.batch.facts_of`.
         on_message: Called with the writer's id for each message that another replica writes while
             this one is caught up.
+        on_batch: Likewise for each batch, before its messages.
+        liveness: Knows which replicas are alive.
         on_duplicate_id: Called when an older process runs with this replica's id. This one must
             then stop, and restart with a new id.
     """
@@ -110,6 +112,7 @@ class SharedOrder:
         self.place = place
         self.standing = SharedStanding(self, member)
         self.on_message: Callable[[int, bytes], None] = lambda member, message: None
+        self.on_batch: Callable[[int], None] = lambda member: None
         self.on_duplicate_id: Callable[[], None] = lambda: None
         self._member = member
         self._writer = writer
@@ -118,7 +121,7 @@ class SharedOrder:
         self._replica: Replica
         self._outgoing: BatchMaker
         self._appending: BatchAppender
-        self._liveness = ReplicaLiveness(member)
+        self.liveness = ReplicaLiveness(member)
         self._duplicates = DuplicateIdDetector(prefix_of(writer))
         self._wall_clocks = WallClocks()
         # The local wall clock, and the agreed time as of this turn and the previous one.
@@ -200,10 +203,10 @@ class SharedOrder:
 
     def _make_batch(self) -> OwnBatch:
         batch = BatchContents(self._member, self._own_wall_ms, is_hello=not self._has_sent_hello)
-        if self._is_goodbye_due:
+        if self._is_leaving:
             batch.is_leaving = True
             if self.is_on_duty:
-                batch.duty_replica = self._liveness.successor()
+                batch.duty_replica = self.liveness.successor()
         elif self._claimed_term == self._validator.place.term:
             batch.duty_replica = self._member
         self._is_beat_due = self._is_goodbye_due = False
@@ -306,6 +309,7 @@ class SharedOrder:
             self._duty_term = verdict.place.term
         self._undated.append(batch)
         if batch.member != self._member:
+            self.on_batch(batch.member)
             for message in batch.messages if verdict.commands else ():
                 self.on_message(batch.member, message)
         elif self._duplicates.observe(name, is_hello=batch.is_hello):
@@ -385,8 +389,8 @@ class SharedOrder:
         if self._undated:
             undated, self._undated = self._undated, []
             for batch in undated:
-                self._liveness.observe(batch.member, now_ms, is_leaving=batch.is_leaving)
-                self._wall_clocks.observe(batch.member, batch.wall_ms, now_ms)
+                self.liveness.observe(batch.member, now_ms, is_leaving=batch.is_leaving)
+                self._wall_clocks.observe(batch, now_ms)
             self._clock.observe(now_ms)
             self._contact_ms = now_ms
         self._former_wall_ms = self._wall_ms
@@ -404,6 +408,7 @@ class SharedOrder:
             self._end_query.ask(now_ms)
         if not self._is_caught_up or self._is_leaving:
             return
+        self._clock.resume_long_timers(self._wall_ms)
         beat_ms = DUTY_BEAT_MS if self.is_on_duty or self.is_full else BEAT_MS
         if now_ms - self._wrote_ms >= beat_ms or self._clock.needs_confirmation(now_ms):
             self._is_beat_due = True
@@ -413,15 +418,16 @@ class SharedOrder:
             # The log answers this replica, so any silence is that of the replica on duty.
             place = self._validator.place
             is_own = place.duty_replica == self._member  # Held by an earlier process with this id.
-            if is_own or self._liveness.is_duty_vacant(place.duty_replica, now_ms, self._jitter_ms):
+            if is_own or self.liveness.is_duty_vacant(place.duty_replica, now_ms, self._jitter_ms):
                 self._claimed_term = place.term
 
     def _update_replicas(self, now_ms: int) -> None:
         """Periodically propose the replicas that have joined or left."""
         if now_ms >= self._replicas_checked_ms + REPLICAS_CHECK_MS:
             self._replicas_checked_ms = now_ms
-            change = self._liveness.next_membership_change(
-                self._replica.machine.conf_state.voters, now_ms
+            machine = self._replica.machine
+            change = self.liveness.next_membership_change(
+                machine.conf_state.voters, machine.members
             )
             if change is not None:
                 self._replica.propose_internal(change, "replicas")
@@ -444,6 +450,9 @@ class SharedOrder:
     def leave(self) -> None:
         """Say goodbye and pass on the duties; complete when `pending` is 0, or soon after."""
         self._is_leaving = self._is_goodbye_due = True
+        # This is not left to the replica on duty, because all replicas may stop together.
+        removal = ReplicasChange([], [self._member])
+        self._outgoing.add(Proposal(removal, None, cause="replicas", since_ms=self._replica.now_ms))
         self._update_duty()
 
     def restart(self, place: LogPlace) -> None:

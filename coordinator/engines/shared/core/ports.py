@@ -140,6 +140,9 @@ class SharedLog(Protocol):
     async def end(self) -> int:
         """Return the last position, including all appends acknowledged before this call."""
 
+    async def has_failed_over(self, timeline: int) -> bool:
+        """Return whether the log has moved on from a timeline; see `Appended.timeline`."""
+
     def follow(self, after: int) -> AsyncIterator[list[LoggedBatch]]:
         """Yield the batches after a position as they arrive, without gaps, until an error.
 

@@ -1,0 +1,110 @@
+"""Replicas that come and go, and outages of their log, in simulated time."""
+
+import pytest
+
+from coordinator.engines.shared.core.clocks import GRACE_MS
+from coordinator.engines.shared.core.liveness import ALIVE_MS, GONE_MS, HELLO_MS
+from coordinator.wire.command import MemberPublish
+from coordinator_sdk.protocol.kv import LeaseGrant
+from coordinator_sdk.protocol.topics import TopicDelete, TopicPublish
+from tests.engines.shared_core.replicas import WALL_MS, Cluster, HandReplica
+
+HOUR_MS = 3_600_000
+
+
+def published(count, **options):
+    cluster = Cluster(count, **options)
+    for each in cluster.replicas:
+        each.execute(MemberPublish(each.member, "", [], each.member, cluster.format))
+    cluster.advance(3000)
+    return cluster
+
+
+def replace_all(cluster, member):
+    """Kill all replicas, and start one with an empty directory."""
+    new = HandReplica(cluster, member)
+    cluster.replicas = [new]
+    cluster.advance(300)
+    new.execute(MemberPublish(member, "", [], member))
+    return new
+
+
+def outage(cluster, duration_ms):
+    for each in cluster.replicas:
+        each.is_away = True
+    cluster.advance(duration_ms)
+    for each in cluster.replicas:
+        each.is_away = False
+
+
+def test_replicas_that_stop_together_leave_no_member():
+    cluster = published(3)
+    for each in cluster.replicas:
+        each.order.leave()
+    for each in cluster.replicas:
+        each.settle()
+    assert list(replace_all(cluster, 9).machine.members) == [9]
+
+
+def test_members_that_answer_no_hello_are_never_alive_and_soon_removed():
+    cluster = published(2)
+    cluster.replicas[0].execute(MemberPublish(5, "died before it was a voter", [], 5))
+    new = replace_all(cluster, 9)
+    assert new.order.liveness.alive() == [9]
+    cluster.advance(HELLO_MS + 5000)
+    assert (list(new.machine.members), new.machine.conf_state.voters) == ([9], (9,))
+
+
+def test_only_silence_on_a_working_log_counts_against_a_replica():
+    cluster = published(2)
+    on_duty = cluster.duty_replica
+    outage(cluster, 2 * GONE_MS)
+    cluster.asleep += [each for each in cluster.replicas if each is not on_duty]
+    cluster.advance(5000)
+    assert sorted(on_duty.order.liveness.alive()) == sorted(on_duty.machine.members) == [1, 2]
+    cluster.advance(ALIVE_MS)
+    assert on_duty.order.liveness.alive() == [on_duty.member]
+    cluster.advance(GONE_MS)
+    assert list(on_duty.machine.members) == [on_duty.member]
+
+
+@pytest.mark.parametrize("is_clean_stop", [True, False])
+def test_a_backlog_does_not_set_the_time_back(is_clean_stop):
+    cluster = published(2)
+    other, paused = cluster.replicas
+    cluster.asleep = [paused]
+    other.execute(LeaseGrant(HOUR_MS, 1))
+    if is_clean_stop:
+        other.order.leave()
+        other.settle()
+    cluster.now_ms += 20_000
+    cluster.asleep = [other]
+    cluster.advance(1000)
+    assert abs(paused.replica.wall_ms - (WALL_MS + cluster.now_ms)) <= 200
+
+
+def test_a_short_outage_restarts_only_the_leases_that_it_endangers():
+    cluster = published(1)
+    (one,) = cluster.replicas
+    one.execute(LeaseGrant(HOUR_MS, 1))
+    one.execute(LeaseGrant(20_000, 2))
+    cluster.advance(15_000)
+    outage(cluster, 6000)
+    cluster.advance(1000)
+    long, short = one.order.remaining([1, 2])
+    assert long == HOUR_MS - 22_000
+    assert short >= 19_000
+
+
+@pytest.mark.parametrize("format", [6, 7])
+def test_a_timer_fires_although_no_replica_lives_as_long(format):
+    cluster = published(1, format=format)
+    cluster.replicas[0].execute(TopicPublish("default", "orders", b""))
+    cluster.replicas[0].execute(TopicDelete("default", "orders"))  # Its record is kept for a day.
+    running = []
+    for member in (2, 3, 4, 5):  # They start after 0, 10, 20 and 30 hours.
+        new = replace_all(cluster, member)
+        cluster.advance(GRACE_MS + 3000)
+        running.append(any(b"forget" in key for key in new.machine.timers.records))
+        cluster.now_ms += 10 * HOUR_MS
+    assert running == [True, True, True, False]
