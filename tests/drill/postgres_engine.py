@@ -14,6 +14,7 @@ from typing import Any
 import asyncpg
 
 from coordinator.engines.postgres.log import SESSIONS_MAX
+from tests.drill.postgres_events import postgres_events
 from tests.drill.shared_engine import engine_drill, how_they_ended, replicas, write
 from tests.engines.postgres.servers import (
     Pair,
@@ -119,6 +120,14 @@ class TroubledPostgres:
 
 
 async def postgres_engine(scratch: Path, seconds: float = SECONDS, seed: int = 1) -> dict[str, Any]:
+    """Run the faults of a synchronous pair, and then the events of a hosted database."""
+    report = await postgres_faults(scratch, seconds, seed)
+    (scratch / "events").mkdir()
+    events = await postgres_events(scratch / "events")
+    return report | {"events": events, "passed": report["passed"] and events["passed"]}
+
+
+async def postgres_faults(scratch: Path, seconds: float, seed: int = 1) -> dict[str, Any]:
     """Use three replicas among faults of their PostgreSQL and of their own; then put it back."""
     with open_folder() as folder:
         pair = Pair(folder)
