@@ -18,6 +18,7 @@ from coordinator.storage.backup_folder import (
     backup_name,
     expired_backups,
     list_backups,
+    own_backups,
     remove_abandoned,
 )
 from coordinator.storage.errors import ArchiveDamaged, StorageError
@@ -107,8 +108,8 @@ class BackupSchedule:
 
     async def _back_up_if_due(self) -> None:
         node, folder = self._node, self._folder
-        backups = await asyncio.to_thread(self._list)
         now_ms = _now_ms()
+        backups = await asyncio.to_thread(self._list, node.revision, now_ms)
         # Ignore backups dated in the future: they were made with a wrong clock.
         times = [backup.saved_ms for backup in backups if backup.saved_ms <= now_ms]
         self._update_report(backups)
@@ -116,30 +117,28 @@ class BackupSchedule:
             return
         await fresh_within_timeout(node)
         await asyncio.to_thread(_require_space, folder, Path(node.config.data_dir))
-        target = folder / backup_name(node.cluster_id, now_ms, node.revision)
+        revision = node.revision
+        target = folder / backup_name(node.cluster_id, now_ms, revision)
         try:
             status = await node.save_backup(target)
         except ArchiveDamaged:
             await asyncio.to_thread(target.unlink, missing_ok=True)
             raise
         _log.info("backup %s: revision %d, %d bytes", target, status.revision, status.size_bytes)
-        self._update_report(await asyncio.to_thread(self._prune, now_ms))
+        self._update_report(await asyncio.to_thread(self._prune, revision, now_ms))
         assert self.report is not None
         self.report.error, self.report.failed_ms = "", 0
 
-    def _list(self) -> list[ScheduledBackup]:
+    def _list(self, revision: int, now_ms: int) -> list[ScheduledBackup]:
         self._folder.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
-        return list_backups(self._folder, self._node.cluster_id)
+        return own_backups(list_backups(self._folder, self._node.cluster_id), revision, now_ms)
 
-    def _prune(self, now_ms: int) -> list[ScheduledBackup]:
+    def _prune(self, revision: int, now_ms: int) -> list[ScheduledBackup]:
         """Delete the backups that the retention no longer keeps, and return the rest."""
-        cluster_id = self._node.cluster_id
-        remove_abandoned(self._folder, cluster_id, now_ms / 1000)
-        for backup in expired_backups(
-            list_backups(self._folder, cluster_id), self._retention, now_ms
-        ):
+        remove_abandoned(self._folder, self._node.cluster_id, now_ms / 1000)
+        for backup in expired_backups(self._list(revision, now_ms), self._retention, now_ms):
             backup.path.unlink(missing_ok=True)
-        return list_backups(self._folder, cluster_id)
+        return self._list(revision, now_ms)
 
     def _update_report(self, backups: list[ScheduledBackup]) -> None:
         report = self.report

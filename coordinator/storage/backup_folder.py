@@ -66,7 +66,7 @@ def backup_name(cluster_id: int, saved_ms: int, revision: int) -> str:
 
 
 def list_backups(folder: Path, cluster_id: int) -> list[ScheduledBackup]:
-    """Return the backups of a cluster, oldest first. Blocks.
+    """Return the backups with a cluster id, by revision. Blocks.
 
     Raises:
         OSError: The folder can't be read.
@@ -74,13 +74,29 @@ def list_backups(folder: Path, cluster_id: int) -> list[ScheduledBackup]:
     backups = []
     for entry in os.scandir(folder):
         match = _NAME.fullmatch(entry.name)
-        if match is None or int(match[1], 16) != cluster_id:
+        if match is None or int(match[1], 16) != cluster_id or not entry.is_file():
             continue
-        saved_ms = timegm(time.strptime(match[2], _TIME)) * 1000
-        size = entry.stat().st_size
+        try:
+            saved_ms = timegm(time.strptime(match[2], _TIME)) * 1000
+            size = entry.stat().st_size
+        except (ValueError, FileNotFoundError):
+            continue  # The name has no valid date, or another member has just removed the file.
         backups.append(ScheduledBackup(Path(entry.path), cluster_id, saved_ms, int(match[3]), size))
-    # Sort by revision first, as a clock may have been wrong.
     return sorted(backups, key=lambda backup: (backup.revision, backup.saved_ms))
+
+
+def own_backups(
+    backups: list[ScheduledBackup], revision: int, now_ms: int
+) -> list[ScheduledBackup]:
+    """Return the backups that a cluster at this revision can have made, oldest first.
+
+    A cluster that is created again with the same flags has the same id, but its revisions start
+    over. Backups dated in the future come first, so one of this revision and time is always last.
+    """
+    return sorted(
+        (backup for backup in backups if backup.revision <= revision),
+        key=lambda backup: (backup.saved_ms <= now_ms, backup.saved_ms, backup.revision),
+    )
 
 
 def expired_backups(

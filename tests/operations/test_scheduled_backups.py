@@ -1,14 +1,16 @@
 """Scheduled backups: one member writes them, and they are usable."""
 
 import json
+import time
 import urllib.request
 from pathlib import Path
 
 import pytest
 
 from coordinator.storage.backup import verify_backup
+from coordinator.storage.backup_folder import backup_name
 from coordinator_sdk.sync import Client
-from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
+from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess, free_port
 from tests.support.ctl import Ctl
 from tests.support.waiting import block_until
 
@@ -83,3 +85,22 @@ def test_the_next_leader_continues_scheduled_backups(tmp_path: Path) -> None:
         verify_backup(folder / names(folder)[-1])
     finally:
         cluster.kill()
+
+
+def test_a_recreated_cluster_keeps_and_reports_its_own_backup(tmp_path: Path) -> None:
+    """The earlier cluster's backup stays, delays nothing, and is not restored without a warning."""
+    folder, peer = tmp_path / "backups", f"http://127.0.0.1:{free_port()}"
+    folder.mkdir()
+    options = ["--name=a", f"--initial-cluster=a={peer}", f"--listen-peer-urls={peer}"]
+    options += [f"--initial-advertise-peer-urls={peer}"]
+    with CoordinatorProcess(tmp_path / "old", options=options) as old, Client(old.url) as client:
+        revision = max(client.kv.put("a", "1").revision for _ in range(9))
+        earlier = backup_name(client.cluster.status().cluster, int(time.time() * 1000), revision)
+        client.cluster.snapshot(folder / earlier)
+    options += [f"--backup-dir={folder}", "--backup-retention=1"]
+    with CoordinatorProcess(tmp_path / "new", options=options) as new, Client(new.url) as client:
+        own = block_until("a backup", lambda: getattr(client.cluster.status().backup, "file", ""))
+    assert names(folder) == sorted([earlier, own])
+    plan = Ctl(new.url).run("snapshot", "restore", str(folder), "--dry-run")
+    assert plan.returncode == 0
+    assert f"{own} is newer than {folder / earlier}" in plan.stderr

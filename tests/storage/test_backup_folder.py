@@ -10,6 +10,7 @@ from coordinator.storage.backup_folder import (
     backup_name,
     expired_backups,
     list_backups,
+    own_backups,
     remove_abandoned,
 )
 
@@ -64,3 +65,17 @@ def test_abandoned_partial_backups_are_removed(tmp_path: Path) -> None:
             os.utime(tmp_path / name, (1000, 1000))
     remove_abandoned(tmp_path, 7, os.stat(tmp_path).st_mtime + ABANDONED_SECONDS / 2)
     assert sorted(os.listdir(tmp_path)) == sorted([names[1], f"{backup_name(7, NOON_MS, 2)}.part"])
+
+
+def test_the_backup_just_written_outlives_whatever_else_is_there(tmp_path: Path) -> None:
+    """Neither higher revisions, later dates nor malformed entries displace it."""
+    others = [(NOON_MS + hours * HOUR_MS, revision) for hours in (-2, 2) for revision in (4, 5, 6)]
+    folder_of(tmp_path, (NOON_MS, 5), *others)
+    (tmp_path / backup_name(7, NOON_MS, 1)).mkdir()
+    (tmp_path / f"coordinator-{7:016x}-20309999T000000Z-1.db").touch()
+    for _ in others:
+        backups = own_backups(list_backups(tmp_path, 7), 5, NOON_MS)
+        for backup in expired_backups(backups, BackupRetention(count=1), NOON_MS):
+            backup.path.unlink()
+    assert [(one.saved_ms, one.revision) for one in backups] == [(NOON_MS, 5)]
+    assert [one.revision for one in list_backups(tmp_path, 7)] == [5, 6, 6]

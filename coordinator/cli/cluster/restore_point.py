@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections import Counter
+from itertools import pairwise
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -54,6 +55,7 @@ def choose(path: str, when: str) -> tuple[str, int]:
     backups = histories(path)
     if len({backup.first_cluster_id for backup in backups}) > 1:
         raise _ambiguous(f"{path} has backups of several clusters", backups)
+    _warn_of_recreated_cluster(backups)
     if not when:
         return str(_newest(path, backups).path), 0
     candidates = _covering(backups, when)
@@ -63,6 +65,18 @@ def choose(path: str, when: str) -> tuple[str, int]:
     # Take the oldest: state that has no history is then closest to that revision.
     backup, revision = candidates[0]
     return str(backup.path), revision
+
+
+def _warn_of_recreated_cluster(backups: list[BackupHistory]) -> None:
+    """Warn if revisions and times disagree about the order of one cluster id's backups."""
+    for lower, higher in pairwise(backups):
+        if lower.cluster_id == higher.cluster_id and lower.saved_ms > higher.saved_ms > 0:
+            output.notify(
+                f"Warning: {lower.path} is newer than {higher.path}, but has a lower revision: the "
+                "cluster was created again, or a clock was wrong. Backups are chosen by revision; "
+                "specify a file to restore another one"
+            )
+            return
 
 
 def _newest(path: str, backups: list[BackupHistory]) -> BackupHistory:
