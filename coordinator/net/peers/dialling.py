@@ -31,6 +31,10 @@ class HandshakeCut(PeerUnreachable):
     """The peer accepted the connection, but closed it before answering the hello."""
 
 
+class Misconfigured(PeerUnreachable):
+    """A URL or a certificate is wrong, so every attempt fails until an operator corrects it."""
+
+
 class Dialler:
     """Makes outgoing connections.
 
@@ -82,10 +86,10 @@ class Dialler:
         try:
             address = parse_url(url)
         except ValueError as error:
-            raise PeerUnreachable(f"{url}: {error}") from None
+            raise Misconfigured(f"{url}: {error}") from None
         credentials = self._credentials if address.scheme == "https" else None
         if address.scheme == "https" and credentials is None:
-            raise PeerUnreachable(f"{url}: no certificates are set up for peers")
+            raise Misconfigured(f"{url}: no certificates are set up for peers")
         try:
             attempts = [
                 partial(self._open, address, credentials, *socket_address)
@@ -95,11 +99,14 @@ class Dialler:
         except ConnectionRefusedError:
             raise ConnectionsRefused(f"{url}: connection refused") from None
         except OSError as error:
+            # Only the text remains of an SSLError if the host's other addresses fail differently.
+            if "[SSL" in str(error):
+                raise Misconfigured(f"{url}: {error}") from None
             kind = HandshakeCut if isinstance(error, ConnectionResetError) else PeerUnreachable
             raise kind(f"{url}: {error}") from None
         if credentials and (problem := credentials.rejection_reason(tls)):
             connection.abort()
-            raise PeerUnreachable(f"{url}: {problem}")
+            raise Misconfigured(f"{url}: {problem}")
         return connection
 
     async def _open(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from coordinator.net.peers.dialling import ConnectionsRefused
+from coordinator.net.peers.dialling import ConnectionsRefused, Misconfigured
 from coordinator.net.peers.errors import PeerRefused, PeerUnreachable
 from coordinator.net.peers.hello import problem_of_answer
 from coordinator.net.peers.interfaces import PeerHandler, PeerHello, Purpose
@@ -143,7 +143,8 @@ class OutgoingLink:
         self._connection: PeerConnection | None = None
         self._nudged = asyncio.Event()
         self._has_overflowed = False
-        self._refusal = ""
+        self._reported: list[str] = []
+        """The latest reasons for refusals, one for each URL."""
         self._is_stopped = False
         self._task = asyncio.get_running_loop().create_task(self._maintain())
         self._task.add_done_callback(log_failure)
@@ -177,10 +178,12 @@ class OutgoingLink:
                 connection = await self.dialler.connect(Purpose.LINK)
             except PeerRefused as refused:
                 self._report_refusal(refused.reason)
+            except Misconfigured as error:
+                self._report_refusal(str(error))
             except PeerUnreachable as unreachable:
                 logger.debug("member %x is unreachable: %s", self.dialler.member, unreachable)
             else:
-                self._refusal = ""
+                self._reported.clear()
                 since_s = loop.time()
                 await self._use(connection)
                 if loop.time() - since_s > self.dialler.limits.backoff_s_max:
@@ -217,6 +220,6 @@ class OutgoingLink:
         self._has_overflowed = False
 
     def _report_refusal(self, reason: str) -> None:
-        if reason != self._refusal:
-            self._refusal = reason
+        if reason not in self._reported:
+            self._reported = [reason, *self._reported][: len(self.dialler.urls)]
             self._notify(self._handler.refused, self.dialler.member, reason)

@@ -35,6 +35,11 @@ _PAUSE_SECONDS: Final = 0.5
 """How long accepting pauses after the system ran out of descriptors or memory."""
 _LINGER_SECONDS: Final = 1.0
 """How long a rejected client has to read the reason."""
+_CLOSED_BY_CLIENT: Final = (
+    "the other side closed the connection; its log says whether it rejected this member's "
+    "certificate"
+)
+"""The meaning of a handshake error without a text; the event loop describes timeouts itself."""
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
@@ -230,7 +235,7 @@ class _PendingConnection:
         except ssl.SSLError as error:
             reason = f"TLS handshake failed: {error.reason or error}"
         except OSError as error:
-            reason = f"TLS handshake failed: {str(error) or 'it took too long'}"
+            reason = f"TLS handshake failed: {str(error) or _CLOSED_BY_CLIENT}"
         finally:
             self._task = None
             listener.discard(self)

@@ -16,6 +16,7 @@ from coordinator.net.tls.ports import TlsPort
 from tests.net.peers.member import Machine, connect
 from tests.net.tls.authority import Authority as SigningAuthority
 from tests.support.certificates import Authority
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio
 
@@ -91,3 +92,20 @@ async def test_peers_reject_a_client_certificate(machine: Machine, tmp_path: Pat
     with pytest.raises(PeerUnreachable, match="the common name of CN=member is not the allowed"):
         await (await machine.member(3, credentials=TlsCredentials(picky))).network.inquire(one.url)
     assert one.events == []
+
+
+@pytest.mark.parametrize("reason", ["IP address mismatch", "is not the allowed"])
+async def test_a_wrong_certificate_is_reported_as_such(
+    machine: Machine, tmp_path: Path, caplog: pytest.LogCaptureFixture, reason: str
+) -> None:
+    """The dialling member gives the reason, and the other one does not call it a timeout."""
+    authority = SigningAuthority(tmp_path)
+    hosts = ["other.example" if "mismatch" in reason else "127.0.0.1"]
+    good = authority.port("peer", authority.issue("member"), allowed_cn="member")
+    wrong = authority.port("peer", authority.issue("other", hosts=hosts))
+    one = await machine.member(1, credentials=TlsCredentials(good))
+    connect(one, await machine.member(2, credentials=TlsCredentials(wrong)))
+    await one.until(lambda: any(each[0] == "refused" and reason in each[2] for each in one.events))
+    if "mismatch" in reason:
+        await until(lambda: "TLS handshake failed" in caplog.text)
+    assert "too long" not in caplog.text
