@@ -355,19 +355,24 @@ class Configuration(ClientPart):
             version.reason = why or version.reason
             written = {record.key: record.mod_revision for record in result.kvs}
             both_keys = keys.document, keys.change
-            change_record = change_of(version)
-            writes: list[ops.Op] = []
-            if latest is None or latest.error or latest.value != version.value or not change_record:
-                writes.append(ops.put(keys.document, body_of(version)))
-            if change_record:
-                writes.append(ops.put(keys.change, change_record))
-            elif keys.change in written:
-                writes.append(ops.delete(keys.change))
             compare = [ops.mod_revision(key) == written.get(key, 0) for key in both_keys]
             archive = Archive(keys, result.kvs)
-            copies = archive.alternatives(await self._unarchived(latest, archive), version)
-            outcome = await self._commit(name, compare, writes, copies)
+            earlier = await self._unarchived(latest, archive)
+            refusal = None
+            while True:
+                writes = _writes(keys, latest, version, has_change_key=keys.change in written)
+                copies = archive.alternatives(earlier, version)
+                try:
+                    outcome = await self._commit(name, compare, writes, copies)
+                    break
+                except NoSpace as error:
+                    if not version.reason:
+                        raise
+                    # Like the archive, the reason must not prevent a change that fits without it.
+                    version.reason, refusal = "", error
             if outcome.succeeded:
+                if refusal is not None:
+                    _log.warning("config %r was written without its reason: %s", name, refusal)
                 version.revision = outcome.revision
                 return version
 
@@ -440,6 +445,25 @@ class Configuration(ClientPart):
         except PermissionDenied:
             return []
         return sorted(lines, key=lambda line: line.revision, reverse=True)
+
+
+def _writes(
+    keys: DocumentKeys,
+    latest: ConfigVersion | None,
+    version: ConfigVersion,
+    *,
+    has_change_key: bool,
+) -> list[ops.Op]:
+    """Return the writes that replace the latest version of a document."""
+    change_record = change_of(version)
+    writes: list[ops.Op] = []
+    if latest is None or latest.error or latest.value != version.value or not change_record:
+        writes.append(ops.put(keys.document, body_of(version)))
+    if change_record:
+        writes.append(ops.put(keys.change, change_record))
+    elif has_change_key:
+        writes.append(ops.delete(keys.change))
+    return writes
 
 
 def _missing(name: str) -> NotFound:
