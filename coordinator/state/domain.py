@@ -161,6 +161,9 @@ class DomainTxn(Protocol):
         has ``added_bytes`` more.
         """
 
+    def uses_allowance(self, namespace: str, percent: int) -> bool:
+        """Return whether a namespace's overhead or the cluster has reached a share of its limit."""
+
     def uses_quota(self, namespace: str, percent: int) -> bool:
         """Return whether the cluster or a namespace has reached a share of its quota by now."""
 

@@ -55,6 +55,7 @@ CONSUMER_PATTERNS = 6  # A group has several patterns, and permissions on former
 MESSAGE_TIMEOUTS = 6  # Each message of a batch can have its own acknowledgement timeout.
 ORDERED_CONSUMERS = 6  # Groups deliver in publish order, back off, and bound dead letters by size.
 WORK_QUEUES = 6  # A group that is named after its topic has its own rules for holding retention.
+EARLY_FORGETTING = 7  # A deleted topic's record is not kept for a day if space is short.
 ORDER_ACROSS_PATTERNS = 7  # ``ordered_by`` holds across the active patterns of a group.
 SUSPECTS_APART = 7  # A message that may crash its consumer waits only for others like it.
 WORK_QUEUE_TRIMMING = 7  # A full work queue removes acknowledged messages behind running ones.

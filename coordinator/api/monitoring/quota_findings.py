@@ -8,8 +8,8 @@ from coordinator.api.monitoring.domain_events import DomainEvents, resolved
 from coordinator.api.monitoring.formatting import coordctl
 from coordinator.api.monitoring.object_scan import Name, ObjectScan
 from coordinator.api.monitoring.thresholds import QUOTA_SHARE
-from coordinator.state.quotas.accounts import UNLIMITED
 from coordinator.state.quotas.records import NAMESPACE
+from coordinator.wire.quota_limits import fullest_limit
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -44,20 +44,20 @@ class QuotaScan(ObjectScan):
             for account in (usage.namespaces.get(name), usage.prefixes.get(name))
             if account is not None
             and _name(account) == (namespace, name)
-            and _fullest(account)[0] > QUOTA_SHARE
+            and fullest_limit(account.view()).share > QUOTA_SHARE
         ]
 
     def _near_quota(self, account: Account, name: Name) -> ClusterFinding:
-        share, used, limit, unit = _fullest(account)
+        share, used, limit, unit = fullest_limit(account.view())
         is_namespace = account.scope == NAMESPACE
         found = (
             f"{'Namespace' if is_namespace else 'Key prefix'} {account.name!r} has used "
-            f"{share:.0%} of its quota ({used:,} of {limit:,} {unit})"
+            f"{share:.0%} of its quota ({used:,} of {limit:,} {unit.replace('_', ' ')})"
         )
         if is_namespace and account.kinds:
             _, largest = max((getattr(each, unit), kind) for kind, each in account.kinds.items())
             found += f", mostly for {largest}"
-        effect = "New data is rejected" if account.is_full else "At 100%, new data is rejected"
+        effect = "New data is rejected" if share >= 1 else "At 100%, new data is rejected"
         return self.finding(
             f"{account.scope}_near_quota",
             name,
@@ -74,18 +74,6 @@ def _name(account: Account) -> Name | None:
     if account.quota is None:
         return None
     return account.name if account.scope == NAMESPACE else account.quota.namespace, account.name
-
-
-def _fullest(account: Account) -> tuple[float, int, int, str]:
-    """Return the used share, the usage, the limit and the unit of the closer limit."""
-    limits = (
-        (account.bytes, account.byte_limit, "bytes"),
-        (account.objects, account.object_limit, "objects"),
-    )
-    return max(
-        (0.0 if limit == UNLIMITED else used / limit, used, limit, unit)
-        for used, limit, unit in limits
-    )
 
 
 EVENTS: Final = DomainEvents(

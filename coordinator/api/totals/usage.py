@@ -8,6 +8,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from coordinator.metrics import Metrics, by_label
+from coordinator.wire.quota_limits import fullest_limit
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -77,9 +78,8 @@ def render_by_name(node: Node, count: int) -> str:
 
 
 def used_ratio(usage: Usage) -> float:
-    """Return the used share of the limit that is closer to being reached; 0 without a limit."""
-    pairs = (usage.bytes, usage.max_bytes), (usage.objects, usage.max_objects)
-    return max((used / limit for used, limit in pairs if limit), default=0.0)
+    """Return the used share of the limit that is closest to being reached; 0 without a limit."""
+    return fullest_limit(usage).share
 
 
 def _add(

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from coordinator.cli import output, prompt, tables
 from coordinator.cli.cluster import quota
 from coordinator.cli.errors import CommandError, UsageError
+from coordinator.wire.quota_limits import allowance_of
 from coordinator_sdk import NotFound
 
 if TYPE_CHECKING:
@@ -60,6 +61,8 @@ def _lines(info: NamespaceInfo) -> Iterator[str]:
         yield f"  roles:   {', '.join(info.roles)}"
     yield f"  bytes:   {quota.bytes_used(info.usage)}"
     yield f"  objects: {quota.objects_used(info.usage)}"
+    if info.usage.overhead_bytes and (allowance := allowance_of(info.usage.max_bytes)):
+        yield f"  overhead: {quota.size(info.usage.overhead_bytes)} of {quota.size(allowance)}"
 
 
 def _state(info: NamespaceInfo) -> str:

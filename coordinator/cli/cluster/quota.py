@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.cli import output, tables
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, size_bytes
+from coordinator.wire.quota_limits import fullest_limit
 
 if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context, Parser
@@ -67,8 +68,7 @@ def objects_used(usage: Usage) -> str:
 
 def state(usage: Usage) -> str:
     """Return ``full``, ``nearly full`` or ``ok``, by the limit that is closest to being reached."""
-    pairs = (usage.bytes, usage.max_bytes), (usage.objects, usage.max_objects)
-    ratio = max((used / limit for used, limit in pairs if limit), default=0.0)
+    ratio = fullest_limit(usage).share
     return "full" if ratio >= 1 else "nearly full" if ratio > _NEARLY_FULL else "ok"
 
 

@@ -51,6 +51,10 @@ if TYPE_CHECKING:
 
 DELETED_KEPT_MS = 86_400_000
 """How long a deleted topic's last sequence is remembered."""
+DELETED_KEPT_BELOW_PERCENT: Final = 50
+"""From this share of a limit on, it is not remembered, because no user can free that space."""
+FORGET_RETRY_MS: Final = 1000
+"""Pause while a deleted topic's messages are still being removed, or queued for groups."""
 
 
 def apply_create(txn: DomainTxn, command: TopicCreate) -> TopicResult:
@@ -88,7 +92,7 @@ def apply_delete(txn: DomainTxn, command: TopicDelete) -> TopicResult:
     retention.drop_up_to(txn, namespace, topic, record, sequence=None)
     txn.cancel_timer(model.timer_key("age", namespace, topic))
     model.write_topic(txn, namespace, topic, record)
-    txn.set_timer(model.timer_key("forget", namespace, topic), DELETED_KEPT_MS)
+    _schedule_forgetting(txn, namespace, topic)
     return TopicResult(txn.revision)
 
 
@@ -219,7 +223,11 @@ def on_timer(txn: DomainTxn, key: bytes) -> None:
         retention.trim(txn, namespace, topic, record)
         model.write_topic(txn, namespace, topic, record)
     elif kind == "forget" and record.is_deleted:
-        if record.is_trimming:
+        if txn.format >= features.EARLY_FORGETTING and (
+            record.is_trimming or backlog.first_deferred(txn, namespace) is not None
+        ):
+            txn.set_timer(key, FORGET_RETRY_MS)
+        elif record.is_trimming:
             txn.set_timer(key, DELETED_KEPT_MS)
         else:
             _forget(txn, namespace, topic, record)
@@ -266,6 +274,15 @@ def _new_topic(
     if txn.format >= features.TOPIC_ORIGINS:
         record.origin = record.first_sequence if old is None else old.origin
     return record
+
+
+def _schedule_forgetting(txn: DomainTxn, namespace: str, topic: str) -> None:
+    """Start the timer that deletes the record of a deleted topic."""
+    is_space_short = txn.format >= features.EARLY_FORGETTING and txn.uses_allowance(
+        namespace, DELETED_KEPT_BELOW_PERCENT
+    )
+    kept_ms = SLICE_PAUSE_MS if is_space_short else DELETED_KEPT_MS
+    txn.set_timer(model.timer_key("forget", namespace, topic), kept_ms)
 
 
 def _forget(txn: DomainTxn, namespace: str, topic: str, record: TopicRecord) -> None:

@@ -98,6 +98,14 @@ class EntryTxn:
         self.ledger.follow(self.keys.events)
         return usage.refusal(self.ledger, namespace, overhead_of, added_bytes)
 
+    def uses_allowance(self, namespace: str, percent: int) -> bool:
+        """Return whether a namespace's overhead or the cluster has reached a share of its limit."""
+        if self.machine.usage.has_quota(namespace):
+            account = self.machine.usage.namespaces[namespace]
+            if 100 * account.overhead_bytes >= percent * account.allowance_bytes:
+                return True
+        return 100 * self.live_bytes >= percent * self.quota_bytes
+
     def uses_quota(self, namespace: str, percent: int) -> bool:
         """Return whether the cluster or a namespace has reached a share of its quota by now."""
         if self.machine.usage.has_quota(namespace):

@@ -8,11 +8,10 @@ from typing import Final
 from coordinator.state.keyspace.records import OVERHEAD_BYTES
 from coordinator.state.quotas.owners import KEYS
 from coordinator.state.quotas.records import NAMESPACE, PREFIX, QuotaRecord
+from coordinator.wire.quota_limits import allowance_of
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.quotas import KindUsage, Usage
 
-ALLOWANCE_BYTES_MIN: Final = 1 << 20
-"""A namespace may have as much overhead as its quota has bytes, but at least this much."""
 KIND_ALLOWANCE_SHARE: Final = 16
 """Each kind may have the allowance divided by this, however much the other kinds have."""
 UNLIMITED: Final = sys.maxsize
@@ -84,7 +83,7 @@ class Account(Counter):
     @property
     def allowance_bytes(self) -> int:
         """The limit on the overhead."""
-        return max(self.byte_limit, ALLOWANCE_BYTES_MIN)
+        return allowance_of(self.byte_limit)
 
     def is_allowance_used(self, title: str, added_bytes: int = 0) -> bool:
         """Return whether the overhead of a kind, with some more of it, must not grow."""

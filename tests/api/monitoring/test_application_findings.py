@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 from coordinator.api.monitoring.monitor import FINDINGS_MAX, worst_first
+from coordinator.api.totals.usage import used_ratio
+from coordinator.cli.cluster import quota
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol import auth
 from coordinator_sdk.protocol.consumers import ConsumerGroupRemove, ConsumerGroupSet
@@ -111,3 +113,15 @@ async def test_users_see_only_what_they_may_read(member: Monitored) -> None:
     assert {each.name for each in await member.events(user="topic")} == {"theirs"}
     await member.wait(7)
     assert {each.name for each in await member.events(user="topic")} == {"theirs"}
+
+
+async def test_an_exhausted_allowance_is_visible(member: Monitored) -> None:
+    """The finding, the alert's metric and coordctl all count overhead."""
+    await member.call(QuotaPut("team", max_bytes=1000))
+    account = member.node.machine.usage.namespaces["team"]
+    for counter in (account, account.of_kind("topics")):
+        counter.overhead_bytes = account.allowance_bytes
+    await member.wait(21)
+    (finding,) = await member.findings()
+    assert "1,048,576 overhead bytes), mostly for topics. New data is rejected" in finding.found
+    assert (used_ratio(account.view()), quota.state(account.view())) == (1, "full")

@@ -6,10 +6,14 @@ import pytest
 
 from coordinator.api.reading import NowView
 from coordinator.domains.schedules import model as schedules
+from coordinator.domains.topics.consumers import deferred
 from coordinator.domains.topics.consumers.open_group import LETTERS_PER_ENTRY, OVERFLOW_RETRY_MS
 from coordinator.domains.topics.consumers.records import group_record, is_stopped
+from coordinator.domains.topics.model import read_topic
 from coordinator.domains.topics.planned.commands import PlannedMessagesPublish
-from coordinator.state.quotas.accounts import ALLOWANCE_BYTES_MIN, KIND_ALLOWANCE_SHARE, Account
+from coordinator.state.quotas.accounts import KIND_ALLOWANCE_SHARE, Account
+from coordinator.wire import features
+from coordinator.wire.quota_limits import ALLOWANCE_BYTES_MIN
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.protocol.consumers import (
     ConsumerGroupRemove,
@@ -351,3 +355,44 @@ def test_groups_beyond_their_allowance_take_one_batch_at_a_time(team: Team):
         MessageTake(NS, "workers", SESSION, 1, pattern=">"),
     ):
         assert team.refusal(body).details["max_overhead_bytes"] == ALLOWANCE_BYTES_MIN
+
+
+@pytest.mark.parametrize("format", [features.EARLY_FORGETTING - 1, features.EARLY_FORGETTING])
+@pytest.mark.parametrize("scarce", ["", "allowance", "cluster"])
+def test_a_deleted_topic_is_forgotten_early_if_space_is_short(format: int, scarce: str):
+    """Its record frees its space, and a group still gets the next topic of that name."""
+    member = SteppedMember(format=format)
+    member.execute(QuotaPut(NS, max_bytes=100_000))
+    member.execute(ConsumerGroupSet(NS, "workers", "order.*", EARLIEST))
+    first = member.execute(TopicPublish(NS, "order.1", b"old"))
+    if scarce == "allowance":
+        member.machine.usage.namespaces[NS].overhead_bytes += ALLOWANCE_BYTES_MIN // 2
+    elif scarce == "cluster":
+        member.execute(Put(b"large", bytes(60_000)))
+        member.machine.quota_bytes = 100_000
+    member.execute(TopicDelete(NS, "order.1"))
+    member.advance(1000)
+    is_forgotten = read_topic(NowView(member.machine.keyspace), NS, "order.1") is None
+    assert is_forgotten == (bool(scarce) and format >= features.EARLY_FORGETTING)
+    assert member.execute(TopicPublish(NS, "order.1", b"new")).sequence > first.sequence
+    taken = member.execute(MessageTake(NS, "workers", member.open_session(SESSION), 10))
+    assert len(taken.deliveries) == 1
+    group = group_record(NowView(member.machine.keyspace), NS, "workers")
+    assert group is not None
+    assert group.missed == 1
+
+
+def test_a_topic_is_not_forgotten_before_its_groups_know_of_its_messages(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+):
+    """Otherwise a group would not count them as missed, and would keep a cursor forever."""
+    team.execute(QuotaPut(NS, max_bytes=100_000))
+    team.execute(ConsumerGroupSet(NS, "workers", "order.*", EARLIEST))
+    with monkeypatch.context() as patch:
+        patch.setattr(deferred, "WRITES_PER_ENTRY", 0)
+        team.execute(TopicPublish(NS, "order.1", b""))
+        team.use_up_allowance("topics")
+        team.execute(TopicDelete(NS, "order.1"))
+        team.advance(500)
+    team.advance(2000)
+    assert team.group("workers").missed == 1

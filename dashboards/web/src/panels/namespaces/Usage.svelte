@@ -5,10 +5,17 @@
   import { count, plural, size } from "../../lib/format";
   import Table from "../../ui/Table.svelte";
   import type { Column } from "../../ui/table";
-  import { NEARLY_FULL } from "./quota";
+  import { allowanceOf, NEARLY_FULL } from "./quota";
 
   let { usage, name }: { usage: Usage; name: string } = $props();
 
+  const overhead = $derived({
+    unit: "overhead",
+    used: usage.overhead_bytes,
+    limit: allowanceOf(usage.max_bytes),
+    alone: size,
+    of: (value: number) => `${size(value)} for overhead`,
+  });
   const limits = $derived([
     { unit: "bytes", used: usage.bytes ?? 0, limit: usage.max_bytes ?? 0, alone: size, of: size },
     {
@@ -18,6 +25,7 @@
       alone: count,
       of: (value: number) => plural(value, "object"),
     },
+    ...(overhead.used && overhead.limit ? [overhead] : []),
   ]);
 
   const COLUMNS: Column<KindUsage>[] = [

@@ -7,10 +7,16 @@ import type { Column } from "../../ui/table";
 
 export const NEARLY_FULL = 0.8;
 
-/** The used share of the tighter limit; undefined without a limit. */
-function shareOf({ bytes, objects, max_bytes, max_objects }: Usage): number | undefined {
+/** The limit on overhead that a limit on bytes implies; 0 for none. */
+export function allowanceOf(maxBytes: number): number {
+  return maxBytes && Math.max(maxBytes, 1 << 20);
+}
+
+/** The used share of the tightest limit; undefined without a limit. */
+function shareOf({ bytes, objects, overhead_bytes, max_bytes, max_objects }: Usage): number | undefined {
   if (!max_bytes && !max_objects) return undefined;
-  return Math.max(max_bytes && bytes / max_bytes, max_objects && objects / max_objects);
+  const overhead = max_bytes && overhead_bytes / allowanceOf(max_bytes);
+  return Math.max(max_bytes && bytes / max_bytes, max_objects && objects / max_objects, overhead);
 }
 
 function ofLimit(used: number, limit: number, format: (value: number) => string): string {
