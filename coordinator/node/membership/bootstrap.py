@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
@@ -152,6 +153,11 @@ async def find_origin(
     """
     cluster = await discover(config) or initial_cluster(config)
     if cluster is None:
+        if os.environ.get("ETCD_INITIAL_CLUSTER"):
+            _log.warning(
+                "ETCD_INITIAL_CLUSTER is ignored, so this member creates a separate cluster; to "
+                "join one, start with an empty data directory and --initial-cluster"
+            )
         return Origin(draw(62) + 1, draw(62) + 1)
     if config.initial_cluster_state == "new":
         return founder(config, cluster)

@@ -3,30 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import http.client
 import json
 import logging
-import socket
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, quote, urlsplit
 
 import msgspec
 
 from coordinator.config import ConfigError
+from coordinator.node.membership.discovery_client import DiscoveryClient, error_message
 from coordinator.node.membership.initial_cluster import InitialCluster, member_id, peer_url
 from coordinator.node.membership.srv import advertised_peer_urls, discover_srv
+from coordinator_sdk.errors import InvalidRequest
 from coordinator_sdk.protocol.discovery import PATH
 from coordinator_sdk.protocol.urls import mask_url
-from coordinator_sdk.reaching import connect
-from coordinator_sdk.trust import dialling_context, readable_pem
 
 if TYPE_CHECKING:
-    import ssl
     from collections.abc import Sequence
-    from urllib.parse import SplitResult
 
     from coordinator.config import Config
 
@@ -37,7 +32,6 @@ POLL_SECONDS: Final = 0.5
 RETRY_SECONDS: Final = 2.0
 """Pause after no endpoint has answered."""
 REQUEST_SECONDS: Final = 5.0
-ANSWER_BYTES_MAX: Final = 1 << 20
 
 
 class DiscoveryRefused(ConfigError):
@@ -67,7 +61,7 @@ async def discover(config: Config) -> InitialCluster | None:
     discovery = discovery_of(config)
     if discovery is None:
         return None
-    return await meet(discovery, config.name, advertised_peer_urls(config), _tls(config, discovery))
+    return await meet(discovery, config.name, advertised_peer_urls(config), config.trusted_ca_file)
 
 
 # ---------------------------------------------------------------- settings
@@ -149,7 +143,7 @@ async def meet(
     discovery: DiscoveryToken,
     name: str,
     peer_urls: Sequence[str],
-    tls: ssl.SSLContext | None = None,
+    ca_file: str = "",
     *,
     poll_s: float = POLL_SECONDS,
     retry_s: float = RETRY_SECONDS,
@@ -163,7 +157,7 @@ async def meet(
         discovery: The token and its endpoints.
         name: Name of this member.
         peer_urls: Where the others reach it.
-        tls: For ``https`` endpoints.
+        ca_file: Further CAs to trust for ``https`` endpoints.
         poll_s: Pause between two polls, in seconds.
         retry_s: Pause after no endpoint has answered, in seconds.
 
@@ -173,14 +167,15 @@ async def meet(
     urls = [peer_url(url) for url in peer_urls]
     member = f"{member_id(urls, discovery.token):016x}"
     body = json.dumps({"name": name, "peer_urls": urls}).encode()
+    clients = [DiscoveryClient(endpoint, ca_file) for endpoint in discovery.endpoints]
     logged = ""
     is_registered = False
     while True:
         try:
             if is_registered:
-                state = await _ask(discovery, "GET", "", b"", tls)
+                state = await _ask(discovery, "GET", "", b"", clients)
             else:
-                state = await _ask(discovery, "PUT", f"/{member}", body, tls)
+                state = await _ask(discovery, "PUT", f"/{member}", body, clients)
                 is_registered = True
         except _Unanswered as error:
             if str(error) != logged:
@@ -200,21 +195,22 @@ async def meet(
 
 
 async def _ask(
-    discovery: DiscoveryToken, method: str, path: str, body: bytes, tls: ssl.SSLContext | None
+    discovery: DiscoveryToken, method: str, path: str, body: bytes, clients: list[DiscoveryClient]
 ) -> _TokenState:
     """Try the endpoints in order; return the state of the token."""
     target = f"{PATH}{quote(discovery.token, safe='')}{path}"
     if discovery.namespace != "default":
         target += f"?namespace={quote(discovery.namespace, safe='')}"
     reasons = []
-    for endpoint in discovery.endpoints:
+    for client in clients:
+        endpoint = client.endpoint
         try:
             async with asyncio.timeout(REQUEST_SECONDS):
-                status, answer = await _request(endpoint, method, target, body, tls)
+                status, answer = await client.request(method, target, body)
         except TimeoutError:
             reasons.append(f"{endpoint} did not respond within {REQUEST_SECONDS:.0f} s")
             continue
-        except (OSError, ValueError, EOFError, http.client.HTTPException) as error:
+        except (OSError, ValueError, EOFError, InvalidRequest, http.client.HTTPException) as error:
             reasons.append(f"{endpoint} cannot be queried: {error}")
             continue
         if status == 200:
@@ -226,75 +222,8 @@ async def _ask(
                 reasons.append(f"{endpoint} did not return a discovery token: {error}")
                 continue
             return state
-        reason = _reason(answer) or f"it responded with status {status}"
-        if status in (400, 404, 409, 410) and _reason(answer):
+        reason = error_message(answer) or f"it responded with status {status}"
+        if status in (400, 404, 409, 410) and error_message(answer):
             raise DiscoveryRefused([f"discovery at {endpoint}: {reason}"])
         reasons.append(f"{endpoint}: {reason}")
     raise _Unanswered("; ".join(reasons))
-
-
-def _reason(answer: Any) -> str:
-    """Return the message of an error response; empty for any other body."""
-    error = answer.get("error") if isinstance(answer, dict) else None
-    return str(error.get("message", "")) if isinstance(error, dict) else ""
-
-
-async def _request(
-    endpoint: str, method: str, target: str, body: bytes, tls: ssl.SSLContext | None
-) -> tuple[int, Any]:
-    """Make one HTTP request on a new connection; return the status and the JSON body."""
-    parts = urlsplit(endpoint)
-    is_secure = parts.scheme == "https"
-    assert parts.hostname is not None
-    with await connect(parts.hostname, parts.port or (443 if is_secure else 80)) as connected:
-        # The thread gets a descriptor of its own, so that none is closed while it is in use.
-        duplicate = connected.dup()
-        executor = ThreadPoolExecutor(1, "discovery")
-        exchange = executor.submit(_exchange, duplicate, parts, method, target, body, tls)
-        exchange.add_done_callback(lambda _: duplicate.close())
-        executor.shutdown(wait=False)
-        try:
-            status, text = await asyncio.wrap_future(exchange)
-        finally:
-            # A thread cannot be cancelled, but this ends its wait after a timeout or a signal.
-            with contextlib.suppress(OSError):
-                connected.shutdown(socket.SHUT_RDWR)
-    if len(text) > ANSWER_BYTES_MAX:
-        raise ValueError("the answer is too long")
-    try:
-        return status, json.loads(text)
-    except (ValueError, RecursionError):
-        return status, None
-
-
-def _exchange(
-    connected: socket.socket,
-    url: SplitResult,
-    method: str,
-    target: str,
-    body: bytes,
-    tls: ssl.SSLContext | None,
-) -> tuple[int, bytes]:
-    """Send a request on a connected socket, and return the status and the body. Blocks."""
-    host = url.netloc.rpartition("@")[2]
-    headers = {"Host": host, "Connection": "close", "Content-Type": "application/json"}
-    connected.setblocking(True)
-    if url.scheme == "https" and tls is not None:
-        connected = tls.wrap_socket(connected, server_hostname=url.hostname)
-    with connected:
-        connection = http.client.HTTPConnection(host)
-        connection.sock = connected
-        connection.request(method, target, body, headers)
-        with connection.getresponse() as response:
-            return response.status, response.read(ANSWER_BYTES_MAX + 1)
-
-
-def _tls(config: Config, discovery: DiscoveryToken) -> ssl.SSLContext | None:
-    """Return a context that trusts the system's CAs and the cluster's; None without https."""
-    if not any(url.startswith("https:") for url in discovery.endpoints):
-        return None
-    context = dialling_context()
-    if config.trusted_ca_file:
-        with readable_pem(config.trusted_ca_file) as ca:
-            context.load_verify_locations(ca)
-    return context

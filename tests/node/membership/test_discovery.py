@@ -8,10 +8,14 @@ import json
 import logging
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import pytest
 
 from coordinator.config import Config, ConfigError, resolve
+from coordinator.domains import apis
+from coordinator.node.membership import discovery_client
+from coordinator.node.membership.bootstrap import find_origin
 from coordinator.node.membership.discovery import (
     DiscoveryRefused,
     DiscoveryToken,
@@ -20,8 +24,11 @@ from coordinator.node.membership.discovery import (
     parse_discovery_url,
 )
 from coordinator.node.membership.initial_cluster import InitialCluster
-from coordinator_sdk import Client
+from coordinator_sdk import TLS, Client, Password
+from coordinator_sdk.reaching import connect
 from coordinator_sdk.testing import CoordinatorProcess, running
+from tests.support import member as in_process
+from tests.support.certificates import Authority
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -136,12 +143,14 @@ async def test_both_forms_of_discovery_flags_give_the_same_cluster(
 
 
 @asynccontextmanager
-async def answering(*answers: bytes) -> AsyncIterator[str]:
+async def answering(*answers: bytes, heads: list[bytes] | None = None) -> AsyncIterator[str]:
     """Answer one connection after the other, the last answer again and again; give the URL."""
     left = list(answers)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(b"\r\n\r\n")
+        if heads is not None:
+            heads.append(head)
         # Closing with an unread body would reset the connection.
         await reader.readexactly(int(head.partition(b"Content-Length:")[2].split()[0]))
         writer.write(left.pop(0) if len(left) > 1 else left[0])
@@ -260,3 +269,84 @@ def test_the_token_is_hidden_from_the_public_settings():
     """A member's visible settings do not include its discovery token."""
     config = resolve({"discovery": f"http://127.0.0.1:2379/v1/discovery/{TOKEN}"}, {})
     assert TOKEN not in repr(config)
+
+
+async def test_a_member_logs_in_to_a_secured_server(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    """Each credential of the SDK works with a private CA and mandatory client certificates."""
+    authority = Authority(tmp_path)
+    (cert, key), root_files = authority.issue("nobody"), authority.issue("root")
+    urls, tls = ("https://127.0.0.1:0",), TLS(authority.file, cert, key)
+    async with in_process.running(
+        tmp_path / "data",
+        domains=apis(),
+        listen_client_urls=urls,
+        advertise_client_urls=urls,
+        cert_file=cert,
+        key_file=key,
+        trusted_ca_file=authority.file,
+        client_cert_auth=True,
+    ) as server:
+        endpoint = f"https://127.0.0.1:{server.port}"
+        async with Client(endpoint, tls=tls) as anonymous:
+            token = (await anonymous.discovery.new(1)).rpartition("/")[2]
+            await anonymous.auth.init("secret")
+        async with Client(endpoint, tls=tls, auth=Password("root", "secret")) as root:
+            api_key = (await root.auth.create_key("root")).secret
+        (tmp_path / "token").write_text(api_key)
+        for credential in (
+            {"API_KEY": api_key},
+            {"USER": "root:secret"},
+            {"TOKEN_FILE": str(tmp_path / "token")},
+            {"CERT": root_files[0], "KEY": root_files[1]},
+        ):
+            with monkeypatch.context() as patch:
+                variables = {"CACERT": authority.file, "CERT": cert, "KEY": key} | credential
+                for name, value in variables.items():
+                    patch.setenv(f"COORDINATOR_{name}", value)
+                meeting = start_member(DiscoveryToken((endpoint,), token), 1)
+                assert list((await asyncio.wait_for(meeting, 30)).names_to_urls) == ["m1"]
+
+
+async def test_credentials_go_only_to_the_server_that_refused(monkeypatch: pytest.MonkeyPatch):
+    """The first request is anonymous, as is that to the next server. No redirect is followed."""
+    monkeypatch.setenv("COORDINATOR_API_KEY", "secret")
+    heads: list[bytes] = []
+    async with (
+        answering(http(200, COMPLETE), heads=heads) as other,
+        answering(http(401, ""), http(307, "", f"Location: {other}/moved"), heads=heads) as first,
+    ):
+        await start_member(DiscoveryToken((first, other), TOKEN), 1)
+    assert [b"secret" in head for head in heads] == [False, True, False]
+    assert b"/moved" not in heads[2]
+
+
+@pytest.mark.parametrize(
+    ("host", "key", "reason"),
+    [("db.example", "secret", "only over https"), ("localhost", "secret\nx", "not one line")],
+)
+async def test_credentials_reach_neither_a_plain_network_nor_the_log(
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    host: str,
+    key: str,
+    reason: str,
+):
+    """The log says why they were not sent."""
+    monkeypatch.setenv("COORDINATOR_API_KEY", key)
+    monkeypatch.setattr(discovery_client, "connect", lambda _, port: connect("127.0.0.1", port))
+    heads: list[bytes] = []
+    async with answering(http(401, ""), http(200, COMPLETE), heads=heads) as server:
+        await start_member(DiscoveryToken((server.replace("127.0.0.1", host),), TOKEN), 1)
+    assert reason in caplog.text
+    assert "secret" not in f"{heads} {caplog.text}"
+
+
+async def test_a_new_member_warns_that_it_ignores_etcds_member_list(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+):
+    """The variables that `member add` prints do not lead to a separate cluster silently."""
+    monkeypatch.setenv("ETCD_INITIAL_CLUSTER", f"a={url(1)}")
+    await find_origin(Config(), lambda bits: 1, None)
+    assert "creates a separate cluster" in caplog.text

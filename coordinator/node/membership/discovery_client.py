@@ -1,0 +1,189 @@
+"""HTTP requests to a server that keeps a discovery token, with the SDK's credential variables.
+
+Those variables may be meant for another cluster. So credentials are sent only after the server has
+refused an anonymous request, and only over TLS or loopback. Redirects are never followed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import http.client
+import json
+import logging
+import os
+import socket
+import ssl
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
+
+from coordinator.config import Address
+from coordinator_sdk.credentials import (
+    API_KEY_VARIABLE,
+    CA_VARIABLE,
+    CERT_VARIABLE,
+    KEY_VARIABLE,
+    TLS,
+    ApiKey,
+    Credential,
+    Password,
+    credential_of,
+)
+from coordinator_sdk.reaching import connect
+from coordinator_sdk.trust import readable_pem
+
+if TYPE_CHECKING:
+    from urllib.parse import SplitResult
+
+_log = logging.getLogger("coordinator.discovery")
+
+ANSWER_BYTES_MAX: Final = 1 << 20
+_REFUSED: Final = (401, 403)
+
+
+class DiscoveryClient:
+    """Sends requests to one server.
+
+    Args:
+        endpoint: The server's URL.
+        ca_file: CAs to trust in addition to the system's and those of the environment.
+    """
+
+    def __init__(self, endpoint: str, ca_file: str = "") -> None:
+        self.endpoint = endpoint
+        self._url = urlsplit(endpoint)
+        self._ca_file = ca_file
+        self._tls = self._context(TLS()) if self._url.scheme == "https" else None
+        self._certificate_tls: ssl.SSLContext | None = None
+        self._bearer = ""
+
+    async def request(self, method: str, target: str, body: bytes) -> tuple[int, Any]:
+        """Return the status and the JSON body of the answer, after logging in if necessary.
+
+        Raises:
+            OSError: The connection failed.
+            ValueError: The server wants credentials, and none can be sent.
+            InvalidRequest: A credential variable is invalid.
+        """
+        status, answer = await self._send(method, target, body)
+        if status not in _REFUSED:
+            return status, answer
+        self._bearer = ""
+        credential = self._credential(error_message(answer) or f"status {status}")
+        bearer: object
+        if isinstance(credential, Password):
+            login = json.dumps({"user": credential.user, "password": credential.password})
+            status, answer = await self._send("POST", "/v1/auth/login", login.encode())
+            if status != 200 or not isinstance(answer, dict):
+                raise ValueError(f"the login failed: {error_message(answer) or status}")
+            bearer = answer.get("token")
+        elif isinstance(credential, ApiKey):
+            bearer = credential.key
+        else:
+            bearer = credential.token() if callable(credential.token) else credential.token
+        # The error of http.client for an invalid header would put the secret into the log.
+        if not isinstance(bearer, str) or not bearer.strip().isprintable():
+            raise ValueError("the API key or token is not one line of text")
+        self._bearer = bearer.strip()
+        return await self._send(method, target, body)
+
+    def _credential(self, refusal: str) -> Credential:
+        """Return the credential of the environment, if it may be sent to this server."""
+        if self._tls is None and not Address("http", self._url.hostname or "", 0).is_loopback:
+            raise ValueError(f"{refusal}; credentials are sent only over https or loopback")
+        credential = credential_of(os.environ)
+        if credential is None:
+            raise ValueError(f"{refusal}; set {API_KEY_VARIABLE} to a key with discovery:join")
+        return credential
+
+    async def _send(self, method: str, target: str, body: bytes) -> tuple[int, Any]:
+        """Send a request; if it is refused, send it again with the client certificate, if any."""
+        request = self.endpoint, method, target, body
+        if self._tls is None or not (certificate := os.environ.get(CERT_VARIABLE)):
+            return await _request(*request, self._tls, self._bearer)
+        # A server that requires a certificate refuses by an alert, or by closing the connection.
+        with contextlib.suppress(ssl.SSLError, ConnectionResetError, BrokenPipeError):
+            if self._certificate_tls is None:
+                status, answer = await _request(*request, self._tls, self._bearer)
+                if status not in _REFUSED:
+                    return status, answer
+        key = os.environ.get(KEY_VARIABLE) or None
+        tls = self._certificate_tls or self._context(TLS(cert=certificate, key=key))
+        response = await _request(*request, tls, self._bearer)
+        self._certificate_tls = tls
+        return response
+
+    def _context(self, settings: TLS) -> ssl.SSLContext:
+        context = settings.context()
+        for file in filter(None, (self._ca_file, os.environ.get(CA_VARIABLE))):
+            try:
+                with readable_pem(file) as ca:
+                    context.load_verify_locations(ca)
+            except OSError as error:
+                _log.warning("discovery: the CA file %s is ignored: %s", file, error)
+        return context
+
+
+def error_message(answer: Any) -> str:
+    """Return the message of an error response; empty for any other body."""
+    error = answer.get("error") if isinstance(answer, dict) else None
+    return str(error.get("message", "")) if isinstance(error, dict) else ""
+
+
+async def _request(
+    endpoint: str,
+    method: str,
+    target: str,
+    body: bytes,
+    tls: ssl.SSLContext | None,
+    bearer: str = "",
+) -> tuple[int, Any]:
+    """Make one HTTP request on a new connection; return the status and the JSON body."""
+    parts = urlsplit(endpoint)
+    is_secure = parts.scheme == "https"
+    assert parts.hostname is not None
+    with await connect(parts.hostname, parts.port or (443 if is_secure else 80)) as connected:
+        # The thread gets a descriptor of its own, so that none is closed while it is in use.
+        duplicate = connected.dup()
+        executor = ThreadPoolExecutor(1, "discovery")
+        exchange = executor.submit(_exchange, duplicate, parts, method, target, body, tls, bearer)
+        exchange.add_done_callback(lambda _: duplicate.close())
+        executor.shutdown(wait=False)
+        try:
+            status, text = await asyncio.wrap_future(exchange)
+        finally:
+            # A thread cannot be cancelled, but this ends its wait after a timeout or a signal.
+            with contextlib.suppress(OSError):
+                connected.shutdown(socket.SHUT_RDWR)
+    if len(text) > ANSWER_BYTES_MAX:
+        raise ValueError("the answer is too long")
+    try:
+        return status, json.loads(text)
+    except (ValueError, RecursionError):
+        return status, None
+
+
+def _exchange(
+    connected: socket.socket,
+    url: SplitResult,
+    method: str,
+    target: str,
+    body: bytes,
+    tls: ssl.SSLContext | None,
+    bearer: str,
+) -> tuple[int, bytes]:
+    """Send a request on a connected socket, and return the status and the body. Blocks."""
+    host = url.netloc.rpartition("@")[2]
+    headers = {"Host": host, "Connection": "close", "Content-Type": "application/json"}
+    if bearer:
+        headers["Authorization"] = f"Bearer {bearer}"
+    connected.setblocking(True)
+    if url.scheme == "https" and tls is not None:
+        connected = tls.wrap_socket(connected, server_hostname=url.hostname)
+    with connected:
+        connection = http.client.HTTPConnection(host)
+        connection.sock = connected
+        connection.request(method, target, body, headers)
+        with connection.getresponse() as response:
+            return response.status, response.read(ANSWER_BYTES_MAX + 1)
