@@ -658,7 +658,9 @@ def test_member_add_update_promote_and_remove(ctl: Ctl) -> None:
     """member add prints how to start the new member; update, promote and remove report what they
     did."""
     url, other = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
-    lines = ctl.ok("member", "add", "second", f"--peer-urls={url}", "--promote").splitlines()
+    added = ctl.run("member", "add", "second", f"--peer-urls={url}", "--promote")
+    assert added.returncode == 0
+    lines = added.stdout.splitlines()
     words = lines[0].split()
     member, cluster = words[1], words[-1]
     assert words == ["Member", member, "added", "to", "cluster", cluster]

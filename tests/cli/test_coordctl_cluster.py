@@ -59,9 +59,13 @@ def test_a_learner_starts_with_what_member_add_prints(cluster: ClusterProcess, c
     removed."""
     joiner = cluster.joiner()
     assert joiner.name is not None
-    printed = ctl.ok("member", "add", joiner.name, f"--peer-urls={joiner.peer_url}")
+    added = ctl.run("member", "add", joiner.name, f"--peer-urls={joiner.peer_url}")
+    assert added.returncode == 0
+    printed = added.stdout
     output_text = dict(line.split("=", 1) for line in printed.splitlines() if "=" in line)
     value = {name: json.loads(text) for name, text in output_text.items()}
+    flags = [f"--{name[5:].lower().replace('_', '-')}={text}" for name, text in value.items()]
+    assert added.stderr.splitlines()[1].split() == flags
     member = printed.split()[1]
     at = joiner.options.index("--initial-cluster")
     assert set(value["ETCD_INITIAL_CLUSTER"].split(",")) == set(joiner.options[at + 1].split(","))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
@@ -102,6 +103,15 @@ async def add_one(context: Context) -> None:
         f"ETCD_INITIAL_ADVERTISE_PEER_URLS={output.json_text(','.join(new.peer_urls))}",
         'ETCD_INITIAL_CLUSTER_STATE="existing"',
     )
+    serve_flags = (
+        f"--name={name}",
+        f"--initial-cluster={cluster}",
+        f"--initial-advertise-peer-urls={','.join(new.peer_urls)}",
+        "--initial-cluster-state=existing",
+    )
+    # Scripts evaluate standard output, so it stays exactly that of etcdctl.
+    output.notify("`coordinator serve` does not read these variables. Its equivalent flags are:")
+    output.notify(f"  {output.clean(shlex.join(serve_flags))}")
 
 
 async def remove(context: Context) -> None:
