@@ -138,12 +138,23 @@ class _Upgrade:
         (output.notify if self._context.is_json else output.say)(line)
 
     async def _status(self, member: MemberInfo) -> ClusterStatusResult | None:
-        """Fetch the status of a member; None if it does not answer."""
+        """Fetch the status of a member; None if it does not answer.
+
+        The alarm of a full quota is left out, because a restart is how the quota is raised. That of
+        a full disk stays, because the member might not start again.
+        """
         if not member.client_urls:
             return None
         try:
             async with self._context.client(member.client_urls[0]) as client:
-                return await client.cluster.status()
+                status = await client.cluster.status()
+                is_at_quota = "NOSPACE" in status.alarms and status.bytes_used >= status.bytes_quota
+                if is_at_quota and not any(
+                    finding.kind == "no_space" and finding.member == status.member
+                    for finding in await client.cluster.findings()
+                ):
+                    status.alarms.remove("NOSPACE")
+                return status
         except PermissionDenied:
             raise
         except CoordinatorError:
