@@ -36,7 +36,8 @@ class Parser(HelpfulParser):
 
     Flags and arguments may be mixed in any order; what follows ``--`` are arguments only.
     Arguments end up in ``args``; ``dashed`` is the number of arguments before ``--``, or None
-    without ``--``.
+    without ``--``. ``command_name`` is the command without the program, such as ``lock ls``, and
+    ``given_flags`` has the long flags that follow it.
 
     Attributes:
         is_raw: Whether flags are left unparsed, for a command that runs another one.
@@ -93,7 +94,10 @@ class Parser(HelpfulParser):
         if dashed:
             at = words.index("--")
             flags, after = words[:at], words[at + 1 :]
-        parsed, rest = super().parse_known_args(self._normalize_switches(flags), namespace)
+        flags = self._normalize_switches(flags)
+        parsed, rest = super().parse_known_args(flags, namespace)
+        parsed.command_name = self.prog.partition(" ")[2]
+        parsed.given_flags = {word.partition("=")[0] for word in flags if word.startswith("--")}
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
                 self.error(f"unknown flag: {word.split('=')[0]}")

@@ -49,7 +49,8 @@ def add(command_set: CommandSet, build: Callable[[], Parser]) -> None:
         output.write(script(shell, build()).encode())
 
     usage = "|".join(SHELLS)
-    command_set.command("completion", run, usage, "print a shell completion script")
+    parser = command_set.command("completion", run, usage, "print a shell completion script")
+    parser.set_defaults(connects=False)
 
 
 def script(shell: str, parser: HelpfulParser) -> str:

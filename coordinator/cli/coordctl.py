@@ -17,7 +17,7 @@ import traceback
 from typing import TYPE_CHECKING, Final
 
 from coordinator import __version__
-from coordinator.cli import completion, errors, output, past
+from coordinator.cli import completion, errors, ignored_flags, output, past
 from coordinator.cli.access import api_key, auth, blame, certs, role, role_rule, user
 from coordinator.cli.cluster import (
     check,
@@ -119,6 +119,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         _check_environment()
         parsed, _ = build_parser(words).parse_known_args(words)
         context = context_of(parsed)
+        ignored_flags.warn(context)
         context.prepare()
         return asyncio.run(_perform(context)) or 0
     except CommandError as error:

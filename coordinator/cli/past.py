@@ -7,6 +7,7 @@ import time
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from coordinator.cli import ignored_flags
 from coordinator.cli.errors import CommandError, UsageError
 from coordinator.cli.global_flags import context_of
 from coordinator.cli.values import seconds
@@ -52,6 +53,7 @@ async def at(context: Context, parser: Parser) -> int | None:
     if context.srv_domain:
         inner.endpoints = context.endpoints
     inner.revision = await _revision(inner, words[0])
+    ignored_flags.warn(inner)
     status: int | None = await parsed.run(inner)
     return status
 

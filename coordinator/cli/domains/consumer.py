@@ -189,6 +189,9 @@ async def change(context: Context) -> None:
     name, *pattern = context.arguments(1, 2, usage)
     async with context.client() as client:
         result = await client.consumers.set(name, *pattern, **_settings(context))
+    if result.differences or not result.changed:
+        for flag in sorted({"--start", "--since"} & context.flags.given_flags):
+            output.notify(f"Warning: {flag} does not move an existing group: use consumer rewind")
     if not result.changed:
         lines = [f"consumer group {name} is unchanged"]
     else:

@@ -112,6 +112,8 @@ async def hold(context: Context) -> int | None:
                 raise UsageError("--permits: an etcd-style lock has only one holder")
             if flags.also:
                 raise UsageError("--also: an etcd-style lock cannot be combined with other locks")
+            if flags.reason:
+                output.notify("Warning: --reason is ignored for an etcd-style lock")
             await recipe.lock(context, client, name, args)
             return None
         options = {"timeout": flags.timeout, "ttl": flags.ttl, "reason": flags.reason}

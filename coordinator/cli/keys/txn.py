@@ -132,6 +132,8 @@ def op_of(line: str) -> Op:
         flags, _ = parser.parse_known_args(rest)
         if name == "put" and len(flags.args) < 2 and not flags.ignore_value:
             raise CommandError("put needs a key and a value")
+        if name == "get" and flags.print_value_only:
+            output.notify("Warning: --print-value-only is ignored in a transaction")
         return make(flags, flags.args)
     except CommandError as error:
         raise CommandError(f"invalid txn request: {line} ({error})", BAD_INPUT) from None
