@@ -21,6 +21,7 @@ x-member: &member
 
 x-settings: &settings
   COORDINATOR_INSECURE_OPEN: "true"
+  COORDINATOR_BACKUP_DIR: /backups
   COORDINATOR_LISTEN_PEER_URLS: "http://[::]:2380"
   COORDINATOR_INITIAL_CLUSTER: a=http://member-a:2380,b=http://member-b:2380,c=http://member-c:2380
 
@@ -37,7 +38,7 @@ services:
       COORDINATOR_INITIAL_ADVERTISE_PEER_URLS: http://member-a:2380
       COORDINATOR_ADVERTISE_CLIENT_URLS: http://member-a:2379,http://localhost:12379
     ports: ["127.0.0.1:12379:2379"]
-    volumes: ["data-a:/var/lib/coordinator"]
+    volumes: ["data-a:/var/lib/coordinator", "backups:/backups"]
 
   member-b:
     <<: *member
@@ -47,7 +48,7 @@ services:
       COORDINATOR_INITIAL_ADVERTISE_PEER_URLS: http://member-b:2380
       COORDINATOR_ADVERTISE_CLIENT_URLS: http://member-b:2379,http://localhost:22379
     ports: ["127.0.0.1:22379:2379"]
-    volumes: ["data-b:/var/lib/coordinator"]
+    volumes: ["data-b:/var/lib/coordinator", "backups:/backups"]
 
   member-c:
     <<: *member
@@ -57,7 +58,7 @@ services:
       COORDINATOR_INITIAL_ADVERTISE_PEER_URLS: http://member-c:2380
       COORDINATOR_ADVERTISE_CLIENT_URLS: http://member-c:2379,http://localhost:32379
     ports: ["127.0.0.1:32379:2379"]
-    volumes: ["data-c:/var/lib/coordinator"]
+    volumes: ["data-c:/var/lib/coordinator", "backups:/backups"]
 
   prometheus:
     image: prom/prometheus:v3.13.5
@@ -84,5 +85,6 @@ volumes:
   data-a:
   data-b:
   data-c:
+  backups:
   prometheus:
   grafana:

@@ -1,4 +1,4 @@
-# Three members, each with its own volume. Clients reach them at
+# Three members, each with its own volumes for data and backups. Clients reach them at
 #   https://coordinator-0.coordinator.default.svc:2379 and so on, where `default` is the namespace.
 apiVersion: v1
 kind: Service
@@ -36,7 +36,8 @@ metadata:
     app.kubernetes.io/name: coordinator
 spec:
   serviceName: coordinator
-  replicas: 3
+  # Set the size with `kubectl scale`. If it were set here, applying this file again could shrink the cluster.
+  # replicas: N
   # No member becomes ready until a majority is running.
   podManagementPolicy: Parallel
   selector:
@@ -88,6 +89,7 @@ spec:
             - --peer-cert-file=/etc/coordinator/peer-tls/tls.crt
             - --peer-key-file=/etc/coordinator/peer-tls/tls.key
             - --peer-trusted-ca-file=/etc/coordinator/peer-tls/ca.crt
+            - --backup-dir=/backups
           env:
             - name: POD_NAME
               valueFrom:
@@ -143,6 +145,8 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/coordinator
+            - name: backups
+              mountPath: /backups
             - name: tls
               mountPath: /etc/coordinator/tls
               readOnly: true
@@ -166,3 +170,11 @@ spec:
         resources:
           requests:
             storage: 10Gi
+    # This volume must hold one backup more than --backup-retention keeps, which is 48 by default.
+    - metadata:
+        name: backups
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 50Gi

@@ -67,13 +67,17 @@ def test_the_members_of_compose_form_a_cluster(
     image: Image, repository: Path, services: dict[str, Any], tmp_path: Path
 ) -> None:
     """The members find each other by their names, and Prometheus gets the metrics of each."""
+    backups = image.new_volume(tmp_path / "backups")
     members = [
         Container(
             f"10.0.0.{number}",
             [name],
             service["environment"],
             service.get("command", []),
-            {service["volumes"][0].partition(":")[2]: image.new_volume(tmp_path / name)},
+            {
+                service["volumes"][0].partition(":")[2]: image.new_volume(tmp_path / name),
+                "/backups": backups,
+            },
         )
         for number, (name, service) in enumerate(services.items(), 1)
         if service["image"] == "coordinator"
@@ -122,7 +126,7 @@ def pods(
         "peer-tls": secret(folder / "peer-tls", folder / "certs", "peer", "peer-ca"),
     }
     made = []
-    for number in range(members["replicas"]):
+    for number in range(3):
         name = f"coordinator-{number}"
         fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
         variables: dict[str, str] = {}

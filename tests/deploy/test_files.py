@@ -118,7 +118,7 @@ def test_the_manifests_refer_to_each_other(manifests: dict[tuple[str, str], Any]
     assert manifests["Service", members["serviceName"]]["spec"]["selector"] == labels
     budget = manifests["PodDisruptionBudget", "coordinator"]["spec"]
     assert budget["selector"]["matchLabels"] == members["selector"]["matchLabels"] == labels
-    assert budget["maxUnavailable"] == (members["replicas"] - 1) // 2
+    assert budget["maxUnavailable"] == 1
     made = {
         one["spec"]["secretName"] for (kind, _), one in manifests.items() if kind == "Certificate"
     }
@@ -135,3 +135,18 @@ def test_probes_use_paths_served_under_any_host_name(manifests: dict[tuple[str, 
     probes = [pod[f"{kind}Probe"]["httpGet"] for kind in ("startup", "liveness", "readiness")]
     assert {probe["port"] for probe in probes} == {"client"} < {one["name"] for one in pod["ports"]}
     assert {probe["path"].encode() for probe in probes} < PROBED_PATHS
+
+
+def test_backups_have_a_volume_of_their_own(
+    repository: Path, manifests: dict[tuple[str, str], Any], services: dict[str, Any]
+) -> None:
+    """The root file system is read-only, and backups must outlive the data volume."""
+    members = manifests["StatefulSet", "coordinator"]["spec"]
+    (container,) = members["template"]["spec"]["containers"]
+    assert "--backup-dir=/backups" in container["args"]
+    assert {"name": "backups", "mountPath": "/backups"} in container["volumeMounts"]
+    assert "backups" in [claim["metadata"]["name"] for claim in members["volumeClaimTemplates"]]
+    for service in (services[f"member-{name}"] for name in "abc"):
+        assert f"backups:{service['environment']['COORDINATOR_BACKUP_DIR']}" in service["volumes"]
+    # Docker gives a new volume the owner of its mount point.
+    assert re.search(r"--owner=10001 .* /backups ", (repository / "deploy/Dockerfile").read_text())
