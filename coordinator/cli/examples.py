@@ -193,7 +193,8 @@ api-key revoke 694d71ddacfda227
 api-key list
 certs --host db1.example --client deployer
 certs client billing
-certs renew
+certs renew --host db4.example
+certs revoke billing
 blame greeting
 blame lock nightly-report
 at 10m lock ls

@@ -15,14 +15,24 @@ if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
     from coordinator.net.tls.folder import CertificateFolder, CertificateRequest
 
-VERBS = ("create", "client", "renew", "new-ca", "drop-ca")
+VERBS = {
+    "create": ("host", "client", "days", "ca_days", "force"),
+    "client": ("client", "days", "force"),
+    "renew": ("host", "days"),
+    "revoke": ("client",),
+    "new-ca": ("ca_days",),
+    "drop-ca": (),
+}
+"""The flags that each verb uses, besides ``--dir``."""
+TAKE_NAMES = ("client", "revoke")
 NOT_CLIENTS = ("ca", "peer-ca", "server", "peer")
 EPILOG = (
     "create   (the default) creates two certificate authorities (CAs), for clients and for "
     "members,\n"
     "         and a server, a peer and a client certificate\n"
     "client   creates certificates for more clients: coordctl certs client alice bob\n"
-    "renew    reissues all certificates, with new keys\n"
+    "renew    reissues all certificates, with new keys; --host adds a new machine\n"
+    "revoke   revokes all certificates of clients: coordctl certs revoke alice\n"
     "new-ca   creates new CAs, which are trusted along with the old ones\n"
     "drop-ca  stops trusting the old CAs\n"
 )
@@ -33,8 +43,8 @@ def add(command_set: CommandSet) -> None:
     parser = command_set.command(
         "certs",
         certs,
-        "[create | client <name>... | renew | new-ca | drop-ca]",
-        "create and renew TLS certificates",
+        "[create | client <name>... | renew | revoke <name>... | new-ca | drop-ca]",
+        "create, renew and revoke TLS certificates",
     )
     parser.formatter_class = EpilogFormatter
     parser.epilog = EPILOG
@@ -45,32 +55,31 @@ def add(command_set: CommandSet) -> None:
     parser.add_argument(
         "--host",
         action="append",
-        default=[],
         metavar="HOST",
         help="additional name or address of a member (localhost is included); may be repeated",
     )
     parser.add_argument(
-        "--client", action="append", default=[], metavar="NAME", help="a client's name [client]"
+        "--client", action="append", metavar="NAME", help="a client's name [client]"
     )
     parser.add_argument(
         "--days",
         type=integer,
-        default=365,
         metavar="N",
         help="days until the certificates expire [365]",
     )
     parser.add_argument(
         "--ca-days",
         type=integer,
-        default=3650,
         metavar="N",
         help="days until the CAs expire [3650]",
     )
-    parser.add_argument("--force", action="store_true", help="overwrite existing files")
+    parser.add_argument(
+        "--force", action="store_true", default=None, help="overwrite existing files"
+    )
 
 
 async def certs(context: Context) -> None:
-    """Make or renew certificates."""
+    """Make, renew or revoke certificates."""
     # Imported here: no other command needs the cryptography library.
     from coordinator.net.tls.folder import CannotMake, CertificateFolder, CertificateRequest
 
@@ -78,22 +87,33 @@ async def certs(context: Context) -> None:
     verb, *names = context.args or ["create"]
     if verb not in VERBS:
         raise UsageError(f"certs: {verb!r} is not one of {', '.join(VERBS)}")
-    if names and verb != "client":
+    if names and verb not in TAKE_NAMES:
         raise UsageError(f"certs {verb} takes no arguments")
-    clients = [*flags.client, *names]
-    if verb == "client" and not clients:
-        raise UsageError("certs client needs the name of a client")
+    clients = [*(flags.client or ()), *names]
+    if verb in TAKE_NAMES and not clients:
+        raise UsageError(f"certs {verb} needs the name of a client")
     folder = CertificateFolder(Path(flags.dir))
-    request = CertificateRequest(flags.host, clients or ["client"], flags.days, flags.ca_days)
+    _warn_of_unused_flags(context, verb)
+    lifetimes = {"days": flags.days, "authority_days": flags.ca_days}
+    given = {name: days for name, days in lifetimes.items() if days is not None}
+    request = CertificateRequest(flags.host or (), clients or ["client"], **given)
     try:
-        files = _make(folder, verb, request, force=flags.force)
+        files = _make(folder, verb, request, force=bool(flags.force))
     except CannotMake as error:
         raise CommandError(str(error)) from error
     except (OSError, ValueError) as error:
         raise CommandError(f"{flags.dir}: {error}") from error
-    output.answer(
-        context, {"folder": flags.dir, "made": files}, *_next_steps(flags.dir, verb, files)
-    )
+    result = {"folder": flags.dir, "revoked" if verb == "revoke" else "made": files}
+    output.answer(context, result, *_next_steps(flags.dir, verb, files))
+
+
+def _warn_of_unused_flags(context: Context, verb: str) -> None:
+    """Name the flags that have no effect. Refusing them would break scripts that pass them."""
+    for name in VERBS["create"]:
+        if name not in VERBS[verb] and getattr(context.flags, name) is not None:
+            users = ", ".join(other for other, used in VERBS.items() if name in used)
+            flag = name.replace("_", "-")
+            output.notify(f"Warning: --{flag} is ignored by certs {verb}; it applies to {users}")
 
 
 def _make(
@@ -104,7 +124,10 @@ def _make(
     if verb == "client":
         return folder.add_clients(request, force=force)
     if verb == "renew":
-        return folder.renew(request.days)
+        return folder.renew(request.days, request.hosts)
+    if verb == "revoke":
+        folder.revoke(request.clients)
+        return list(request.clients)
     if verb == "new-ca":
         return folder.new_authorities(request.authority_days)
     return folder.drop_old_authorities()
@@ -124,6 +147,11 @@ def _next_steps(path: str, verb: str, names: list[str]) -> list[str]:
             f"{folder}: new certificates and keys for {', '.join(names)}.",
             "Copy them over the old ones: members and clients reload them automatically.",
         ]
+    if verb == "revoke":
+        return [
+            f"{folder}: revoked and deleted the certificates of {', '.join(names)}.",
+            "Copy revoked.crl to every member's --client-crl-file. Open connections stay open.",
+        ]
     if verb == "drop-ca":
         files = " and ".join(f"{name}.pem" for name in names)
         return [f"{folder}: removed old CAs from {files or 'no file'}; only the newest remain."]
@@ -137,6 +165,7 @@ def _next_steps(path: str, verb: str, names: list[str]) -> list[str]:
             "Members:",
             f"  --cert-file {quoted}/server.pem --key-file {quoted}/server-key.pem \\",
             f"  --trusted-ca-file {quoted}/ca.pem --client-cert-auth \\",
+            f"  --client-crl-file {quoted}/revoked.crl \\",
             f"  --peer-cert-file {quoted}/peer.pem --peer-key-file {quoted}/peer-key.pem \\",
             f"  --peer-trusted-ca-file {quoted}/peer-ca.pem",
         ]

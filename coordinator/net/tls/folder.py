@@ -1,4 +1,4 @@
-"""A folder of certificates: authorities, a server, members, clients, and their renewal.
+"""A folder of certificates: authorities, a server, members, clients, their renewal and revocation.
 
 There are two authorities, one for the client port and one for members, so that a client's
 certificate can never pass for a member's. The file names follow cfssl's conventions.
@@ -6,6 +6,7 @@ certificate can never pass for a member's. The file names follow cfssl's convent
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import re
 import secrets
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from coordinator.net.tls.files import FOLDER_MODE, write_private
 from coordinator.net.tls.issuing import (
@@ -26,6 +28,7 @@ from coordinator.net.tls.issuing import (
     read_pair,
 )
 from coordinator.net.tls.material import common_names_of, hosts_of
+from coordinator.net.tls.revocation import read_lists, revoked_by, with_revoked
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -33,6 +36,11 @@ if TYPE_CHECKING:
 AUTHORITY: Final = "ca"
 PEER_AUTHORITY: Final = "peer-ca"
 AUTHORITIES: Final = {AUTHORITY: "clients", PEER_AUTHORITY: "members"}
+MEMBER_CERTIFICATES: Final = ("server", "peer")
+REVOKED: Final = "revoked.crl"
+"""The revocation lists of the client port."""
+REPLACED: Final = "replaced.crt"
+"""Earlier client certificates. They are valid until they expire, so revocation must find them."""
 _HOST: Final = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]*[A-Za-z0-9])?|[0-9A-Fa-f:.]+")
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 
@@ -67,7 +75,7 @@ class CertificateRequest:
             if not _HOST.fullmatch(host):
                 raise CannotMake(f"--host {host}: is neither a host name nor an address")
         for name in self.clients:
-            if not _NAME.fullmatch(name) or name in (*AUTHORITIES, "server", "peer"):
+            if not _NAME.fullmatch(name) or name in (*AUTHORITIES, *MEMBER_CERTIFICATES):
                 raise CannotMake(f"--client {name}: is reserved, or not usable as a file name")
             if name.endswith("-key"):
                 raise CannotMake(f"--client {name}: must not end in -key, as key files do")
@@ -100,7 +108,7 @@ class CertificateFolder:
             OSError: They can't be written.
         """
         request.check()
-        names = [*AUTHORITIES, "server", "peer", *request.clients]
+        names = [*AUTHORITIES, *MEMBER_CERTIFICATES, *request.clients]
         self._refuse_overwrite(names, force)
         self.path.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
         for name in AUTHORITIES:
@@ -110,6 +118,8 @@ class CertificateFolder:
         self._issue("peer", "peer", hosts, (SERVER, CLIENT), request.days)
         for name in request.clients:
             self._issue(name, name, (), (CLIENT,), request.days)
+        if force or not (self.path / REVOKED).exists():
+            self._write_lists([])
         return names
 
     def add_clients(self, request: CertificateRequest, *, force: bool = False) -> list[str]:
@@ -128,25 +138,61 @@ class CertificateFolder:
             self._issue(name, name, (), (CLIENT,), request.days)
         return list(request.clients)
 
-    def renew(self, days: float) -> list[str]:
+    def renew(self, days: float, hosts: Sequence[str] = ()) -> list[str]:
         """Reissue all certificates with new keys and the same names, from the newest authorities.
+
+        Args:
+            days: Their validity.
+            hosts: Names and addresses to add to the members' certificates.
 
         Returns:
             Their names.
 
         Raises:
-            CannotMake: There are none.
+            CannotMake: There are none, or a host is invalid.
             OSError: They can't be written.
         """
+        CertificateRequest(hosts).check()
         names = self._leaf_names()
         if not names:
             raise CannotMake(f"{self.path}: there are no certificates to renew")
+        if hosts and set(names).isdisjoint(MEMBER_CERTIFICATES):
+            raise CannotMake(f"--host: {self.path} has no server or peer certificate")
         for name in names:
             old = x509.load_pem_x509_certificate(self._read(f"{name}.pem"))
             common_name = str(common_names_of(old)[0])
             purposes = old.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-            self._issue(name, common_name, hosts_of(old), list(purposes), days)
+            added = hosts if name in MEMBER_CERTIFICATES else ()
+            self._issue(name, common_name, [*hosts_of(old), *added], list(purposes), days)
+        if names != ["peer"] and not (self.path / REVOKED).exists():  # Made before 0.7.0.
+            self._write_lists([])
         return names
+
+    def revoke(self, names: Sequence[str]) -> None:
+        """Revoke all certificates of some clients, and delete their files, which ends renewal.
+
+        Raises:
+            CannotMake: A client is unknown, and nothing has changed. Or an old authority, whose
+                key is gone, has issued one of the certificates; all others are revoked.
+            OSError: The files can't be written.
+        """
+        CertificateRequest(clients=names).check()
+        certificates = [each for name in names for each in self._issued_to(name)]
+        self._write_lists(self._lists(), certificates)
+        for name in names:
+            self._remember(name)
+            for ending in ("-key", ""):
+                (self.path / f"{name}{ending}.pem").unlink(missing_ok=True)
+        revoked = revoked_by(self._lists())
+        trusted = {each.subject for each in self._certificates(f"{AUTHORITY}.pem")}
+        for each in certificates:
+            is_revoked = (each.issuer.public_bytes(), each.serial_number) in revoked
+            if each.issuer in trusted and not is_revoked:
+                raise CannotMake(
+                    f"an old CA has issued a certificate to {each.subject.rfc4514_string()}. It "
+                    "will not be renewed, but stays valid until you finish the rotation with "
+                    f"`certs renew` and `certs drop-ca`. {REVOKED} lists those of the new CA"
+                )
 
     def new_authorities(self, days: int) -> list[str]:
         """Create new authorities and prepend them to the old ones, which stay trusted.
@@ -180,12 +226,53 @@ class CertificateFolder:
         for name in self._leaf_names():
             if x509.load_pem_x509_certificate(self._read(f"{name}.pem")).issuer not in issuers:
                 raise CannotMake(f"{name}.pem was issued by an old authority: renew it first")
+        old = {each.subject for each in self._certificates(f"{AUTHORITY}.pem")} - issuers
+        if old:  # Their lists would expire one day, and raise an alert.
+            self._write_lists([crl for crl in self._lists() if crl.issuer not in old])
         dropped = []
         for name, authority in newest.items():
             if len(x509.load_pem_x509_certificates(self._read(f"{name}.pem"))) > 1:
                 write_private(self.path / f"{name}.pem", authority.certificate_pem)
                 dropped.append(name)
         return dropped
+
+    def _certificates(self, file: str) -> list[x509.Certificate]:
+        exists = (self.path / file).exists()
+        return x509.load_pem_x509_certificates(self._read(file)) if exists else []
+
+    def _issued_to(self, name: str) -> list[x509.Certificate]:
+        """Return the current and the earlier certificates of a client."""
+        found = self._certificates(f"{name}.pem")[:1]
+        common_names = common_names_of(found[0]) if found else [name]
+        found += [
+            old for old in self._certificates(REPLACED) if common_names_of(old) == common_names
+        ]
+        if not found:
+            raise CannotMake(f"{self.path}: there is no certificate of the client {name}")
+        return found
+
+    def _remember(self, name: str) -> None:
+        """Keep a client's certificate before its file is replaced, and forget expired ones."""
+        now = datetime.datetime.now(datetime.UTC)
+        kept = [each for each in self._certificates(REPLACED) if each.not_valid_after_utc > now]
+        with contextlib.suppress(ValueError):  # --force also overwrites a damaged file.
+            kept += self._certificates(f"{name}.pem")[:1]
+        if kept:
+            content = b"".join(each.public_bytes(Encoding.PEM) for each in kept)
+            write_private(self.path / REPLACED, content)
+
+    def _lists(self) -> list[x509.CertificateRevocationList]:
+        return read_lists(self._read(REVOKED)) if (self.path / REVOKED).exists() else []
+
+    def _write_lists(
+        self,
+        lists: Sequence[x509.CertificateRevocationList],
+        added: Sequence[x509.Certificate] = (),
+    ) -> None:
+        lists = with_revoked(lists, self._authority(AUTHORITY), added)
+        write_private(
+            self.path / REVOKED, b"".join(crl.public_bytes(Encoding.PEM) for crl in lists)
+        )
 
     def _leaf_names(self) -> list[str]:
         """List the certificates in the folder that are not authorities."""
@@ -222,6 +309,8 @@ class CertificateFolder:
         days: float,
     ) -> None:
         authority = self._authority(PEER_AUTHORITY if file == "peer" else AUTHORITY)
+        if file not in MEMBER_CERTIFICATES:
+            self._remember(file)
         self._write(file, new_certificate(name, hosts, purposes, days, authority))
 
     def _write(self, name: str, pair: Pair) -> None:

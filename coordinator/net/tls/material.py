@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -15,12 +14,12 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from coordinator.config import ConfigError
+from coordinator.net.tls.revocation import read_lists, revoked_by
 from coordinator_sdk.trust import pem_of
 
 if TYPE_CHECKING:
     from coordinator.net.tls.ports import TlsPort
 
-_CRL_PEM: Final = re.compile(rb"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", re.DOTALL)
 _ANY: Final = ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE
 SERVER: Final = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT: Final = ExtendedKeyUsageOID.CLIENT_AUTH
@@ -60,10 +59,7 @@ def read_material(port: TlsPort, now: datetime | None = None) -> Material:
     revocations = reader.revocations(authorities) if port.crl_file else []
     if reader.problems:
         raise ConfigError(reader.problems)
-    revoked = frozenset(
-        (crl.issuer.public_bytes(), entry.serial_number) for crl in revocations for entry in crl
-    )
-    return Material(chain, authorities, revocations, revoked)
+    return Material(chain, authorities, revocations, revoked_by(revocations))
 
 
 class _MaterialReader:
@@ -153,10 +149,7 @@ class _MaterialReader:
         if content is None:
             return []
         try:
-            if parts := _CRL_PEM.findall(content):
-                crls = [x509.load_pem_x509_crl(part) for part in parts]
-            else:
-                crls = [x509.load_der_x509_crl(content)]
+            crls = read_lists(content)
         except ValueError:
             self._report("crl", "is not a certificate revocation list in PEM or DER format")
             return []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import ssl
 import stat
 from pathlib import Path
@@ -16,7 +17,7 @@ from coordinator.net.tls.admission import rejection_reason
 from coordinator.net.tls.contexts import client_context, server_context
 from coordinator.net.tls.files import write_private
 from coordinator.net.tls.folder import CannotMake, CertificateFolder, CertificateRequest
-from coordinator.net.tls.material import read_material
+from coordinator.net.tls.material import hosts_of, read_material
 from coordinator.net.tls.ports import TlsPort
 from tests.net.tls.authority import agree
 
@@ -57,7 +58,7 @@ def test_one_command_creates_authorities_and_certificates(
     finally:
         os.umask(mask)
     folder = tmp_path / "certs"
-    assert {one.name for one in folder.iterdir()} == FILES
+    assert {one.name for one in folder.iterdir()} == {*FILES, "revoked.crl"}
     assert {stat.S_IMODE(one.stat().st_mode) for one in folder.iterdir()} == {0o600}
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
     for host in ("localhost", "127.0.0.1", "10.0.0.1", "db1.test"):
@@ -149,6 +150,40 @@ def test_renewal_replaces_keys_and_keeps_names(tmp_path: Path) -> None:
     } - {"peer-ca.pem"}
 
 
+def test_renewal_adds_a_machine_under_the_same_authorities(tmp_path: Path) -> None:
+    """The members' certificates gain the host for good; those of clients do not."""
+    CertificateFolder(tmp_path).create(CertificateRequest(hosts=["10.0.0.1"]))
+    authorities = serial(tmp_path, "ca"), serial(tmp_path, "peer-ca")
+    for flags in (["--host", "10.0.0.4"], []):
+        assert main(["certs", "renew", "--dir", str(tmp_path), *flags]) == 0
+        meet(tmp_path, host="10.0.0.1")
+        meet(tmp_path, host="10.0.0.4")
+    assert (serial(tmp_path, "ca"), serial(tmp_path, "peer-ca")) == authorities
+    assert hosts_of(x509.load_pem_x509_certificate((tmp_path / "client.pem").read_bytes())) == []
+
+
+@pytest.mark.parametrize(
+    ("verb", "ignored"),
+    [
+        ("create", ""),
+        ("client", "host ca-days"),
+        ("renew", "client ca-days force"),
+        ("revoke", "host days ca-days force"),
+        ("new-ca", "host client days force"),
+        ("drop-ca", "host client days ca-days force"),
+    ],
+)
+def test_an_unused_flag_gets_a_warning(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], verb: str, ignored: str
+) -> None:
+    """The command succeeds, and names each unused flag, even one that has its default value."""
+    assert main(["certs", "--dir", str(tmp_path)]) == 0
+    assert capsys.readouterr().err == ""
+    flags = ["--host=db4", "--client=client", "--days=365", "--ca-days=3650", "--force"]
+    assert main(["certs", verb, "--dir", str(tmp_path), *flags]) == 0
+    assert re.findall(r"--([\w-]+) is ignored", capsys.readouterr().err) == ignored.split()
+
+
 def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
     """During a rotation, certificates of old and new authorities are trusted; the old authorities
     are removed once none of their certificates is left."""
@@ -191,6 +226,10 @@ def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
         (["renew", "x"], "takes no arguments"),
         (["client"], "needs the name"),
         (["renew"], "no certificates to renew"),
+        (["renew", "--host", "http://db1"], "is neither"),
+        (["revoke"], "needs the name"),
+        (["revoke", "ca"], "is reserved"),
+        (["revoke", "alice"], "no certificate of the client alice"),
         (["new-ca"], "no such file"),
     ],
 )
