@@ -11,4 +11,8 @@
 - ``viewer``: prints events as they happen.
 
 ``python -m examples.order_system`` starts all of them against a running server.
+
+Three more parts need other programs, and are started separately: ``invoices`` runs under gunicorn,
+``shipping`` behind the agent, and ``checkout.mjs`` in Node.
+``make drill NAME=production`` runs them.
 """

@@ -25,6 +25,8 @@ PARTS = {
 LAST = ("viewer",)
 """Stopped after the others, so that it can show their shutdown."""
 END_SECONDS = 6.0
+TTL_SECONDS = 3.0
+"""Shorter than the default, so that the demo replaces a killed part quickly."""
 
 Processes = dict[str, asyncio.subprocess.Process]
 
@@ -41,7 +43,7 @@ async def start(name: str, module: str) -> asyncio.subprocess.Process:
         sys.executable,
         "-m",
         f"examples.order_system.{module}",
-        env={**os.environ, "COORDINATOR_APPLICATION": name},
+        env={"ORDERS_TTL": str(TTL_SECONDS), **os.environ, "COORDINATOR_APPLICATION": name},
         stdin=asyncio.subprocess.DEVNULL,
     )
 

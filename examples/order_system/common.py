@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 from coordinator_sdk import Client, CoordinatorError
+from coordinator_sdk.sessions import DEFAULT_TTL
 
 SERVICE = "orders"
 WORKERS = "settlement"
@@ -26,14 +28,21 @@ REPORT_KEY = "demo/report"
 """The number of the last report."""
 SETTLED_PREFIX = "demo/settled/"
 """The key prefix for receipts, with one key per order ID."""
+INVOICED_PREFIX = "demo/invoiced/"
+SHIPPED_PREFIX = "demo/shipped/"
 
-TTL_SECONDS = 3.0
+TTL_SECONDS = float(os.environ.get("ORDERS_TTL", DEFAULT_TTL))
 """How soon a killed process is replaced; raise it if processes must survive longer pauses."""
 
 
 def say(text: str) -> None:
     """Print one line under this part's name."""
     print(f"{name():<12} {text}\n", end="", flush=True)  # one write, one line
+
+
+def log_warnings() -> None:
+    """Print the warnings and errors of libraries, with their levels."""
+    logging.basicConfig(format="%(levelname)s %(name)s: %(message)s")
 
 
 def name() -> str:
@@ -86,6 +95,7 @@ async def until_stopped(work: Callable[[Client], Awaitable[None]]) -> None:
 
 def run(work: Callable[[Client], Awaitable[None]]) -> None:
     """Run a part; each module calls this as its entry point."""
+    log_warnings()
     reason: BaseException | None = None
     try:
         asyncio.run(until_stopped(work))

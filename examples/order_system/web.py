@@ -111,6 +111,7 @@ async def report_health(service: coordinated) -> None:
 
 def main() -> None:
     """Serve on a free port until stopped."""
+    common.log_warnings()
     with socket.socket() as listener, contextlib.suppress(KeyboardInterrupt):
         listener.bind(("127.0.0.1", 0))
         port = listener.getsockname()[1]
