@@ -33,6 +33,7 @@ from tests.drill.partition import partition
 from tests.drill.pauses import pauses
 from tests.drill.postgres_engine import postgres_engine
 from tests.drill.powercut import powercut
+from tests.drill.production.scenario import production
 from tests.drill.tickets import tickets
 from tests.drill.toolbox import toolbox
 from tests.drill.workers import workers
@@ -55,6 +56,7 @@ DRILLS: dict[str, Callable[..., Coroutine[Any, Any, dict[str, Any]]]] = {
     "pauses": pauses,
     "postgres-engine": postgres_engine,
     "powercut": powercut,
+    "production": production,
     "tickets": tickets,
     "toolbox": toolbox,
     "workers": workers,

@@ -1,0 +1,83 @@
+"""The production page, and those of its recipes that the rehearsal does not run."""
+
+import shutil
+import tomllib
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from coordinator_sdk import TLS, ConnectFailed, Password
+from coordinator_sdk.sync import Client
+from tests.docs.blocks import blocks
+from tests.drill.production.machines import Site
+from tests.support.waiting import block_until
+
+
+def test_the_setup_takes_at_most_ten_commands(repository: Path) -> None:
+    (block,) = blocks(repository / "docs/howto/production.md").values()
+    assert len(block.splitlines()) <= 10
+    assert not set(block) & set(";&|")
+
+
+def test_the_settings_require_a_login_and_fit_the_unit(repository: Path) -> None:
+    """Simulated machines show neither: their clients are local, and they have no sandbox."""
+    settings = tomllib.loads((repository / "deploy/coordinator.toml").read_text())
+    assert settings["require-auth"] is True
+    assert Path(settings["backup-dir"]).parent == Path(settings["data-dir"]).parent
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """Today's release, with the settings as they are shipped."""
+    with closing(Site(tmp_path_factory.mktemp("site"))) as site:
+        site.recipe("production", "setup")
+        site.await_voters()
+        yield site
+
+
+@pytest.mark.slow
+@pytest.mark.process
+@pytest.mark.timeout(600)
+class TestRecipes:
+    def test_members_get_no_key_of_an_authority_or_client(self, site: Site) -> None:
+        keys = list((site.folder / site.hosts[0] / "etc").rglob("*-key.pem"))
+        assert {key.name for key in keys} == {"server-key.pem", "peer-key.pem"}
+        assert {key.stat().st_mode & 0o777 for key in keys} == {0o640}
+
+    def test_a_revoked_client_is_rejected_after_renewal(self, site: Site, tmp_path: Path) -> None:
+        site.shell("coordctl certs client alice; coordctl user add alice --no-password")
+        ca, cert, key = (shutil.copy(file, tmp_path) for file in site.certificate("alice"))
+
+        def is_admitted() -> bool:
+            try:
+                with Client(*site.urls, tls=TLS(ca, cert, key)):
+                    return True
+            except ConnectFailed:
+                return False
+
+        assert is_admitted()
+        site.recipe("tls", "revoke")
+        site.recipe("tls", "renew")
+        block_until("the rejection", lambda: not is_admitted())
+        assert "CN=alice is revoked" in str(site.log_ends())
+
+    def test_the_root_password_is_reset(self, site: Site) -> None:
+        site.recipe("authentication", "reset", typed="a new password\n" * 2)
+        with site.client(auth=Password("root", "a new password")) as root:
+            assert root.auth.token()
+
+    def test_a_survivor_keeps_its_name_data_and_tls_and_gets_a_peer(self, site: Site) -> None:
+        site.shell("coordctl --endpoints https://10.0.0.1:2379 put kept yes")
+        site.recipe("cluster", "retire")
+        site.kill(site.hosts[1])
+        site.recipe("backups", "recover")
+        site.await_voters()
+        site.recipe("tls", "renew")  # The settings of a sole member must be valid too.
+        site.shell("on_members systemctl restart coordinator")
+        site.recipe("cluster", "add")
+        site.await_voters()
+        site.shell("on_members systemctl restart coordinator")  # This must not force again.
+        site.await_voters()
+        assert site.shell("coordctl get kept").split() == ["kept", "yes"]

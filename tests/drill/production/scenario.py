@@ -1,0 +1,253 @@
+"""The steps of the rehearsal, from empty machines to a restored cluster.
+
+With ``--seconds`` below `FULL_SECONDS_MIN`, the short form runs. It has every step, but its alert
+rules are sped up, and it detects only fast growth, because the caches have no time to fill.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import shutil
+import sys
+import tempfile
+import time
+import traceback
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from coordinator.wire.command import FORMAT
+from coordinator_sdk import Password
+from examples.order_system import common
+from tests.deploy.monitoring import SPEED
+from tests.deploy.programs import program
+from tests.drill.production.aging import busy_subscriber, fill_caches
+from tests.drill.production.alerts import DOWN, ELECTIONS, EXPIRES, Alerts
+from tests.drill.production.growth import Growth
+from tests.drill.production.ledger import Ledger
+from tests.drill.production.logs import Logs
+from tests.drill.production.machines import Site, host_of
+from tests.drill.production.wheels import build_wheel
+from tests.drill.production.workload import Workload
+from tests.releases.released import FORMATS
+from tests.shape.source import ROOT
+from tests.support.waiting import PATIENCE_SECONDS, block_until
+
+OLD_FORMAT = 6
+FULL_SECONDS_MIN = 600
+SHORT_RETENTION = {
+    "auto-compaction-retention": "30s",
+    "snapshot-count": "1000",
+    "backup-retention": "3",
+}
+FAILOVER_ALERTS = ("CoordinatorNoLeader", "CoordinatorMembersApart", ELECTIONS, *SPEED)
+APPLICATION_LINES = r"^[a-z]"
+"""Members' logs are named after their addresses."""
+
+
+class Rehearsal:
+    """Sets up the previous release under the workload; `run` then takes it through the steps."""
+
+    def __init__(
+        self, site: Site, stack: ExitStack, violations: list[str], seconds: float, seed: int
+    ) -> None:
+        prometheus = program(ROOT, "prometheus/usr/bin/prometheus")
+        self.site, self.stack, self.seconds = site, stack, seconds
+        self.violations = violations
+        self.began, self.random = time.monotonic(), random.Random(seed)
+        self.is_short = seconds < FULL_SECONDS_MIN
+        self.logs, self.ledger = Logs(site.logs), Ledger(site.logs / "checkout.log")
+        self.growth = Growth(step_kib=4096 if self.is_short else 1024)
+        self.faults = {"kills": 0, "freezes": 0}
+        self.new_wheel = site.wheel
+        site.wheel = build_wheel(site.folder / "old-wheel", FORMATS[OLD_FORMAT])
+        site.edit_settings(SHORT_RETENTION | {"backup-interval": "5s" if self.is_short else "30s"})
+        site.recipe("production", "setup")
+        self.alerts = stack.enter_context(closing(Alerts(site, prometheus, is_short=self.is_short)))
+        self.root = stack.enter_context(site.client())
+        self.workload = stack.enter_context(closing(Workload(site, self.root)))
+        self.workload.start()
+        self.ledger.await_orders()
+        self.lock = self.root.locks.lock("held-until-the-restore")
+        self.lock.acquire()
+
+    def run(self) -> dict[str, Any]:
+        """Run the steps, and return figures. A violation is raised if it prevents the next step."""
+        steps = (self.upgrade, self.renew, self.disturb, self.replace, self.soak, self.restore)
+        for step in steps:
+            print(f"{time.monotonic() - self.began:5.0f} s: {step.__name__}", file=sys.stderr)
+            step()
+            self.check()
+            self.violations += self.logs.problems()
+        self.violations += self.alerts.problems()
+        return {
+            "orders": len(self.ledger.placed()),
+            "faults": self.faults,
+            "alerts": self.alerts.fired(),
+            "minima_by_quarter": {name: str(row) for name, row in self.growth.minima().items()},
+        }
+
+    def check(self) -> None:
+        """Check that every process runs, and that orders flow and are all accounted for."""
+        self.workload.processes()
+        for host in self.site.hosts:
+            self.site.member(host)
+        self.ledger.await_orders()
+        self.ledger.audit(self.root)
+
+    def seconds_until(self, share: float) -> float:
+        """Return the time until a share of the rehearsal has passed."""
+        return max(0, self.began + share * self.seconds - time.monotonic())
+
+    def leader(self) -> str:
+        """Return the leader's host."""
+        names = {member.member: member.name for member in self.root.cluster.members()}
+        return block_until("a leader", lambda: names.get(self.root.cluster.status().leader))
+
+    @contextmanager
+    def outage(self, *hosts: str) -> Iterator[None]:
+        """Allow the alerts that follow when members stop."""
+        with self.alerts.allowing(DOWN, hosts=hosts), self.alerts.allowing(*FAILOVER_ALERTS):
+            yield
+            self.alerts.await_scraped()
+
+    def upgrade(self) -> None:
+        """Upgrade to the working tree's wheel."""
+        assert self.root.cluster.status().format == OLD_FORMAT
+        self.site.wheel = self.new_wheel
+        with self.outage(*self.site.hosts):
+            self.site.recipe("upgrade", "upgrade")
+        block_until("the new format", lambda: self.root.cluster.status().format == FORMAT)
+
+    def renew(self) -> None:
+        """Install certificates that expire soon, and answer the alert by renewing them."""
+        with self.alerts.allowing(EXPIRES):
+            self.site.shell("coordctl certs renew --days 7; deploy/systemd/configure.sh")
+            for host in self.site.hosts:
+                self.alerts.await_firing(EXPIRES, host)
+            self.site.recipe("tls", "renew")
+            self.alerts.await_cleared(EXPIRES)
+
+    def disturb(self) -> None:
+        """Freeze and kill members, starting with the leader."""
+        self.freeze(self.leader())
+        self.kill(self.leader())
+        while self.seconds_until(0.25):
+            time.sleep(self.random.uniform(5, 20))
+            self.random.choice((self.freeze, self.kill))(self.random.choice(self.site.hosts))
+            self.check()
+
+    def kill(self, host: str) -> None:
+        """Kill a member, and start it again once orders flow without it."""
+        self.faults["kills"] += 1
+        with self.outage(host):
+            self.site.kill(host)
+            self.ledger.await_orders()
+            self.site.shell(f"ssh root@{host} systemctl start coordinator")
+
+    def freeze(self, host: str) -> None:
+        """Freeze a member until the workload, and an idle client with a password, have left it."""
+        self.faults["freezes"] += 1
+        login = Password("reader", self.workload.password)
+        with (
+            ThreadPoolExecutor(1) as pool,
+            self.site.client("reader", first=host, auth=login, spread="none") as idle,
+        ):
+            idle.kv.get(common.REPORT_KEY)
+            for _ in range(3):  # Meanwhile the client has nothing to do.
+                self.ledger.await_orders()
+            host = host_of(idle.endpoint)
+            with self.outage(host):
+                self.site.member(host).suspend()
+                try:
+                    call = pool.submit(idle.kv.get, common.REPORT_KEY)
+                    assert wait([call], PATIENCE_SECONDS).done, "an idle client did not fail over"
+                    call.result()
+                    self.ledger.await_orders()
+                finally:
+                    self.site.member(host).resume()
+
+    def replace(self) -> None:
+        """Lose a machine, and answer the alert by adding one at a new address."""
+        lost, new = self.site.machines[2:]
+        with self.outage(lost, new):
+            self.site.kill(lost)
+            self.alerts.await_firing(DOWN, lost)
+            self.site.recipe("cluster", "remove")
+            self.site.recipe("cluster", "add")
+            self.alerts.update_targets()
+            self.site.await_voters()
+
+    def soak(self) -> None:
+        """Measure all processes while none restarts, after a time for their caches to fill."""
+        site = self.site
+        folders = {host: site.folder / host / "var" for host in site.hosts}
+        folders["applications"] = self.workload.folder
+        if not self.is_short:
+            fill_caches(self.root)
+        warm_up, samples = (1, 8) if self.is_short else (20, 40)
+        with busy_subscriber(site) as send_credits:
+            for left in range(warm_up + samples, 0, -1):
+                time.sleep(self.seconds_until(0.97) / left)
+                send_credits()
+                self.ledger.archive(self.root)
+                if left <= samples:
+                    members = {host: site.member(host) for host in site.hosts}
+                    self.growth.sample(members | self.workload.processes(), folders)
+        # In the short form, clients are still opening standbys to the new member.
+        self.violations += self.growth.problems(descriptors=10 if self.is_short else 1)
+
+    def fetch_backup(self, revision: int) -> bool:
+        """Copy a scheduled backup that includes a revision to the workstation, if there is one."""
+        for file in self.site.folder.glob("*/var/lib/coordinator/backups/*.db"):
+            if int(file.stem.rpartition("-")[2]) >= revision:
+                with suppress(FileNotFoundError):
+                    shutil.copy(file, self.site.workstation / "backup.db")
+                    return True
+        return False
+
+    def restore(self) -> None:
+        """Restore a scheduled backup under load, and then restart the applications."""
+        saved = self.ledger.placed()
+        revision = self.root.kv.put("before-the-backup", "").revision
+        block_until("a scheduled backup", lambda: self.fetch_backup(revision))
+        self.check()
+        self.root.kv.put("after-the-backup", "", guard=self.lock)  # Fails if it was ever lost.
+        self.lock.release()
+        self.root.close()
+        self.violations += self.logs.problems()
+        with self.outage(*self.site.hosts):
+            self.site.recipe("backups", "restore")
+            self.workload.close()
+            self.violations += self.logs.problems(explained=APPLICATION_LINES)
+            self.site.await_voters()
+            self.root = self.stack.enter_context(self.site.client())
+            assert self.root.kv.get("before-the-backup"), "the restored cluster lacks the backup"
+            assert not self.root.kv.get("after-the-backup"), "the cluster was not restored"
+            self.ledger.excused = self.ledger.placed() - saved
+            with self.alerts.allowing("CoordinatorServiceUnserved"):
+                self.workload.start()
+                self.ledger.await_orders()
+
+
+def rehearse(folder: Path, seconds: float, seed: int = 1) -> dict[str, Any]:
+    """Run the rehearsal in a folder outside the checkout, and return its report."""
+    violations: list[str] = []
+    report: dict[str, Any] = {}
+    with closing(Site(folder)) as site, ExitStack() as stack:
+        try:
+            report = Rehearsal(site, stack, violations, seconds, seed).run()
+        except Exception:
+            violations.append(traceback.format_exc())
+        if violations:
+            report["logs"] = site.log_ends()
+    return {**report, "violations": violations, "passed": not violations}
+
+
+async def production(_directory: Path, seconds: float = 1800, seed: int = 1) -> dict[str, Any]:
+    """Run the drill. The usual directory is unused, because it is inside the checkout."""
+    with tempfile.TemporaryDirectory(prefix="production-") as folder:
+        return await asyncio.to_thread(rehearse, Path(folder), seconds, seed)
