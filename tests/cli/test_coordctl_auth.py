@@ -81,6 +81,8 @@ def test_users_and_roles_are_as_with_etcdctl() -> None:
             got = (code, without_header(out), err)
             if needs := NEEDS.get(" ".join(case["args"])):
                 case["stderr"] = case["stderr"].replace("\n", f": needs {needs}\n")
+            if {"--no-password", "--new-user-password=x"} <= {*case["args"]}:
+                case["stderr"] = "Warning: --new-user-password is ignored with --no-password\n"
             want = tuple(case.get(name, "") or "" for name in ("exit", "stdout", "stderr"))
             if got != (want[0] or 0, *want[1:]):
                 wrong.append((case["args"], want, got))
@@ -242,7 +244,9 @@ def test_a_missing_password_is_prompted_for(guarded: CoordinatorProcess) -> None
         128,
         "Password: \nError: empty password\n",
     )
-    assert run_at(guarded.url, "--user=root", "version")[2] == ""
+    assert run_at(guarded.url, "--user=root", "version")[2] == (
+        "Warning: --user is ignored by this command, which does not connect to a member\n"
+    )
 
 
 def test_a_typed_password_is_not_echoed(guarded: CoordinatorProcess) -> None:
