@@ -9,7 +9,7 @@ from coordinator.api.monitoring.formatting import coordctl
 from coordinator.api.monitoring.object_scan import Name, ObjectScan
 from coordinator.api.monitoring.thresholds import QUOTA_SHARE
 from coordinator.state.quotas.records import NAMESPACE
-from coordinator.wire.quota_limits import fullest_limit
+from coordinator.wire.quota_limits import limits_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -44,11 +44,11 @@ class QuotaScan(ObjectScan):
             for account in (usage.namespaces.get(name), usage.prefixes.get(name))
             if account is not None
             and _name(account) == (namespace, name)
-            and fullest_limit(account.view()).share > QUOTA_SHARE
+            and _fullest(account)[0] > QUOTA_SHARE
         ]
 
     def _near_quota(self, account: Account, name: Name) -> ClusterFinding:
-        share, used, limit, unit = fullest_limit(account.view())
+        share, used, limit, unit = _fullest(account)
         is_namespace = account.scope == NAMESPACE
         found = (
             f"{'Namespace' if is_namespace else 'Key prefix'} {account.name!r} has used "
@@ -74,6 +74,12 @@ def _name(account: Account) -> Name | None:
     if account.quota is None:
         return None
     return account.name if account.scope == NAMESPACE else account.quota.namespace, account.name
+
+
+def _fullest(account: Account) -> tuple[float, int, int, str]:
+    """Return the used share, the usage, the limit and the unit of the closest limit."""
+    shares = ((used / limit, used, limit, unit) for used, limit, unit in limits_of(account.view()))
+    return max(shares, default=(0.0, 0, 0, ""))
 
 
 EVENTS: Final = DomainEvents(

@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from coordinator.metrics import Metrics, by_label
-from coordinator.wire.quota_limits import fullest_limit
+from coordinator.wire.quota_limits import limits_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -79,7 +79,7 @@ def render_by_name(node: Node, count: int) -> str:
 
 def used_ratio(usage: Usage) -> float:
     """Return the used share of the limit that is closest to being reached; 0 without a limit."""
-    return fullest_limit(usage).share
+    return max((used / limit for used, limit, _ in limits_of(usage)), default=0.0)
 
 
 def _add(

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from coordinator.cli import output, tables
 from coordinator.cli.errors import UsageError
 from coordinator.cli.values import integer, size_bytes
-from coordinator.wire.quota_limits import fullest_limit
+from coordinator.wire.quota_limits import limits_of
 
 if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context, Parser
@@ -68,7 +68,7 @@ def objects_used(usage: Usage) -> str:
 
 def state(usage: Usage) -> str:
     """Return ``full``, ``nearly full`` or ``ok``, by the limit that is closest to being reached."""
-    ratio = fullest_limit(usage).share
+    ratio = max((used / limit for used, limit, _ in limits_of(usage)), default=0.0)
     return "full" if ratio >= 1 else "nearly full" if ratio > _NEARLY_FULL else "ok"
 
 
