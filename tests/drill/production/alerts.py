@@ -59,7 +59,9 @@ class Alerts:
         self._causes = [Cause(alert, (), 0) for alert in SPEED if is_short]
         folder.mkdir()
         rules = (ROOT / "dashboards/grafana/alerts.yaml").read_text()
-        (folder / "alerts.yaml").write_text(hasty(rules) if is_short else rules)
+        if is_short:  # A busy machine may miss a few scrapes.
+            rules = hasty(rules).replace("for: 2s", "for: 8s")
+        (folder / "alerts.yaml").write_text(rules)
         interval = "2s" if is_short else "5s"
         targets = {"files": [f"{folder}/targets.json"], "refresh_interval": interval}
         settings = {

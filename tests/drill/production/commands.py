@@ -31,7 +31,7 @@ def confine(text: str, machine: Path) -> str:
 
 def member_process(machine: Path) -> psutil.Process | None:
     """Return the member that runs on a machine, if any."""
-    with contextlib.suppress(FileNotFoundError, psutil.NoSuchProcess):
+    with contextlib.suppress(FileNotFoundError, psutil.Error):
         process = psutil.Process(int((machine / "run/pid").read_text()))
         if process.status() != psutil.STATUS_ZOMBIE and Path(process.cwd()).is_relative_to(machine):
             return process

@@ -60,7 +60,8 @@ class Rehearsal:
         self.began, self.random = time.monotonic(), random.Random(seed)
         self.is_short = seconds < FULL_SECONDS_MIN
         self.logs, self.ledger = Logs(site.logs), Ledger(site.logs / "checkout.log")
-        self.growth = Growth(step_kib=4096 if self.is_short else 1024)
+        # Some bounded records, such as the message IDs of a topic, take over an hour to fill.
+        self.growth = Growth(step_kib=4096 if self.is_short else 2048)
         self.faults = {"kills": 0, "freezes": 0}
         self.new_wheel = site.wheel
         site.wheel = build_wheel(site.folder / "old-wheel", FORMATS[OLD_FORMAT])
@@ -69,8 +70,7 @@ class Rehearsal:
         self.alerts = stack.enter_context(closing(Alerts(site, prometheus, is_short=self.is_short)))
         self.root = stack.enter_context(site.client())
         self.workload = stack.enter_context(closing(Workload(site, self.root)))
-        self.workload.start()
-        self.ledger.await_orders()
+        self.start_applications()
         self.lock = self.root.locks.lock("held-until-the-restore")
         self.lock.acquire()
 
@@ -89,6 +89,12 @@ class Rehearsal:
             "alerts": self.alerts.fired(),
             "minima_by_quarter": {name: str(row) for name, row in self.growth.minima().items()},
         }
+
+    def start_applications(self) -> None:
+        """Start the workload. An instance may be registered before its port is open."""
+        with self.alerts.allowing("CoordinatorServiceUnserved"):
+            self.workload.start()
+            self.ledger.await_orders()
 
     def check(self) -> None:
         """Check that every process runs, and that orders flow and are all accounted for."""
@@ -228,9 +234,7 @@ class Rehearsal:
             assert self.root.kv.get("before-the-backup"), "the restored cluster lacks the backup"
             assert not self.root.kv.get("after-the-backup"), "the cluster was not restored"
             self.ledger.excused = self.ledger.placed() - saved
-            with self.alerts.allowing("CoordinatorServiceUnserved"):
-                self.workload.start()
-                self.ledger.await_orders()
+            self.start_applications()
 
 
 def rehearse(folder: Path, seconds: float, seed: int = 1) -> dict[str, Any]:
