@@ -29,7 +29,7 @@ _LOSS: Final = "--on-lost --kill-after"
 
 # These sets name commands, or whole groups of them.
 _WITHOUT_NAMESPACE: Final = {
-    *("put", "get", "del", "watch", "txn", "lease", "compaction", "make-mirror", "check"),
+    *("put", "get", "del", "watch", "txn", "lease", "compaction", "make-mirror", "check", "certs"),
     *("member", "move-leader", "endpoint", "snapshot", "upgrade", "alarm", "defrag", "drain"),
     *("doctor", "events", "metrics", "top", "session", "version", "completion"),
     *("auth", "user", "role", "role-rule", "api-key", "quota"),
