@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from coordinator_sdk import Client, MessageLost, UpgradeNeeded
-from coordinator_sdk.testing import CoordinatorProcess
+from coordinator_sdk.testing import ClusterProcess, CoordinatorProcess
 from tests.releases.released import Release, today
 from tests.support.users import COST, PASSWORD
 
@@ -84,3 +84,23 @@ def test_a_limited_user_rewinds_and_removes_large_groups_after_an_upgrade(
         send("PUT", "consumers/removed", shop, backoff_ms=5)  # It needs format 6.
         send("POST", "consumers/rewound/rewind", shop, start="latest")
         send("DELETE", "consumers/removed", shop)
+
+
+@pytest.mark.parametrize("release", [6], indirect=True, ids="format{}".format)
+def test_connected_consumers_are_listed_in_a_mixed_cluster(
+    release: Release, tmp_path: Path
+) -> None:
+    """The list covers the other upgraded member, and names the member that cannot reply."""
+    cluster = ClusterProcess(tmp_path / "cluster")
+    old, asked, other = cluster.members
+    release.take(old)
+    with cluster, httpx.Client(timeout=30, trust_env=False) as http:
+        http.put(f"{old.url}/v1/consumers/billing", json={"pattern": "orders"}).raise_for_status()
+        with http.stream("GET", f"{other.url}/v1/consumers/billing/follow?process=till"):
+            found = http.get(f"{asked.url}/v1/connected-consumers/billing").json()
+        members = http.get(f"{old.url}/v1/cluster/members").json()["members"]
+        urls = {each["member"]: each["client_urls"][0] for each in members}
+    assert [(one["process"], urls[one["member"]]) for one in found["consumers"]] == [
+        ("till", other.url)
+    ]
+    assert [urls[member] for member in found["incomplete"]] == [old.url]

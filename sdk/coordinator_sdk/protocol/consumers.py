@@ -171,13 +171,20 @@ class ConsumerPositionList(
 class ConsumerGroupFollow(Named, StreamRequest["MessagesReady"], tag="consumers.follow"):
     """Stream a notice when a group has messages to take, one for each ``credit``.
 
-    ``pattern`` is as in `MessageTake`.
+    ``pattern`` is as in `MessageTake`. ``process`` names the consumer in `ConnectedConsumers`.
     """
 
-    fields_since: ClassVar = {"pattern": OVERLOOKED}
+    fields_since: ClassVar = {"pattern": OVERLOOKED, "process": OVERLOOKED}
 
     credit: int = 1
     pattern: str = ""
+    process: str = ""
+
+
+class ConnectedConsumersGet(
+    Named, RepeatableRequest["ConnectedConsumers"], tag="consumers.connected"
+):
+    """List the consumers that follow a group on any member, whether busy or idle."""
 
 
 class InFlightList(Named, RepeatableRequest["InFlightListResult"], tag="consumers.in_flight"):
@@ -370,6 +377,34 @@ class ConsumerPositionListResult(Struct, array_like=True):
 
     positions: list[ConsumerPosition]
     next: str = ""
+
+
+class ConnectedConsumer(Struct, array_like=True):
+    """A consumer that follows a group.
+
+    Attributes:
+        process: What it calls itself, such as ``billing@web-1/4711``; may be empty.
+        peer: Its address, ``host:port``.
+        member: The member that it is connected to.
+        pattern: Its own pattern; empty if it uses the group's.
+    """
+
+    process: str
+    peer: str
+    member: Id
+    pattern: str
+
+
+class ConnectedConsumers(Struct, array_like=True):
+    """Answer to `ConnectedConsumersGet`.
+
+    Attributes:
+        incomplete: The members that may have further consumers, because they did not reply, run
+            release 0.6.0 or earlier, or have more than 200.
+    """
+
+    consumers: list[ConnectedConsumer]
+    incomplete: list[Id]
 
 
 class InFlightMessage(Struct, array_like=True):

@@ -31,7 +31,7 @@ from coordinator_sdk.protocol.consumers import ConsumerGroupFollow, MessagesRead
 from coordinator_sdk.protocol.kv import Event, EventType, Watch
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Collection, Iterator
 
     from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
     from coordinator.node.node import Node
@@ -96,6 +96,7 @@ class FollowedGroup:
     """A consumer group that has followers on this server.
 
     Attributes:
+        followers: Its followers, oldest first.
         pattern: Its patterns, separated by spaces.
         selection: Changes if it selects other messages, or is rewound or created again.
     """
@@ -104,7 +105,7 @@ class FollowedGroup:
         self.name = name
         self.update(record)
         self._feed = feed
-        self._followers: dict[Follower, None] = {}
+        self.followers: dict[Follower, None] = {}
         self._waiting: deque[Follower] = deque()
         self._offered: dict[str, object] = {}
         """The state of each offer when a follower was last notified of it."""
@@ -118,7 +119,7 @@ class FollowedGroup:
 
     def join(self, follower: Follower) -> None:
         """Add a follower."""
-        self._followers[follower] = None
+        self.followers[follower] = None
         self.wait(follower)
 
     def wait(self, follower: Follower) -> None:
@@ -129,17 +130,17 @@ class FollowedGroup:
 
     def leave(self, follower: Follower) -> None:
         """Remove a follower; with the last one, the feed drops the group."""
-        self._followers.pop(follower, None)
+        self.followers.pop(follower, None)
         if follower in self._waiting:
             self._waiting.remove(follower)
-        if not self._followers:
+        if not self.followers:
             if self._recheck_timer is not None:
                 self._recheck_timer.cancel()
             self._feed.forget(self)
 
     def fail(self, error: Exception) -> None:
         """End all streams with an error."""
-        for follower in list(self._followers):
+        for follower in list(self.followers):
             self.leave(follower)
             follower.connection.fail(follower.id, error)
 
@@ -289,6 +290,10 @@ class ConsumerFeed:
         credit = request.credit if connection.gives_credit else sys.maxsize
         return Follower(connection, id, credit, group, request)
 
+    def followers(self, name: str) -> Collection[Follower]:
+        """Return the followers of a group."""
+        return self._groups[name].followers if name in self._groups else ()
+
     def schedule_check(self, group: FollowedGroup) -> None:
         """Queue a group for a check; at most `GROUPS_AT_ONCE` are notified at a time."""
         self._to_check.append(group)
@@ -399,6 +404,12 @@ def _name_of(event: Event) -> str:
 
 
 _FEEDS: WeakKeyDictionary[Node, dict[str, ConsumerFeed]] = WeakKeyDictionary()
+
+
+def followers_of(node: Node, namespace: str, name: str) -> Collection[Follower]:
+    """Return the followers of a group on this member, oldest first."""
+    feed = _FEEDS.get(node, {}).get(namespace)
+    return () if feed is None else feed.followers(name)
 
 
 def serve_follow(connection: Connection, id: int, request: ConsumerGroupFollow) -> None:

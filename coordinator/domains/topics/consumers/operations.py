@@ -16,6 +16,7 @@ from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import progress, records, rules, visible_totals
 from coordinator.domains.topics.consumers.acknowledgements import acknowledgements_of
 from coordinator.domains.topics.consumers.commands import LETTERS_MAX
+from coordinator.domains.topics.consumers.connected import serve_connected
 from coordinator.domains.topics.consumers.feed import serve_follow
 from coordinator.domains.topics.consumers.open_group import TOPICS_PER_TAKE
 from coordinator.domains.topics.consumers.waiting_take import WAITING_TAKE
@@ -26,6 +27,7 @@ from coordinator_sdk.errors import InvalidRequest, NotFound
 from coordinator_sdk.protocol.consumers import (
     EFFECTS_MAX,
     TAKE_MAX,
+    ConnectedConsumersGet,
     ConsumerActivity,
     ConsumerActivityGet,
     ConsumerGroupFollow,
@@ -65,6 +67,7 @@ ACK_WITHIN_MS_MAX: Final = 86_400_000
 TRIES_MAX: Final = 1000
 DELAY_MS_MAX: Final = 31 * 86_400_000
 REASON_BYTES_MAX: Final = 1024
+PROCESS_BYTES_MAX: Final = 1024
 FILTER_BYTES_MAX: Final = 16_384
 
 _BATCH = {"session": "0000000000000a1b", "token": 42}
@@ -97,6 +100,11 @@ def _check_start(request: ConsumerGroupSet | ConsumerGroupRewind) -> None:
 def _check_own_pattern(request: MessageTake | ConsumerGroupFollow) -> None:
     if request.pattern:
         check_pattern(request)
+
+
+def _check_follow(request: ConsumerGroupFollow) -> None:
+    _check_own_pattern(request)
+    check_bytes("process", request.process, PROCESS_BYTES_MAX)
 
 
 def _check_take(request: MessageTake) -> None:
@@ -333,11 +341,22 @@ OPERATIONS: dict[type[Any], Operation] = {
     ),
     ConsumerGroupFollow: Live(
         serve_follow,
-        _check_own_pattern,
+        _check_follow,
         fresh=True,
         route=Route(
             "GET /consumers/{name:path}/follow",
             "Stream notifications that there are messages to take",
+            raises=(NotFound,),
+            descriptions={"process": "The consumer's name in the list of connected consumers."},
+        ),
+    ),
+    ConnectedConsumersGet: Live(
+        serve_connected,
+        fresh=True,
+        # Below /consumers, the route would hide the groups whose names end in /connected.
+        route=Route(
+            "GET /connected-consumers/{name:path}",
+            "List the consumers that are connected to any member",
             raises=(NotFound,),
         ),
     ),

@@ -18,6 +18,7 @@ from coordinator.wire import features
 from coordinator_sdk.errors import PermissionDenied
 from coordinator_sdk.protocol.auth import PERMISSION_DENIED
 from coordinator_sdk.protocol.consumers import (
+    ConnectedConsumersGet,
     ConsumerActivityGet,
     ConsumerGroupFollow,
     ConsumerGroupGet,
@@ -331,6 +332,7 @@ QUERIES: Final[dict[type[Any], Rule]] = {
     ),
     ConsumerPositionList: READ,
     ConsumerActivityGet: READ,
+    ConnectedConsumersGet: READ,
     ConsumerGroupFollow: TAKE,
     DeadLetterList: _message_list("letters"),
     InFlightList: _message_list("messages"),

@@ -19,6 +19,7 @@ import msgspec
 from coordinator.api.totals.tally import Named, NamedTally
 from coordinator.domains.topics import model as topics
 from coordinator.domains.topics.consumers import records
+from coordinator.domains.topics.consumers.connected import directory_of
 from coordinator.domains.topics.consumers.records import ConsumerGroupRecord
 from coordinator.domains.topics.patterns import Patterns
 from coordinator.state.keyspace.ordered import OrderedKeys
@@ -99,6 +100,7 @@ class ConsumerTally(NamedTally):
 
     def register(self, metrics: Metrics, node: Node) -> None:
         """Register the metrics of consumer groups."""
+        directory_of(node)  # Other members may ask before any client of this one does.
         metrics.gauge("coordinator_consumer_groups", "Consumer groups.", lambda: len(self._groups))
         metrics.gauge(
             "coordinator_consumer_messages",
