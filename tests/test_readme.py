@@ -14,8 +14,8 @@ from tests.docs.blocks import blocks
 
 @pytest.mark.process
 def test_the_quick_start_runs(server: CoordinatorProcess, repository: Path, tmp_path: Path) -> None:
-    """The README's program finds a server on another port, takes the lock, and its guarded write is
-    accepted."""
+    """The README's program finds a server on another port, discovers its instance, takes the lock,
+    and its guarded write is accepted."""
     programs = blocks(repository / "README.md")
     assert list(programs) == ["quickstart.py"]
     (tmp_path / "quickstart.py").write_text(programs["quickstart.py"])
@@ -28,6 +28,6 @@ def test_the_quick_start_runs(server: CoordinatorProcess, repository: Path, tmp_
         timeout=60,
     )
     assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith("held with fencing token ")
+    assert done.stdout.startswith("found reports at 127.0.0.1:8080\nheld with fencing token ")
     with Client(server.url) as client:
         assert client.kv.get("reports/last") is not None

@@ -1,6 +1,7 @@
 """Each way of installing that the README names gives a server with dashboard and manual."""
 
 import re
+import shlex
 import subprocess
 import sys
 import urllib.request
@@ -32,6 +33,13 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> str:
     run(*git, "add", "--all", cwd=copy)
     run(*git, "commit", "--quiet", "--message=now", cwd=copy)
     return f"git+{copy.as_uri()}@{run(*git, 'rev-parse', 'HEAD', cwd=copy).strip()}"
+
+
+def git_commands(address: str) -> list[list[str]]:
+    """Return the README's commands that install from Git: the server's, then the SDK's."""
+    page = (ROOT / "README.md").read_text(encoding="utf-8")
+    lines = re.findall(r'^\$ (pip install "git\+.*")', page, re.MULTILINE)
+    return [shlex.split(line.replace("git+$REPOSITORY", address)) for line in lines]
 
 
 def in_venv(folder: Path, words: list[str]) -> Path:
@@ -88,7 +96,8 @@ def test_install_from_the_repository(
     monkeypatch.setenv("UV_TOOL_BIN_DIR", str(tmp_path / "bin"))
     monkeypatch.setenv("PIPX_HOME", str(tmp_path / "home"))
     monkeypatch.setenv("PIPX_BIN_DIR", str(tmp_path / "bin"))
-    check(WAYS[tool](tmp_path, [*command.split(), address]), tmp_path)
+    (_, _, *arguments), _ = git_commands(address)
+    check(WAYS[tool](tmp_path, [*command.split(), *arguments]), tmp_path)
 
 
 def test_a_dashboard_that_cannot_be_built_fails_the_install(
@@ -121,11 +130,13 @@ def test_install_from_a_source_archive(tmp_path: Path) -> None:
     check(in_venv(tmp_path, ["pip", "install", str(archive)]), tmp_path)
 
 
-def test_the_client_alone_is_small(tmp_path: Path) -> None:
+@pytest.mark.parametrize("source", ["checkout", "git"])
+def test_the_client_alone_is_small(source: str, address: str, tmp_path: Path) -> None:
     """The README's command for the client installs it with two more packages, and no server."""
     page = (ROOT / "README.md").read_text(encoding="utf-8")
     (folder,) = re.findall(r"pip install (\./\w+)", page)
-    programs = in_venv(tmp_path, ["pip", "install", str(ROOT / folder)])
+    commands = {"checkout": ["pip", "install", str(ROOT / folder)], "git": git_commands(address)[1]}
+    programs = in_venv(tmp_path, commands[source])
     listed = run(programs / "pip", "list", "--format=freeze", cwd=tmp_path)
     names = set(re.findall(r"^([\w-]+)", listed, re.MULTILINE))
     assert names - {"pip", "setuptools"} == {"coordinator-sdk", "msgspec", "websockets"}

@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 import urllib.parse
+from collections import ChainMap
 from collections.abc import Iterator
 from html.parser import HTMLParser
 from pathlib import Path
@@ -51,6 +52,33 @@ def test_every_page_is_in_the_navigation_once(tmp_path: Path) -> None:
     assert sorted(places(entries)) == sorted(map(str, pages))
     guides = {page for page in pages if page.parts[0] == "docs" and page.parent.name != "adr"}
     assert guides.difference(*listed_pages().values()) == {CONTENTS}
+
+
+def test_the_navigation_keeps_the_groups_of_the_contents() -> None:
+    """A group includes its continuation lines, and the generated pages that have its title."""
+    sections = ChainMap(*navigation([], {"Server": [Path("generated.md")]}))
+    groups = ChainMap(*sections["Reference"])
+    core = ("services", "locks", "elections", "topics")
+    assert groups["Core primitives"][:4] == [f"docs/reference/{name}.md" for name in core]
+    assert {"docs/reference/settings.md", "generated.md"} <= set(groups["Server"])
+    assert "sdk/typescript/README.md" in groups["Interfaces"]
+
+
+def test_the_site_assumes_no_checkout_and_no_address(tmp_path: Path) -> None:
+    """The home page does not ask for `make`, and links to the SDK reference stay on the member."""
+    write_pages(tmp_path)
+    home = (tmp_path / "index.md").read_text(encoding="utf-8")
+    assert not re.search(r"make (run|test)|\.venv", home)
+    assert "](docs/reference/sdk/client.md)" in home
+    for name in ("services", "locks", "elections", "topics"):
+        page = (tmp_path / f"docs/reference/{name}.md").read_text(encoding="utf-8")
+        assert f"](sdk/{name}.md)" in page.partition("\n## ")[0]
+
+
+def test_the_manual_stays_under_its_word_limit() -> None:
+    """Words are counted as `wc -w` counts them."""
+    pages = ROOT.glob("docs/**/*.md")
+    assert sum(len(page.read_text(encoding="utf-8").split()) for page in pages) < 78_000
 
 
 @pytest.mark.slow

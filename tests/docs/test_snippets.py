@@ -359,11 +359,7 @@ def test_the_service_drains_on_sigterm(
     repository: Path, tmp_path: Path, environment: dict[str, str]
 ) -> None:
     """The draining service drains and deregisters on SIGTERM, and exits cleanly."""
-    assert files_of(repository / "docs/howto/drain.md", tmp_path) == [
-        "app.py",
-        "orders_app.py",
-        "drain.py",
-    ]
+    assert files_of(repository / "docs/howto/drain.md", tmp_path) == ["drain.py"]
     with Background(tmp_path, environment, "drain.py") as service:
         service.until("registered")
         assert service.stop() == "draining\nderegistered\n"
@@ -379,6 +375,22 @@ def test_a_leadership_is_handed_over(
         "first leaves: deploy",
         "second leads",
     ]
+
+
+def test_a_deposed_leader_campaigns_again(
+    server: CoordinatorProcess, repository: Path, tmp_path: Path, environment: dict[str, str]
+) -> None:
+    """The program about elections leads again after its session has ended."""
+    files_of(repository / "docs/reference/elections.md", tmp_path)
+    script = tmp_path / "scheduler.py"  # Other tests use the page's name on the same server.
+    script.write_text(script.read_text().replace('"scheduler"', '"deposed"'))
+    with Background(tmp_path, environment, script.name) as program, Client(server.url) as client:
+        program.until("leading")
+        leader = client.elections.get("deposed").leader
+        assert leader is not None
+        assert leader.value == b"10.0.0.5:8080"
+        client.sessions.end(leader.session)
+        assert "campaigning again" in program.until("leading")
 
 
 def test_the_watch_resumes_where_it_stopped(

@@ -10,7 +10,7 @@ def test_every_drill_is_documented(repository: Path) -> None:
     """The page describes each timed scenario, and none that does not exist."""
     source = (repository / "tests/drill/__main__.py").read_text(encoding="utf-8")
     listed = source.partition("DRILLS: ")[2].partition("\n}")[0]
-    page = (repository / "docs/testing.md").read_text(encoding="utf-8")
+    page = (repository / "tests/README.md").read_text(encoding="utf-8")
     section = page.partition("\n## Drills")[2].partition("\n##")[0]
     drills = re.findall(r'^    "([a-z-]+)": ', listed, re.MULTILINE)
     assert "powercut" in drills

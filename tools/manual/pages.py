@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 import shutil
 from pathlib import Path
@@ -16,6 +17,13 @@ HOME: Final = Path("index.md")
 """The README's path in the site."""
 HOME_HEAD: Final = "---\ntitle: Manual\n---\n"
 """Gives the home page its own title; the site's name is appended to every title."""
+_CHECKOUT_ONLY: Final = re.compile(r"<!-- checkout only.*?<!-- end of checkout only -->", re.DOTALL)
+HOME_START: Final = """\
+[Install the SDK](#install), save this program as `quickstart.py`, and run `python quickstart.py`.
+If your server is not at `http://127.0.0.1:2379`, set `COORDINATOR_ENDPOINTS` to its URL."""
+"""Replaces the README's first steps: a reader of the site has a server, but maybe no checkout."""
+SERVED_AT: Final = "http://127.0.0.1:2379/manual/"
+"""Starts a link to a generated page, which has no file in the repository."""
 LANGUAGES: Final = {".py": "python", ".yaml": "yaml", ".json": "json", ".toml": "toml"}
 _FENCE: Final = re.compile(r"(^```.*?^```$)", re.MULTILINE | re.DOTALL)
 PICTURES: Final = (".png", ".svg")
@@ -74,6 +82,9 @@ def _rewritten(text: str, source: Path) -> str:
     """Rewrite a page's links for the site, and its code blocks for the generator."""
 
     def change(match: re.Match[str]) -> str:
+        if match[0].startswith(SERVED_AT):
+            page = match[0].removeprefix(SERVED_AT).replace(".html", ".md")
+            return posixpath.relpath(page, source.parent.as_posix())
         target = target_of(match[0], source)
         if target is None or target.suffix in PICTURES:
             return match[0]
@@ -82,14 +93,15 @@ def _rewritten(text: str, source: Path) -> str:
         address = address.rstrip("/").removesuffix(target.name) + new_name
         return f"{address}#{anchor}" if anchor else address
 
+    if source == README:
+        text = HOME_HEAD + _CHECKOUT_ONLY.sub(HOME_START, text)
     parts = _FENCE.split(text)
     for place, part in enumerate(parts):
         if part.startswith("```"):
             parts[place] = re.sub(r"^```(\w+) (\S+)\n", r'```\1 title="\2"\n', part)
         else:
             parts[place] = _LINK.sub(change, part)
-    head = HOME_HEAD if source == README else ""
-    return head + "".join(parts)
+    return "".join(parts)
 
 
 def shown(source: Path) -> str:

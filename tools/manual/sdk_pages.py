@@ -76,7 +76,7 @@ def write_sdk(folder: Path) -> dict[str, list[Path]]:
         is_own = not thing.is_alias and thing.is_class and name[0] != "_"
         if is_own or name in sync.exports:
             pages["sync/"][homes.get(name, "client")].append(f"{sync.path}.{name}")
-    written: dict[str, list[Path]] = {"SDK, asyncio": [], "SDK, threads": []}
+    written: dict[str, list[Path]] = {"Python SDK": [], "Python SDK, synchronous": []}
     for (place, modules), group in zip(pages.items(), written.values(), strict=True):
         for module, paths in sorted(modules.items()):
             target = FOLDER / place / f"{module}.md"
