@@ -42,6 +42,7 @@ FIRST = {"contract": -2.0, "simulation": -1.0}
 """Folders whose tests come before all others."""
 NIGHTLY_VARIANTS = re.compile(
     r"test_install_from_the_repository\[(pipx|uv)\]"
+    r"|test_the_client_alone_is_small\[git\]"
     r"|test_the_release_runs_on_every_supported_python\[3\.1[12]\]"
     r"|(releases/test_programs\.py::\w+|test_a_rolling_upgrade_loses_nothing)\[format[234]\]"
 )

@@ -388,7 +388,7 @@ def test_a_deposed_leader_campaigns_again(
         program.until("leading")
         leader = client.elections.get("deposed").leader
         assert leader is not None
-        assert leader.value == b"10.0.0.5:8080"
+        assert leader.value == b"host-7"
         client.sessions.end(leader.session)
         assert "campaigning again" in program.until("leading")
 
