@@ -97,7 +97,9 @@ class StuckLocks:
         if held_ms < (STUCK_WITHOUT_HISTORY_MS if usual_ms is None else STUCK_FACTOR * usual_ms):
             return
         usually = "" if usual_ms is None else f" (usually {span(usual_ms)})"
-        command = coordctl("lock release", namespace, name, flags=("--reason", "stuck"))
+        # The lock may have another holder by the time that the command is run.
+        flags = "--reason", "stuck", f"--ticket={holder.ticket}"
+        command = coordctl("lock release", namespace, name, flags=flags)
         self._stuck[queue[0]] = ClusterFinding(
             "lock_stuck",
             WARNING,

@@ -83,7 +83,9 @@ class ScheduleScan(ObjectScan):
         if not failed:
             return None
         last = failed[0]
-        streak = f"{len(failed)} runs in a row have failed. " if len(failed) > 1 else ""
+        # Without a successful run before them, the failures may reach back beyond the history.
+        at_least = "At least " if len(failed) == len(ended) else ""
+        streak = f"{at_least}{len(failed)} runs in a row have failed. " if len(failed) > 1 else ""
         outcome = "failed" if last.state == FAILED else "was interrupted"
         return self.finding(
             FAILING,

@@ -60,6 +60,18 @@ async def test_a_failing_schedule(member: Monitored, keep: int) -> None:
     assert await member.found() == []
 
 
+@pytest.mark.parametrize(("keep", "count"), [(3, "At least 3"), (20, "5")])
+async def test_a_capped_count_is_a_lower_bound(member: Monitored, keep: int, count: str) -> None:
+    """The number of failures is exact only if the history reaches back to a successful run."""
+    await member.call(ScheduleSet(NS, "export", "10s", keep=keep))
+    session = await member.session()
+    for error in ("", *["no ledger"] * 5):
+        await run(member, session, 1, error)
+    await member.wait(7)
+    [finding] = await member.findings()
+    assert f"is failing. {count} runs in a row have failed" in finding.found
+
+
 @pytest.mark.parametrize("every", ["1s", "10s", "1h"])
 async def test_a_schedule_without_workers(member: Monitored, every: str) -> None:
     """It is reported until it is paused, and the runs missed before do not count after a resume."""

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from coordinator.api.monitoring.thresholds import BACKLOG_AGE_MS, RECENT_MS
+from coordinator.domains.topics.consumers.findings import BATCHES_MAX
 from coordinator_sdk.errors import NotFound
 from coordinator_sdk.protocol.consumers import (
     ConsumerActivityGet,
@@ -72,6 +73,18 @@ async def test_a_hung_consumer(member: Monitored, has_healthy_peer: bool) -> Non
     await handle(member, hung)
     await member.wait(7)
     assert await member.found() == []
+
+
+async def test_a_capped_count_is_a_lower_bound(member: Monitored) -> None:
+    """A group with more batches than are examined has "at least" the counted messages."""
+    session = await member.session()
+    await publish(member, BATCHES_MAX + 1)
+    for seconds in (31, 20):
+        for _ in range(BATCHES_MAX + 1):
+            await take(member, session)
+        await member.wait(seconds)
+    [finding] = await member.findings()
+    assert f"has at least {BATCHES_MAX} unacknowledged messages" in finding.found
 
 
 async def test_a_group_without_consumers(member: Monitored) -> None:

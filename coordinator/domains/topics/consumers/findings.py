@@ -66,11 +66,13 @@ class _Load:
         messages: The number of messages that are unread, in flight, or awaiting redelivery.
         waiting_ms: When the oldest message that could be started now was published; 0 if none.
         held: The messages in progress; of each batch, the one that has been silent longest.
+        qualifier: "at least " if some batches may not have been counted; otherwise empty.
     """
 
     messages: int
     waiting_ms: int = 0
     held: list[_Held] = field(default_factory=list)
+    qualifier: str = ""
 
     def add_waiting(self, published_ms: int) -> None:
         self.waiting_ms = min(self.waiting_ms or published_ms, published_ms)
@@ -127,7 +129,9 @@ class ConsumerScan(ObjectScan):
     def _measure(self, place: Name, group: ConsumerGroupRecord) -> Steps[_Load]:
         view, load = self.view, _Load(group.waiting)
         clock_of = self.node.keyspace.times.clock_of
-        for batch in view.scan(*_range("batch", place, group), limit=BATCHES_MAX):
+        batches = view.scan(*_range("batch", place, group), limit=BATCHES_MAX)
+        load.qualifier = "at least " if len(batches) == BATCHES_MAX else ""
+        for batch in batches:
             items = records.decode_items(batch.value)
             load.messages += len(items)
             started = [item for item in items if item.is_begun]
@@ -237,7 +241,7 @@ class ConsumerScan(ObjectScan):
             f"{process(session.application, session.host, session.pid)} started "
             f"{message if _is_current(group, held.topic) else 'a message'} "
             f"{span(self.now_ms - held.since_ms)} ago and has acknowledged nothing since. "
-            f"The group has {counted(load.messages, 'unacknowledged message')}",
+            f"The group has {load.qualifier}{counted(load.messages, 'unacknowledged message')}",
             "Find out what that process is waiting for, or restart it. If the work takes this "
             "long, raise `ack_within`. List the messages in flight",
             coordctl("consumer in-flight", *place),
@@ -318,7 +322,8 @@ class ConsumerScan(ObjectScan):
         age = span(self.now_ms - load.waiting_ms)
         if load.messages == 1:
             return f"One message has been waiting for {age}"
-        return f"{load.messages:,} messages are pending, and the oldest has been waiting for {age}"
+        count = f"{load.qualifier.capitalize()}{load.messages:,}"
+        return f"{count} messages are pending, and the oldest has been waiting for {age}"
 
     # ------------------------------------------------------------- dead letters
 
