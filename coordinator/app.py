@@ -187,7 +187,7 @@ class _Application(FastAPI):
             if LazyEtcdServer.covers(scope["path"]):
                 app = self.state.etcd
             elif field is not None:
-                error = InvalidRequest(f"{field}: is not UTF-8", field=field)
+                error = InvalidRequest(f"{field}: must be valid UTF-8", field=field)
                 app = answer_error(error)
             elif scope["method"] == "HEAD":
                 app = without_body(app)
@@ -235,10 +235,10 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
         page = page or await state.pages.answer(request)
         if page is not None:
             return page
-        reply_error = NotFound("no such route; /openapi.json describes them")
+        reply_error = NotFound("no such route; see /openapi.json for the available routes")
     elif error.status_code == 405:
         reply_error = InvalidRequest(
-            f"method: {request.method[:20]} is not served here", field="method"
+            f"method: {request.method[:20]} is not allowed for this route", field="method"
         )
     else:
         reply_error = InvalidRequest(str(error.detail), field="body")

@@ -100,7 +100,7 @@ class _CuttableDialler(Dialler):
     ) -> tuple[PeerConnection, PeerHello]:
         """Connect to a URL and say hello; see `Dialler.dial`."""
         if url in self.unreachable:
-            raise PeerUnreachable(f"{url}: no answer in time")
+            raise PeerUnreachable(f"{url}: the connection timed out")
         return await super().dial(url, hello, on_frame)
 
 

@@ -85,7 +85,7 @@ class Cluster:
                 if consistent:
                     await self._catch_up()
         except TimeoutError:
-            raise refusal_of(self.problem or AnswerTimeout("it is too slow")) from None
+            raise refusal_of(self.problem or AnswerTimeout("the request timed out")) from None
 
     async def _catch_up(self) -> None:
         """Wait until the watch, and then the catalog, have reached the cluster's revision."""

@@ -83,7 +83,7 @@ def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
     fields = Fields(value, "a service")
     name = fields.text("Name")
     if not name:
-        raise Refusal("Name: a service needs a name")
+        raise Refusal("Name: is required for a service")
     id = fields.text("ID") or name
     meta = fields.take("Meta", dict[str, str], {})
     if any(key.startswith(RESERVED_META) for key in meta):
@@ -103,7 +103,7 @@ def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
         for number, check in enumerate(given, 1)
     ]
     if len({check.id for check in checks}) < len(checks):
-        raise Refusal("Checks: two checks have the same id")
+        raise Refusal("Checks: each check must have a unique ID")
     service = ServiceDefinition(
         id=id,
         name=name,
@@ -116,7 +116,9 @@ def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
         checks=checks,
     )
     if service.address in ("0.0.0.0", "::", "[::]"):
-        raise Refusal("Address: callers cannot reach a wildcard; omit it to use the advertised one")
+        raise Refusal(
+            "Address: must not be a wildcard address; omit it to use the advertised address"
+        )
     if not service.weight:
         raise Refusal("Weights: Passing must be 1 or more")
     # Even an empty object in Connect, such as a sidecar with its defaults, asks for something.
@@ -139,7 +141,7 @@ def parse_added_check(value: object, *, is_file: bool = False) -> tuple[str, Che
     if not name and is_file:
         name = fields.text("ID")
     if not name:
-        raise Refusal("Name: a check needs a name")
+        raise Refusal("Name: is required for a check")
     if not service:
         raise unsupported("node-level checks: pass a ServiceID")
     return service, _parse_check(fields, service, name, name)
@@ -206,9 +208,9 @@ def _validate(check: CheckDefinition) -> None:
         logger.warning("check %r: Method, Header and Body apply only to HTTP checks", check.id)
     values = [value for values in check.headers.values() for value in values]
     if not all(map(_TOKEN.fullmatch, (check.method, *check.headers))):
-        raise Refusal("Method or Header: a name has characters that HTTP does not allow")
+        raise Refusal("Method or Header: a name contains characters that HTTP does not allow")
     if not all(value.isprintable() for value in values):
-        raise Refusal("Header: a value has control characters")
+        raise Refusal("Header: values must not contain control characters")
     try:
         check.tls_server_name.encode("idna")
     except UnicodeError:

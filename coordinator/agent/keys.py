@@ -130,8 +130,8 @@ class Keys:
         if copy.follower is None or copy.follower.done():
             if copy.size > BYTES_MAX or not self._evict():
                 raise Refusal(
-                    f"blocking queries hold at most {COPIES_MAX} keys or prefixes, and "
-                    f"{BYTES_MAX >> 20} MiB",
+                    f"blocking queries are limited to {COPIES_MAX} keys or prefixes and "
+                    f"{BYTES_MAX >> 20} MiB in total",
                     429,
                 )
             copy.failure = None

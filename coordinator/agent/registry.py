@@ -204,9 +204,11 @@ class Registry:
         for service in (stored.definition for stored in changes.values() if stored):
             id, count = service.id, count + 1
             if count > SERVICES_MAX:
-                raise ServiceRefusal(id, f"an agent holds at most {SERVICES_MAX} services", 429)
+                raise ServiceRefusal(
+                    id, f"the agent has reached its limit of {SERVICES_MAX} services", 429
+                )
             if len(service.checks) > CHECKS_MAX:
-                raise ServiceRefusal(id, f"a service has at most {CHECKS_MAX} checks")
+                raise ServiceRefusal(id, f"a service can have at most {CHECKS_MAX} checks")
             for check in service.checks:
                 owner = self._checks.get(check.id)
                 if check.id in taken or (owner and owner.definition.id not in changes):

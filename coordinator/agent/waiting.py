@@ -34,7 +34,7 @@ class Waiters:
         """
         self._require_open()
         if self._count >= WAITERS_MAX:
-            raise Refusal(f"the agent holds at most {WAITERS_MAX} blocking queries", 429)
+            raise Refusal(f"the agent has reached its limit of {WAITERS_MAX} blocking queries", 429)
         loop = asyncio.get_running_loop()
         woken: asyncio.Future[None] = loop.create_future()
 

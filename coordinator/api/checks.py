@@ -71,7 +71,7 @@ def _check_optional_name(field: str, value: str) -> None:
     if len(value) <= SHORT and value.isprintable():
         return  # The common case.
     if len(value) > NAME_BYTES_MAX or len(value.encode()) > NAME_BYTES_MAX:
-        raise invalid(field, f"at most {NAME_BYTES_MAX} bytes")
+        raise invalid(field, f"must be at most {NAME_BYTES_MAX} bytes")
     refuse_controls(field, value)
 
 
@@ -94,7 +94,7 @@ def check_ttl(field: str, value: int) -> None:
         InvalidRequest: It is invalid; the error names the field.
     """
     if not 1 <= value <= TTL_MS_MAX:
-        raise invalid(field, f"from 1 to {TTL_MS_MAX} ms")
+        raise invalid(field, f"must be from 1 to {TTL_MS_MAX} ms")
 
 
 def check_between(field: str, value: int, low: int, high: int) -> None:
@@ -104,7 +104,7 @@ def check_between(field: str, value: int, low: int, high: int) -> None:
         InvalidRequest: It is not; the error names the field.
     """
     if not low <= value <= high:
-        raise invalid(field, f"from {low} to {high}")
+        raise invalid(field, f"must be from {low} to {high}")
 
 
 def limit_check(limit_max: int) -> Check:
@@ -114,25 +114,27 @@ def limit_check(limit_max: int) -> Check:
 
 def _check_timeout(field: str, value: int | None) -> None:
     if value is not None and not 0 <= value <= TTL_MS_MAX:
-        raise invalid(field, f"from 0 to {TTL_MS_MAX} ms")
+        raise invalid(field, f"must be from 0 to {TTL_MS_MAX} ms")
 
 
 def _check_number(field: str, value: int) -> None:
     if not 0 <= value <= INT64_MAX:
-        raise invalid(field, "must not be negative" if value < 0 else f"at most {INT64_MAX}")
+        raise invalid(
+            field, "must not be negative" if value < 0 else f"must be at most {INT64_MAX}"
+        )
 
 
 def _check_text(field: str, value: str) -> None:
     if len(value) <= SHORT and value.isprintable():
         return
     if len(value) > TEXT_BYTES_MAX or len(value.encode()) > TEXT_BYTES_MAX:
-        raise invalid(field, f"at most {TEXT_BYTES_MAX} bytes")
+        raise invalid(field, f"must be at most {TEXT_BYTES_MAX} bytes")
     refuse_controls(field, value, "\t\n")
 
 
 def _check_list(check_item: _Rule | None, field: str, value: list[Any]) -> None:
     if len(value) > LIST_MAX:
-        raise invalid(field, f"at most {LIST_MAX} items")
+        raise invalid(field, f"must have at most {LIST_MAX} items")
     if check_item is not None:
         for index, item in enumerate(value):
             check_item(f"{field}[{index}]", item)
@@ -141,7 +143,7 @@ def _check_list(check_item: _Rule | None, field: str, value: list[Any]) -> None:
 def _check_map(field: str, value: dict[str, Any]) -> None:
     limit = POSITIONS_MAX if field == "after" else MAP_MAX
     if len(value) > limit:
-        raise invalid(field, f"at most {limit} items")
+        raise invalid(field, f"must have at most {limit} items")
     for key, item in value.items():
         check_name(field, key)
         if type(item) is str:

@@ -556,4 +556,6 @@ class OneCall(Connection):
             UnknownOperation: Always; streams need a persistent connection.
         """
         stream.cancel()
-        raise UnknownOperation("streams need a WebSocket or a streaming route")
+        raise UnknownOperation(
+            "this operation returns a stream; use a WebSocket or a streaming HTTP route"
+        )

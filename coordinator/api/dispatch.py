@@ -269,7 +269,7 @@ class Dispatcher:
             caller = connection.caller
             client = caller.client
             if client and id <= 0:
-                raise invalid("id", "the id of a change must be positive")
+                raise invalid("id", "must be positive for a write request")
             if prepare is not None:
                 prepare(body, caller, id)
             if add_secrets is not None:
@@ -362,7 +362,8 @@ async def _answer_with_old_values(connection: Connection, id: int, outcome: Outc
             await filled(connection.node, part)
     except Compacted:
         raise Internal(
-            f"applied at revision {outcome.revision}; the old values it read are now compacted",
+            f"the request was applied at revision {outcome.revision}, but the earlier values that "
+            "it read have been compacted",
             revision=outcome.revision,
         ) from None
     connection.answer(id, outcome.revision, outcome.result)

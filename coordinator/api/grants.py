@@ -356,11 +356,11 @@ class GrantApi:
 def check_grant(request: Any) -> None:
     """Validate a request's session, token, value, ``holds`` and ``also``, if it has them."""
     if not request.session:
-        raise invalid("session", "must name a session")
+        raise invalid("session", "is required; open a session and pass its ID")
     if not getattr(request, "token", True):
         raise invalid("token", "must be the fencing token of the grant")
     if len(getattr(request, "value", b"")) > VALUE_BYTES_MAX:
-        raise invalid("value", f"at most {VALUE_BYTES_MAX} bytes")
+        raise invalid("value", f"must be at most {VALUE_BYTES_MAX} bytes")
     if getattr(request, "holds", False):
         _check_holds(request.holds)
     if getattr(request, "also", False):
@@ -371,11 +371,11 @@ def check_grant(request: Any) -> None:
 
 def _check_holds(holds: list[Guard]) -> None:
     if len(holds) > HOLDS_MAX:
-        raise invalid("holds", f"at most {HOLDS_MAX} of them")
+        raise invalid("holds", f"must have at most {HOLDS_MAX} items")
     for number, held in enumerate(holds):
         at = f"holds[{number}]"
         if held.kind not in HELD_KINDS:
-            raise invalid(f"{at}.kind", f"one of {', '.join(HELD_KINDS)}")
+            raise invalid(f"{at}.kind", f"must be one of {', '.join(HELD_KINDS)}")
         for name in ("namespace", "name", "owner"):
             check_name(f"{at}.{name}", getattr(held, name))
 

@@ -167,5 +167,5 @@ def id_of(page: str) -> int:
         InvalidRequest: It is not an id.
     """
     if not _ID.fullmatch(page or "0"):
-        raise invalid("page", "must be the `next` of an earlier page")
+        raise invalid("page", "must be the `next` value from a previous page")
     return int(page or "0", 16)

@@ -22,6 +22,7 @@ from coordinator_sdk.credentials import Credential, Password
 DEFAULT_ADDRESS = "127.0.0.1:2379"
 DEFAULT_FORMATS = ("simple", "json")
 ALL_FORMATS = ("simple", "fields", "json", "protobuf", "table")
+SYNONYMS = {"list": "ls", "ls": "list"}
 TRUE = ("true", "1", "t")
 STOPPING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -82,6 +83,9 @@ class Parser(HelpfulParser):
         words = list(args or ())
         if self._subparsers is not None:
             at = self._command_index(words)
+            if at < len(words) and words[at] not in self.commands:
+                synonym = SYNONYMS.get(words[at], "")
+                words[at] = synonym if synonym in self.commands else words[at]
             normalized = [*self._normalize_switches(words[:at]), *words[at:]]
             return super().parse_known_args(normalized, namespace)
         if words and words[0] in self.words:
@@ -143,7 +147,7 @@ class Parser(HelpfulParser):
             elif value.lower() in TRUE:
                 normalized.append(name)
             elif value.lower() not in ("false", "0", "f"):
-                self.error(f"{name}: {value!r} is neither true nor false")
+                self.error(f"{name}: must be true or false, not {value!r}")
             elif f"--no-{name[2:]}" in switches:
                 normalized.append(f"--no-{name[2:]}")
         return normalized

@@ -21,7 +21,7 @@ REFUSALS = (Unauthenticated, PermissionDenied)
 
 _FLAGS = {"tls.ca": "--cacert", "tls.cert": "--cert", "tls.key": "--key"}
 SDK_ADVICE = (
-    ("set COORDINATOR_ENDPOINTS, or the URL in the program", "give --endpoints"),
+    ("set COORDINATOR_ENDPOINTS or pass its URL to the client", "give --endpoints"),
     ("Reads with serializable=True", "Reads with --consistency=s"),
     ("pass tls=TLS(cert=..., key=...)", "give --cert and --key"),
     (", tls=TLS(cert=..., key=...)", ", --cert and --key"),
@@ -30,7 +30,7 @@ SDK_ADVICE = (
     (", or pass tls=TLS(server_name=...)", ""),
     (
         "is encrypted: pass its password as tls=TLS(password=...)",
-        "is encrypted: write it without a password, with `openssl pkey -in FILE -out NEW_FILE`",
+        "is encrypted: decrypt it with `openssl pkey -in FILE -out NEW_FILE`",
     ),
 )
 """Advice in the SDK's error messages, verbatim, and its equivalent for coordctl."""

@@ -66,21 +66,21 @@ EXPERIMENTAL = "experimental-"
 """The prefix that many flags have in older releases of etcd."""
 
 IGNORED = {
-    "wal-dir": "the log lies in the data directory",
+    "wal-dir": "the log is stored in the data directory",
     "max-snapshots": "there are no snapshot files",
-    "max-wals": "the log is cut by itself",
-    "max-concurrent-streams": "the limit of streams is --max-streams-per-connection",
+    "max-wals": "the log is truncated automatically",
+    "max-concurrent-streams": "use --max-streams-per-connection to limit streams",
     "enable-v2": "there is no v2 API",
-    "initial-election-tick-advance": "elections need no head start here",
-    "pre-vote": "members always ask before they vote",
-    "bcrypt-cost": "passwords are hashed by scrypt",
-    "unsafe-no-fsync": "what is acknowledged is on the disk",
-    "cors": "pages of other origins are named one by one",
-    "feature-gates": "what is served here has no stages",
-    "peer-client-cert-file": "members show each other --peer-cert-file",
-    "peer-client-key-file": "members show each other --peer-cert-file",
-    "raft-read-timeout": "members notice by --heartbeat-interval that a connection is dead",
-    "raft-write-timeout": "members notice by --heartbeat-interval that a connection is dead",
+    "initial-election-tick-advance": "the first election timeout is not configurable",
+    "pre-vote": "pre-vote is always enabled",
+    "bcrypt-cost": "passwords are hashed with scrypt",
+    "unsafe-no-fsync": "writes are always synced to disk before they are acknowledged",
+    "cors": "each allowed origin must be listed explicitly",
+    "feature-gates": "Coordinator has no feature gates",
+    "peer-client-cert-file": "members authenticate to each other with --peer-cert-file",
+    "peer-client-key-file": "members authenticate to each other with --peer-cert-file",
+    "raft-read-timeout": "heartbeats (--heartbeat-interval) detect dead connections",
+    "raft-write-timeout": "heartbeats (--heartbeat-interval) detect dead connections",
 }
 """Flags that are ignored, each with the reason to log."""
 
@@ -189,7 +189,7 @@ def translate(arguments: Sequence[str], environment: Mapping[str, str]) -> Trans
         elif bare_flag == "host-whitelist" or (bare_flag in RENAMED and value != "*"):
             translation.flags[RENAMED[bare_flag]] = value
         else:
-            reason = IGNORED.get(bare_flag, "it means nothing here")
+            reason = IGNORED.get(bare_flag, "it does not apply to Coordinator")
             translation.warnings.append(f"--{flag} is ignored: {reason}")
     _add_defaults(translation)
     return translation
@@ -228,7 +228,9 @@ def _clamped(flag: str, value: str, warnings: list[str]) -> str:
         number = greatest  # etcd's way to say that there is no quota.
     nearest = str(min(max(number, least), greatest))
     if number != int(nearest) or int(value) < 0:
-        warnings.append(f"--{flag} {value} is taken as {nearest}: from {least} to {greatest}")
+        warnings.append(
+            f"--{flag} {value} was adjusted to {nearest}: must be from {least} to {greatest}"
+        )
     return nearest
 
 
@@ -243,8 +245,8 @@ def _add_defaults(translation: Translation) -> None:
         )
     flags["insecure-open"] = "true"
     translation.warnings.append(
-        "as etcd does, this member serves everybody who reaches its addresses (--insecure-open); "
-        "`coordinator serve` does so only if told to"
+        "like etcd, this member accepts any client that can reach it; `coordinator serve` "
+        "requires --insecure-open for that"
     )
 
 

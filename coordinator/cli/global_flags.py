@@ -137,7 +137,7 @@ def tls_of(settings: Settings) -> TLS | None:
     ca, cert, key = (settings.text(name) or None for name in ("cacert", "cert", "key"))
     skips_verify = settings.switch("insecure_skip_tls_verify", False)
     if key and not cert:
-        raise InvalidRequest("--key: needs --cert", field="tls.key")
+        raise InvalidRequest("--key: requires --cert", field="tls.key")
     return TLS(ca, cert, key, verify=not skips_verify) if ca or cert or skips_verify else None
 
 

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 GLOBAL_FLAGS: Final = "global flags"
 """The title of the flags that every command takes; only the top-level help lists them."""
 WIDTH_MAX: Final = 100
+LISTED_COMMANDS_MAX: Final = 15
+"""Most commands that an error message lists."""
 KINDS: Final = {"seconds": "DURATION", "integer": "N", "int": "N"}
 """The metavar of a flag, by the name of the function that parses it."""
 
@@ -74,6 +76,25 @@ class HelpfulParser(argparse.ArgumentParser):
     def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
         """Exit after an error, whose message may quote the command line."""
         super().exit(status, message and safe_message(message))
+
+    @property
+    def commands(self) -> list[str]:
+        """The names of the subcommands."""
+        groups = (each for each in self._actions if isinstance(each, argparse._SubParsersAction))
+        return [name for group in groups for name in group.choices]
+
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        """Suggest the closest command for an unknown one; argparse would print all of them."""
+        if isinstance(action, argparse._SubParsersAction) and value not in action.choices:
+            from difflib import get_close_matches
+
+            hint = ""
+            if closest := get_close_matches(value, self.commands, n=1, cutoff=0.7):
+                hint = f" (did you mean `{self.prog} {closest[0]}`?)"
+            elif len(self.commands) <= LISTED_COMMANDS_MAX:
+                hint = f" (choose from {', '.join(self.commands)})"
+            self.error(f"unknown command {value!r}{hint}")
+        super()._check_value(action, value)
 
     def complete(self) -> Self:
         """Add the flags that are built lazily, and return the parser."""

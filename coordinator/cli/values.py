@@ -44,7 +44,7 @@ def integer(text: str) -> int:
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is not a whole number") from None
     if not -(1 << 63) <= number < 1 << 63:
-        raise argparse.ArgumentTypeError(f"{text!r} does not fit 64 bits")
+        raise argparse.ArgumentTypeError(f"{text!r} does not fit in 64 bits")
     return number
 
 

@@ -86,5 +86,5 @@ def load_document(text: str) -> tuple[Any, list[str]]:
     except yaml.YAMLError as error:
         raise ValueError(str(error)) from None
     except (KeyError, AttributeError):  # PyYAML does not validate values with explicit tags.
-        raise ValueError("a value does not match its tag") from None
+        raise ValueError("a value does not match its YAML type tag") from None
     return value, [f"line {line}: {warning}" for line, warning in sorted(loader.warnings)]

@@ -96,7 +96,7 @@ def _read(path: str, problems: list[str]) -> dict[str, Any]:
         problems.append(_explain(error, source))
         return {}
     if len(tables) > ISSUERS_MAX:
-        problems.append(f"at most {ISSUERS_MAX} issuers")
+        problems.append(f"must define at most {ISSUERS_MAX} issuers")
     return tables
 
 
@@ -137,7 +137,10 @@ def _conflicts(issuer: IssuerSettings, others: Sequence[IssuerSettings]) -> Iter
         if (other.issuer, other.audience) == (issuer.issuer, issuer.audience):
             yield f"has the same issuer and audience as [{other.name}]: choose another audience"
         if other.user_prefix.startswith(issuer.user_prefix):
-            yield f"--oidc-user-prefix {other.user_prefix} would name this issuer's users"
+            yield (
+                f"--oidc-user-prefix {other.user_prefix} overlaps with the user names of this "
+                "issuer: choose another prefix"
+            )
 
 
 def is_safe_url(url: str) -> bool:

@@ -104,14 +104,18 @@ def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -
     try:
         parts = urlsplit(url)
     except ValueError:
-        raise ValueError(f"{RULE}; in a user or password, [ is written %5B, ] is %5D") from None
+        raise ValueError(
+            f"{RULE}; in a user name or password, encode [ as %5B and ] as %5D"
+        ) from None
     scheme, _, driver = parts.scheme.partition("+")
     if scheme == "jdbc":
         raise ValueError(f"{RULE}; remove the leading jdbc:")
     if scheme not in ("postgresql", "postgres"):
         raise ValueError(RULE)
     if parts.fragment:
-        raise ValueError(f"{RULE}; in a user or password, # is written %23, / is %2F, ? is %3F")
+        raise ValueError(
+            f"{RULE}; in a user name or password, encode # as %23, / as %2F and ? as %3F"
+        )
     parameters = _parameters(parts.query, is_from_sqlalchemy=bool(driver))
     credentials = parts.netloc.removesuffix("@")
     hosts = _overridden_hosts(host_list, parameters.pop("host", None), parameters.pop("port", None))
@@ -133,7 +137,8 @@ def parse_postgres_url(url: str, environment: Mapping[str, str] | None = None) -
     if environment and environment.get("PGREQUIRESSL", "").startswith("1"):
         if "sslmode" not in parameters and not environment.get("PGSSLMODE"):
             raise ValueError(
-                "the environment variable PGREQUIRESSL: unsupported; set PGSSLMODE=require instead"
+                "the environment variable PGREQUIRESSL is not supported; set PGSSLMODE=require "
+                "instead"
             )
     trusts_system = resolved.get("sslrootcert") == "system"
     if trusts_system:
@@ -157,7 +162,7 @@ def _parameters(query: str, *, is_from_sqlalchemy: bool) -> dict[str, str]:
     for pair in filter(None, query.split("&")):
         name, equals, text = pair.partition("=")
         if not equals:
-            raise ValueError(f"{RULE}; in a user or password, ? is written %3F, & is %26")
+            raise ValueError(f"{RULE}; in a user name or password, encode ? as %3F and & as %26")
         # For libpq a plus sign is itself. SQLAlchemy writes one for a space, and so do the tools
         # that build `options`.
         value = unquote_plus(text) if is_from_sqlalchemy or name == "options" else unquote(text)

@@ -85,7 +85,7 @@ def _member_problems(config: Config) -> Iterator[str]:
             "name", config.name, "must be 1 to 63 letters, digits, dots, dashes or underscores"
         )
     if not config.listen_client_urls:
-        yield "--listen-client-urls: at least one URL is needed"
+        yield "--listen-client-urls: at least one URL is required"
     beat, timeout = config.heartbeat_interval, config.election_timeout
     if not 10 <= beat <= 10_000:
         yield problem("heartbeat-interval", beat, "must be from 10 ms to 10 s")
@@ -101,7 +101,7 @@ def _member_problems(config: Config) -> Iterator[str]:
             "expected a duration such as 90m, 12h or 7d, or a number of hours; 0 keeps all history"
         )
         if config.auto_compaction_mode == "revision":
-            rule = f"{error} (the revisions to keep)"
+            rule = f"{error} (the number of revisions to keep)"
         yield problem("auto-compaction-retention", retention, rule)
 
 

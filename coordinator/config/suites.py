@@ -50,8 +50,8 @@ def problems(suites: tuple[str, ...]) -> list[str]:
             )
     if suites and not complaints and not any(suite in SUITES for suite in suites):
         complaints.append(
-            f"--cipher-suites {','.join(suites)}: TLS 1.2 would have no suite; add one for it, "
-            "or set --tls-min-version TLS1.3"
+            f"--cipher-suites {','.join(suites)}: the list has no TLS 1.2 suite; add one, or set "
+            "--tls-min-version TLS1.3"
         )
     return complaints
 

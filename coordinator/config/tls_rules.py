@@ -79,8 +79,8 @@ def _peer_problems(config: Config) -> Iterator[str]:
 def _version_problems(config: Config) -> Iterator[str]:
     if config.tls_max_version and config.tls_max_version < config.tls_min_version:
         yield (
-            f"--tls-max-version {config.tls_max_version}: older than --tls-min-version "
-            f"{config.tls_min_version}"
+            f"--tls-max-version {config.tls_max_version}: must not be older than "
+            f"--tls-min-version {config.tls_min_version}"
         )
     if config.cipher_suites and config.tls_min_version == "TLS1.3":
         yield "--cipher-suites: TLS 1.3 suites are not configurable; omit --tls-min-version"

@@ -59,7 +59,9 @@ def parse_token_setting(text: str) -> TokenSetting:
     for part in rest:
         name, equals, value = part.partition("=")
         if not equals or not value or name not in _OPTIONS.split(", "):
-            raise ValueError(f"the options are {_OPTIONS}, each written as NAME=VALUE")
+            raise ValueError(
+                f"each option must have the form NAME=VALUE; the supported options are {_OPTIONS}"
+            )
         options.setdefault(name, []).append(value)
     if any(len(values) > 1 for name, values in options.items() if name != "pub-key"):
         raise ValueError("only pub-key may be repeated")

@@ -171,5 +171,5 @@ def parse_url(url: str) -> Address:
     if parts.scheme not in ("http", "https") or not parts.hostname or port is None:
         raise ValueError(rule)
     if parts.path not in ("", "/") or parts.query or parts.fragment or "@" in parts.netloc:
-        raise ValueError(f"{rule}, without path, user or query")
+        raise ValueError(f"{rule}, without a path, user name or query")
     return Address(parts.scheme, parts.hostname, port)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 READ_BYTES: Final = 65_536
 """The most that is read in search of the final status line, and again after that line."""
-NO_ANSWER: Final = "the connection ended without an answer"
+NO_ANSWER: Final = "the connection closed without a response"
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d\.\d +([1-9]\d\d)\s")
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -65,7 +65,7 @@ async def read_status(reader: asyncio.StreamReader) -> int:
             elif found := _STATUS_LINE.match(line):
                 status, is_in_headers = int(found[1]), True
             elif line.endswith(b"\n") or not line.startswith(b"HTTP/"):
-                raise ConnectionError("the answer is not http")
+                raise ConnectionError("the response is not valid HTTP")
     if not status:
         raise ConnectionError(NO_ANSWER)
     return status

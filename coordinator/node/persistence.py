@@ -260,7 +260,7 @@ class Persistence:
             StorageError: The disk is full or failed, or a snapshot is replacing the state.
         """
         if self._is_released:
-            raise StorageClosed("there is no state database to save at the moment")
+            raise StorageClosed("the state database is temporarily unavailable and cannot be saved")
         self._queue_batch()
         facts = {
             "cluster_id": self._identity.cluster_id,
@@ -278,7 +278,7 @@ class Persistence:
             StorageError: The disk is full or failed, or a snapshot is replacing the state.
         """
         if self._is_released:
-            raise StorageClosed("there is no state database at the moment")
+            raise StorageClosed("the state database is temporarily unavailable")
         self._queue_batch()
         await self._write_behind.flush(waits_for_space=False)
         return await release_space(self._store)

@@ -49,7 +49,7 @@ def operations(domains: Sequence[DomainApi]) -> dict[type[Any], Operation]:
 
     def check(op: Blame) -> None:
         if bool(op.key) == bool(op.domain):
-            raise invalid("key", "either a key or a domain is needed")
+            raise invalid("key", "specify either a key or a domain, but not both")
         if op.domain:
             check_choice("domain", op.domain, (*names, *parts, AUTH))
 

@@ -245,7 +245,7 @@ def _check_secret(op: Any) -> None:
     """
     for field in ("password_hash", "secret_hash", "verified_at"):
         if getattr(op, field, None):
-            raise invalid(field, "is set by the server")
+            raise invalid(field, "must be omitted, because the server sets it")
     if type(op) is auth.ApiKeyCreate:
         if op.secret and not SECRET.fullmatch(op.secret):
             raise invalid("secret", "must be 43 to 128 letters, digits, dashes and underscores")
@@ -320,7 +320,7 @@ async def _make_secret(
 
 
 def _check_certificates(op: auth.UserAdd | auth.UserSetCertificates) -> None:
-    check_count("certificate_names", op.certificate_names, CERTIFICATE_NAMES_MAX, "of them")
+    check_count("certificate_names", op.certificate_names, CERTIFICATE_NAMES_MAX)
     for index, name in enumerate(op.certificate_names):
         if not name:
             raise invalid(f"certificate_names[{index}]", "must not be empty")
@@ -340,7 +340,7 @@ def _check_permission(op: auth.RoleGrant | auth.RoleRevoke) -> None:
     if op.key is not None and type(op) is auth.RoleGrant:
         for field in ("key", "range_end"):
             if len(getattr(op.key, field)) > TEXT_BYTES_MAX:
-                raise invalid(f"key.{field}", f"at most {TEXT_BYTES_MAX} bytes")
+                raise invalid(f"key.{field}", f"must be at most {TEXT_BYTES_MAX} bytes")
     if op.domain is not None:
         check_action(op.domain.action)
         for field in ("namespace", "name"):

@@ -139,7 +139,7 @@ def check_urls(op: MemberAdd | MemberUpdate) -> None:
         InvalidRequest: One is malformed, or there are none or too many.
     """
     if not 1 <= len(op.peer_urls) <= PEER_URLS_MAX:
-        raise invalid("peer_urls", f"from 1 to {PEER_URLS_MAX} URLs")
+        raise invalid("peer_urls", f"must have from 1 to {PEER_URLS_MAX} URLs")
     for index, url in enumerate(op.peer_urls):
         try:
             peer_url(url)

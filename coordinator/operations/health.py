@@ -138,7 +138,9 @@ async def readyz_check(request: Request, check: str) -> Response:
 def _one_check(results: dict[str, str], name: str) -> Response:
     result = results.get(ETCD_CHECKS.get(name, name))
     if result is None:
-        return Response(f"no such check; there are {', '.join(results)}\n", 404, _NO_STORE)
+        return Response(
+            f"no such check; the available checks are {', '.join(results)}\n", 404, _NO_STORE
+        )
     if result != "ok":
         return _text(f"[-]{name} failed: {result}\n", 503)
     return _text("ok\n")

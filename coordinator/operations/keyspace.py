@@ -297,10 +297,10 @@ def _choose_lease(op: LeaseGrant, caller: Caller, id: int) -> None:
 
 def _check_keep_alive(op: LeaseKeepAlive) -> None:
     if len(op.leases) > LEASES_PER_RENEWAL:
-        raise invalid("leases", f"at most {LEASES_PER_RENEWAL} at once")
+        raise invalid("leases", f"must have at most {LEASES_PER_RENEWAL} leases per request")
     for index, lease in enumerate(op.leases):
         if lease <= 0:
-            raise invalid(f"leases[{index}]", "ids must be positive")
+            raise invalid(f"leases[{index}]", "lease IDs must be positive")
 
 
 def _keep_alive(connection: Connection, id: int, op: LeaseKeepAlive) -> None:

@@ -34,7 +34,7 @@ async def serve_login(
 ) -> None:
     """Log in on a connection, with a password."""
     if op.cookie:
-        raise invalid("cookie", "only over HTTP")
+        raise invalid("cookie", "is supported only when logging in over HTTP")
     result = await authenticator.login(op.user, op.password, connection.caller.origin)
     connection.authenticate(authenticator, result.token)
     connection.end_unauthorized_streams()
@@ -109,7 +109,10 @@ async def _renew(request: Request) -> Response:
     headers = request.scope["headers"]
     credential = request_credential(request.scope, request.app.state.serving.origin_check)
     if any(name == b"authorization" for name, _ in headers):
-        raise PermissionDenied("authorization: only a cookie is renewed", field="authorization")
+        raise PermissionDenied(
+            "authorization: only a cookie login can be renewed; omit the Authorization header",
+            field="authorization",
+        )
     result = await authenticator.renew(credential, origin_of(request.scope))
     return _answer_login(request, result, as_cookie=True)
 

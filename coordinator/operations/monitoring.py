@@ -85,7 +85,9 @@ def _check_metrics(monitor: Monitor, op: ClusterMetrics) -> None:
     for at, name in enumerate(op.names):
         if name not in names:
             raise invalid(
-                f"names[{at}]", f"{name[:100]!r} is not kept; these are: {', '.join(names)}"
+                f"names[{at}]",
+                f"{name[:100]!r} is not a recorded metric; the available metrics are "
+                f"{', '.join(names)}",
             )
 
 

@@ -66,7 +66,10 @@ def _check_add(request: NamespaceAdd) -> None:
     if request.namespace.endswith("*"):
         raise invalid("namespace", "must not end with *, which in a permission matches any suffix")
     if len(request.namespace.encode()) > TEAM_BYTES_MAX:
-        raise invalid("namespace", f"at most {TEAM_BYTES_MAX} bytes, to fit the names of its roles")
+        raise invalid(
+            "namespace",
+            f"must be at most {TEAM_BYTES_MAX} bytes, because its role names are derived from it",
+        )
     check_name("prefix", request.prefix or folder_name(request.namespace))
     for field in ("max_bytes", "max_objects"):
         check_between(field, getattr(request, field) or 0, 0, INT64_MAX)

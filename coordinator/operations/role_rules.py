@@ -52,7 +52,7 @@ def _check_rule(op: RoleRuleAdd | RoleRuleDelete) -> None:
     if not re.fullmatch(ISSUER_NAME, op.issuer):
         raise invalid("issuer", f"must be the name of an issuer, not its URL: {ISSUER_NAME_RULE}")
     if not 0 < len(op.pattern.encode()) <= NAME_BYTES_MAX:
-        raise invalid("pattern", f"1 to {NAME_BYTES_MAX} bytes")
+        raise invalid("pattern", f"must be from 1 to {NAME_BYTES_MAX} bytes")
     refuse_controls("pattern", op.pattern)
     if "*" in op.pattern[:-1]:
         raise invalid("pattern", "`*` is only allowed at the end")

@@ -193,7 +193,7 @@ def _best(limit: int, names: list[Name]) -> list[Name]:
 
 def _check(op: NameSearch) -> None:
     if not 0 < len(op.text.strip()) <= TEXT_MAX:
-        raise invalid("text", f"from 1 to {TEXT_MAX} characters")
+        raise invalid("text", f"must be from 1 to {TEXT_MAX} characters")
     check_between("limit", op.limit, 1, LIMIT_MAX)
 
 

@@ -75,7 +75,9 @@ def operations(domains: Iterable[DomainApi]) -> dict[type[Any], Operation]:
 def _check_open(op: SessionOpen) -> None:
     size = sum(len(name.encode()) + len(value.encode()) for name, value in op.metadata.items())
     if size > METADATA_BYTES_MAX:
-        raise invalid("metadata", f"at most {METADATA_BYTES_MAX} bytes of names and values")
+        raise invalid(
+            "metadata", f"names and values must be at most {METADATA_BYTES_MAX} bytes in total"
+        )
 
 
 def _choose_session(op: SessionOpen, caller: Caller, id: int) -> None:

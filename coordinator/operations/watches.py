@@ -86,7 +86,7 @@ def _cancel(connection: Connection, id: int, op: Cancel) -> None:
 
 def _check_progress(op: Progress) -> None:
     if len(op.others) >= JOINT_PROGRESS_MAX:
-        raise invalid("others", f"at most {JOINT_PROGRESS_MAX} watches at once")
+        raise invalid("others", f"must have at most {JOINT_PROGRESS_MAX} watches per request")
 
 
 def _progress(connection: Connection, id: int, op: Progress) -> None:
@@ -109,7 +109,7 @@ def _send_with_renewal(connection: Connection, id: int, op: Progress) -> None:
 def _send_progress(connection: Connection, id: int, op: Progress) -> None:
     revision = min([_watch_of(connection, each).progress() for each in (op.stream, *op.others)])
     if op.max_staleness_ms and revision < connection.node.hub.revision:
-        raise Unavailable("the watch has yet to catch up")
+        raise Unavailable("the watch has not caught up yet; try again")
     connection.answer(id, connection.node.revision, None)
 
 

@@ -120,7 +120,7 @@ def translate_sqlite(error: BaseException, action: str) -> StorageError:
         return StateDamaged(f"{action} failed: {error}; {REMEDY}")
     if str(error).startswith("Could not decode to UTF-8"):
         # This error comes from Python and has no code. It quotes the row, which may be a secret.
-        return StateDamaged(f"{action} failed: a text is not UTF-8; {REMEDY}")
+        return StateDamaged(f"{action} failed: a stored string is not valid UTF-8; {REMEDY}")
     if code == sqlite3.SQLITE_IOERR:
         return StorageFailed(f"{action} failed: {error}; the disk may be full or faulty")
     return StorageFailed(f"{action} failed: {error}")

@@ -86,7 +86,10 @@ class HistoryGone(StorageError):
     """A state does not contain the requested revision."""
 
     def __init__(self, revision: int, first: int, last: int) -> None:
-        super().__init__(f"there is no revision {revision} in it, only {max(1, first)} to {last}")
+        super().__init__(
+            f"revision {revision} is not available; the available revisions are {max(1, first)} "
+            f"to {last}"
+        )
 
 
 class DirectoryRefused(StorageError):

@@ -203,7 +203,7 @@ class DataDirectory:
         names = self._files.names(str(self.log_path))
         if _IDENTITY not in names:
             if self.state_path.exists():
-                raise StorageDamaged(f"{self.log_path} has lost its identity; {REMEDY}")
+                raise StorageDamaged(f"the identity file for {self.log_path} is missing; {REMEDY}")
             return None
         path = self.log_path / _IDENTITY
         decoded = decode_identity(path, read_file(self._files, str(path)))
@@ -211,7 +211,7 @@ class DataDirectory:
             raise StorageDamaged(f"{path} is damaged; {REMEDY}")
         identity, self.format = decoded
         if not any(segment_sequence(name) for name in names):
-            raise StorageDamaged(f"{self.log_path} has lost the log; {REMEDY}")
+            raise StorageDamaged(f"the log is missing from {self.log_path}; {REMEDY}")
         return identity
 
     def _write_identity(self, identity: MemberIdentity) -> MemberIdentity:

@@ -69,9 +69,7 @@ def _revision(connection: sqlite3.Connection, path: str | os.PathLike[str]) -> s
     if "alembic_version" in names:
         rows = connection.execute("SELECT version_num FROM alembic_version").fetchall()
     if len(rows) != 1:
-        raise StateDamaged(
-            f"{os.fspath(path)} is not a state database: it names no schema revision"
-        )
+        raise StateDamaged(f"{os.fspath(path)} is not a state database: it has no schema revision")
     return str(rows[0][0])
 
 

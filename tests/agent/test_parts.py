@@ -35,7 +35,7 @@ async def test_waiting_queries_are_bounded_and_end_with_their_callers():
 
     waits = asyncio.gather(*(waiters.wait("t", 600, caller_left) for _ in range(WAITERS_MAX)))
     await until(lambda: len(waiters) == WAITERS_MAX)
-    with pytest.raises(Refusal, match="at most"):
+    with pytest.raises(Refusal, match="blocking queries"):
         await waiters.wait("other", 600, caller_left)
     left.set()
     await waits
@@ -134,7 +134,7 @@ async def test_a_prefix_that_is_too_large_does_not_displace_other_copies():
         with keys.using(scope) as copy:
             await keys.read(copy, consistent=False)
             if scope is large:
-                with pytest.raises(Refusal, match="at most"):
+                with pytest.raises(Refusal, match="blocking queries"):
                     keys.follow(copy)
     with keys.using(small) as kept, keys.using(large) as dropped:
         assert (len(kept.records), len(dropped.records)) == (1, 0)

@@ -15,8 +15,8 @@ LONG = "x" * 200
     ("value", "message"),
     [
         ("", "must not be empty"),
-        ("x" * 257, "at most 256 bytes"),
-        ("é" * 129, "at most 256 bytes"),
+        ("x" * 257, "must be at most 256 bytes"),
+        ("é" * 129, "must be at most 256 bytes"),
         ("a\nb", "must not contain control characters"),
     ],
 )

@@ -329,7 +329,7 @@ def test_several_locks_are_taken_at_once(ctl: Ctl) -> None:
     assert second.stdout == "mine now\n"
     done = ctl.run("lock", "anna", "--also", "ben", "--permits", "2")
     assert "only locks can be acquired together" in done.stderr
-    assert "'anna' is named twice" in ctl.run("lock", "anna", "--also", "anna").stderr
+    assert "'anna' is listed twice" in ctl.run("lock", "anna", "--also", "anna").stderr
 
 
 def test_a_shared_lock_has_several_holders(ctl: Ctl) -> None:

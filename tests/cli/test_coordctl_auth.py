@@ -209,7 +209,7 @@ def test_auth_login_prints_a_token_for_other_programs(guarded: CoordinatorProces
     who = run_at(guarded.url, "--token", token.strip(), "auth", "whoami")
     assert who[1].startswith("User: root\nRoles: root\nUntil: ")
     nobody = run_at(guarded.url, "auth", "login")
-    assert nobody == (128, "", "Error: auth login command needs --user\n")
+    assert nobody == (128, "", "Error: auth login requires --user\n")
 
 
 @pytest.mark.parametrize(
@@ -367,7 +367,7 @@ def test_tls_as_with_etcdctl(tmp_path: Path) -> None:
         code, _, err = run_at(bare, stranger, *mine, "auth", "whoami")
         assert code == 2
         assert err.startswith(f"Error: {url} presents a certificate whose issuer this client")
-        assert err.endswith("pass the file of its CA as --cacert\n")
+        assert err.endswith("pass the CA certificate file as --cacert\n")
         code, _, err = run_at(bare, f"--cacert={tmp_path / 'none'}", "auth", "whoami")
         assert (code, err) == (
             128,
@@ -378,7 +378,7 @@ def test_tls_as_with_etcdctl(tmp_path: Path) -> None:
         assert "--cert and --key" in err
         assert run_at(bare, "--key=x", "get", "k")[::2] == (
             128,
-            "Error: --key: needs --cert\n",
+            "Error: --key: requires --cert\n",
         )
         tls = ("--insecure-transport=false", "--dial-timeout=4s")
         code, _, err = run_at(f"127.0.0.1:{plain}", *tls, "get", "k")

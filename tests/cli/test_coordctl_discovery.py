@@ -57,7 +57,7 @@ def test_discovery_status_needs_only_the_url(ctl: Ctl, server: CoordinatorProces
 def test_discovery_errors_are_one_line(ctl: Ctl) -> None:
     """A wrong size, a wrong URL and an unknown token each fail with one line that says why."""
     for args, text in (
-        (("new", "--size", "10"), "size: from 1 to 9 members"),
+        (("new", "--size", "10"), "size: must be from 1 to 9 members"),
         (
             ("status", "http://127.0.0.1:2379/v2/x"),
             "does not have the form http://HOST:PORT/v1/disc",

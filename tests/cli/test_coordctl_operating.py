@@ -129,7 +129,7 @@ def test_events_and_metrics_show_recent_history(ctl: Ctl) -> None:
     while not (found := json.loads(ctl.ok("metrics", "coordinator_leases", "-w", "json"))["times"]):
         pass
     assert found[0] > 0
-    assert "is not kept" in ctl.run("metrics", "no_such").stderr
+    assert "is not a recorded metric" in ctl.run("metrics", "no_such").stderr
 
 
 def test_top_prints_repeatedly_without_a_terminal(ctl: Ctl) -> None:

@@ -7,13 +7,11 @@ import json
 import logging
 import sys
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
 import coordinator_sdk
-from coordinator.cli import errors, fields, output
+from coordinator.cli import completion, errors, fields, output
 from coordinator.cli.coordctl import build_parser, main
 from coordinator.cli.domains import lock
 from coordinator.cli.domains.service import split_address
@@ -118,7 +116,7 @@ def test_a_switch_takes_true_and_false() -> None:
     """A switch may be written --prefix=true or --prefix=false, as in Go."""
     assert parse("get", "a", "--prefix=true").prefix is True
     assert parse("get", "a", "--prefix=false").prefix is False
-    with pytest.raises(CommandError, match="neither true nor false"):
+    with pytest.raises(CommandError, match="must be true or false"):
         parse("get", "a", "--prefix=maybe")
 
 
@@ -276,7 +274,7 @@ def test_extra_words_are_ignored_with_a_warning(
 
 def test_a_quote_has_to_be_closed() -> None:
     """A value that continues on the next line is rejected, not stored truncated."""
-    with pytest.raises(CommandError, match="a quote is not closed on this line") as refusal:
+    with pytest.raises(CommandError, match="this line has an unclosed quote") as refusal:
         txn.op_of('put note "first line')
     assert refusal.value.status == 3
 
@@ -364,12 +362,46 @@ def test_put_prompts_for_a_value_only_at_a_terminal(
 
 
 def test_lock_list_hints_at_lock_ls(capsys: pytest.CaptureFixture[str]) -> None:
-    """`lock list` holds a lock of that name, and names the command that was probably meant."""
-    context: Any = SimpleNamespace(is_json=False)
-    for name in ("list", "lists"):
-        held: Any = SimpleNamespace(name=name, token=7, session=SimpleNamespace(id=1))
-        lock._announce(context, held, "lock")
-        assert ("`coordctl lock ls`" in capsys.readouterr().err) == (name == "list")
+    """`lock list` names the command that was probably meant, before it connects or waits."""
+    for words in ("list", "lists", "list true", "--name list"):
+        assert main(["lock", *words.split(), "--shared", "--permits=2"]) == errors.BAD_ARGUMENTS
+        assert ("`coordctl lock ls`" in capsys.readouterr().err) == (words == "list")
+
+
+def test_ls_and_list_are_synonyms() -> None:
+    """Every group accepts both words; where they are arguments, they stay as typed."""
+    tree = completion.walk(build_parser(), "")
+    groups = {path.strip() for path, commands, _ in tree if {"ls", "list"} & {*commands}}
+    assert {"service", "member"} < groups
+    for group in groups - {"lock"}:
+        parse_group = build_parser([group]).parse_known_args
+        assert parse_group([group, "ls"]) == parse_group([group, "list"])
+    assert parse("service", "list", "list").args == ["list"]
+    assert parse("lock", "list").run is lock.hold
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("services", "'services' (did you mean `coordctl service`?); see `coordctl --help`"),
+        ("service shwo", "(did you mean `coordctl service show`?)"),
+        ("session xyz", "(choose from ls, end)"),
+        ("xyz", "unknown command 'xyz'; see `coordctl --help`"),
+    ],
+)
+def test_an_unknown_command_gets_a_short_hint(
+    words: str, text: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The error suggests the closest command, and lists the commands only if they are few."""
+    assert main(words.split()) == 1
+    assert text in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("command", ["lock show", "lock why", "job ls", "schedule pause"])
+def test_a_usage_error_names_the_command(command: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """Commands that share an implementation report their own names."""
+    assert main([*command.split(), "a", "b"]) == errors.BAD_ARGUMENTS
+    assert capsys.readouterr().err.startswith(f"Error: {command} takes ")
 
 
 def test_json_leaves_out_what_is_empty() -> None:

@@ -132,7 +132,7 @@ def test_drain_rejects_an_unknown_host_or_too_long_a_time(ctl: Ctl, on: Hosts) -
     unknown = ctl.run("drain", "hots-8")
     assert (
         unknown.returncode,
-        "no process that you can see is connected from hots-8" in unknown.stderr,
+        "no process visible to you is connected from hots-8" in unknown.stderr,
     ) == (1, True)
     assert ctl.run("drain", "host-8", "--within", "2h").returncode == 128
     assert [one.instance for one in client.services.discover("mail")] == [instance.instance]

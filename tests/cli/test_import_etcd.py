@@ -38,7 +38,7 @@ def test_a_missing_password_is_prompted_for(tmp_path: Path) -> None:
     )
     assert done.returncode == 1
     assert "Password of root: " in done.stderr
-    assert done.stderr.endswith("--user root: a password is needed\n")
+    assert done.stderr.endswith("--user root: a password is required\n")
 
 
 def test_an_etcd_without_gateway_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -256,7 +256,7 @@ def test_the_drain_time_matches_the_sdks() -> None:
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (("web", "--port", "80"), "a command after --"),
+        (("web", "--port", "80"), "then -- and the command"),
         (("web", "--", "true"), "needs --port"),
         (("web", "--port", "70000", "--", "true"), "port: must be from 1 to 65535"),
         (("web", "--port", "80", "--drain", "soon", "--", "true"), "'soon' is not a duration"),

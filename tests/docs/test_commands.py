@@ -37,7 +37,7 @@ def code(repository: Path) -> list[tuple[str, str]]:
 def test_named_commands_exist(
     code: list[tuple[str, str]], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """No command from a page or an alert fails with `invalid choice`."""
+    """No command from a page or an alert fails with `unknown command`."""
     named = {words: page for page, text in code for words in COMMAND.findall(text)}
     assert len(named) > 50
     wrong = {f"coordctl{words}": page for words, page in named.items() if _status(words.split())}

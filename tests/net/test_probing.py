@@ -23,8 +23,8 @@ HINTS = b"HTTP/1.1 103 Early Hints\r\nlink: </a>\r\n\r\n"
 TWO_BYTES = b"content-length: 2\r\n"
 LARGE_HEADER = b"x-policy: " + b"a" * 5000 + b"\r\n"
 FAILED = "500 Internal Server Error"
-NO_ANSWER = "the connection ended without an answer"
-NOT_HTTP = "the answer is not http"
+NO_ANSWER = "the connection closed without a response"
+NOT_HTTP = "the response is not valid HTTP"
 
 
 class Case(NamedTuple):

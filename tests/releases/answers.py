@@ -8,6 +8,8 @@ import urllib.error
 import urllib.request
 from typing import Any
 
+from tests.releases.reworded import reworded
+
 _ID = re.compile(r"\b[0-9a-f]{12,64}\b")
 _MOVING = re.compile(
     r"(revision|index|term|token|pid|hash|size|inuse|bytes_used|free"
@@ -361,6 +363,7 @@ def missing(known: Any, answer: Any, place: str = "", *, exact: bool = False) ->
     if _is_number(known) and _is_number(answer):
         is_same = not exact or known == answer or _moves(place, int(known), int(answer))
     elif isinstance(known, str) and isinstance(answer, str):
+        known, answer = reworded(known), reworded(answer)
         is_same = _plain(known) == _plain(answer) or (not exact and _has_grown(known, answer))
     else:
         is_same = known == answer
@@ -369,7 +372,7 @@ def missing(known: Any, answer: Any, place: str = "", *, exact: bool = False) ->
 
 def _has_grown(known: str, answer: str) -> bool:
     """Return whether an error that lists the valid names differs only by further names."""
-    (text, marker, names), other = (each.partition("; these are: ") for each in (known, answer))
+    (text, marker, names), other = (each.partition(" metrics are ") for each in (known, answer))
     return (text, marker) == other[:2] and {*names.split(", ")} <= {*other[2].split(", ")}
 
 

@@ -13,6 +13,7 @@ from coordinator.domains import DOMAINS
 from coordinator_sdk.protocol.requests import ChangeRequest, tagged_requests
 from tests.releases.answers import missing
 from tests.releases.released import FORMATS, ROOT, Release, run, unpack
+from tests.releases.reworded import reworded
 from tests.releases.sdk_names import Graph, undeclared, vanished
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -63,7 +64,7 @@ def test_sdk_calls_flags_and_errors_stay_compatible(tmp_path: Path) -> None:
     release = unpack(max(FORMATS), tmp_path / "last")
     runs = [release.run(SURFACE), run(SURFACE)]
     assert [one.stderr for one in runs if one.returncode] == []
-    before, after = (json.loads(one.stdout) for one in runs)
+    before, after = (json.loads(reworded(one.stdout)) for one in runs)
     assert len(before) > 1000
     assert before.keys() - after.keys() == set()
     changed = [

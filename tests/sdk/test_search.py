@@ -99,7 +99,7 @@ def test_one_service_with_very_many_instances_hides_no_other(near: Client) -> No
 def test_an_empty_search_is_rejected(near: Client) -> None:
     """The error names the field and the rule."""
     for text in ("", " ", "x" * 201):
-        with pytest.raises(InvalidRequest, match="text: from 1 to 200"):
+        with pytest.raises(InvalidRequest, match="text: must be from 1 to 200"):
             search(near, text)
-    with pytest.raises(InvalidRequest, match="limit: from 1 to"):
+    with pytest.raises(InvalidRequest, match="limit: must be from 1 to"):
         search(near, "x", limit=0)

@@ -137,11 +137,11 @@ def test_lost_log_or_identity_is_damage(tmp_path: Path):
     made(tmp_path / "data")
     log = tmp_path / "data" / "log"
     (log / "0000000000000001.log").unlink()
-    with pytest.raises(StorageDamaged, match="lost the log"):
+    with pytest.raises(StorageDamaged, match="the log is missing"):
         DataDirectory.open(tmp_path / "data")
     (log / "identity").unlink()
     (tmp_path / "data" / "state.db").touch()
-    with pytest.raises(StorageDamaged, match="lost its identity"):
+    with pytest.raises(StorageDamaged, match="the identity file for .* is missing"):
         DataDirectory.open(tmp_path / "data")
 
 

@@ -162,7 +162,7 @@ class AgentRoutes:
         service = self._registry.owner_of(id)
         check = service.checks[id]
         if check.definition.kind != TTL:
-            raise Refusal(f"the check {id!r} has no TTL: the agent runs it")
+            raise Refusal(f"check {id!r} is run by the agent; only TTL checks can be updated")
         is_change = status != check.status
         check.beat(status, output or query.text("note"))
         return await self._settled(service.definition.id) if is_change else Response()

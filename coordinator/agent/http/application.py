@@ -93,7 +93,9 @@ class Application:
                 continue
             if name == "dc":
                 raise unsupported(f"datacenters other than {self._defaults['dc']!r}")
-            raise unsupported(_MISSING_PARAMETERS.get(name, f"the parameter {name[:50]!r} here"))
+            raise unsupported(
+                _MISSING_PARAMETERS.get(name, f"the parameter {name[:50]!r} on this path")
+            )
 
 
 def _check_caller(query: Query) -> None:
@@ -101,15 +103,15 @@ def _check_caller(query: Query) -> None:
     headers = query.headers
     hosts = headers.getlist("host")
     if len(hosts) != 1:
-        raise Refusal("host: exactly one Host header is needed")
+        raise Refusal("host: exactly one Host header is required")
     name = host_name(hosts[0].strip())
     if name != "localhost" and not is_address(name):  # DNS rebinding needs a name.
-        raise Refusal("host: the agent answers only to localhost and to IP addresses", 403)
+        raise Refusal("host: the Host header must be localhost or an IP address", 403)
     for origin in headers.getlist("origin"):
         if not is_same_origin(origin, hosts[0], is_tls=False):
             raise Refusal(f"origin: a page from {origin[:200]!r} may not use the agent", 403)
     if headers.get("x-consul-token") or headers.get("authorization"):
-        raise unsupported("ACLs: send no token")
+        raise unsupported("ACLs: remove the token from the request")
     for header in ("x-consul-namespace", "x-consul-partition"):
         if headers.get(header, "") not in ("", "default"):
             raise unsupported(f"the header {header}")

@@ -124,7 +124,7 @@ class CatalogRoutes:
     async def _checks_in_state(self, query: Query) -> Response:
         state = query.path_params["name"]
         if state != "any" and state not in SEVERITY:
-            raise Refusal("expected the state any, passing, warning or critical")
+            raise Refusal("state: must be any, passing, warning or critical")
         return await self._answer(
             query,
             EVERYTHING,
@@ -194,7 +194,7 @@ class CatalogRoutes:
 def _service_name(query: Query) -> str:
     name: str = query.path_params["name"]
     if not name:
-        raise Refusal("the path needs the name of a service")
+        raise Refusal("the path must include a service name")
     return name
 
 

@@ -81,7 +81,7 @@ class KeyRoutes:
 
     async def _put(self, query: Query) -> Response:
         if query.number("flags"):
-            raise unsupported("flags of keys")
+            raise unsupported("the flags parameter for keys")
         key, value = _key(query, False), await query.content(VALUE_BYTES_MAX)
         kv = self._cluster.client.kv
         if not query.has("cas"):
@@ -108,7 +108,7 @@ class KeyRoutes:
 def _key(query: Query, is_prefix: bool) -> str:
     key: str = query.path_params["key"]
     if not key and not is_prefix:
-        raise Refusal("the path needs the name of a key")
+        raise Refusal("the path must include a key name")
     return key
 
 

@@ -220,7 +220,7 @@ def bytes_of(text: str, encoding: str = "utf-8", name: str = "value") -> bytes:
             return base64.b64decode(text, validate=True)
         return text.encode()
     except (binascii.Error, ValueError) as error:
-        raise invalid(name, f"not {encoding}: {error}") from None
+        raise invalid(name, f"is not valid {encoding}: {error}") from None
 
 
 def to_json(value: Struct, *, named: bool = False) -> dict[str, Any]:

@@ -51,7 +51,7 @@ def credential_of(headers: Headers, method: str, origin_check: OriginCheck, *, i
     """
     credentials = [value for name, value in headers if name == b"authorization"]
     if len(credentials) > 1:
-        raise Unauthenticated("authorization: only one such header is allowed")
+        raise Unauthenticated("authorization: only one Authorization header is allowed")
     if credentials:
         return credentials[0].decode("latin-1")
     cookie = _cookie(headers)
@@ -92,7 +92,10 @@ def _check_csrf(headers: Headers, method: str, origin_check: OriginCheck, *, is_
             field="origin",
         )
     if method != "WEBSOCKET" and values.get(CSRF_HEADER.encode()) != "1":
-        raise PermissionDenied(f"{CSRF_HEADER}: must be 1 with a cookie", field=CSRF_HEADER)
+        raise PermissionDenied(
+            f"{CSRF_HEADER}: must be set to 1 when a request authenticates with a cookie",
+            field=CSRF_HEADER,
+        )
 
 
 def origin_of(scope: Scope) -> str:

@@ -39,8 +39,8 @@ def parse_id(value: Any) -> Any:
             number = int(value, 16)
             if number <= INT64_MAX:
                 return number
-        raise ValueError("an id is 16 hexadecimal digits, the first of them below 8")
-    raise ValueError("an id is a string of 16 hexadecimal digits")
+        raise ValueError("must be 16 hexadecimal digits, at most 7fffffffffffffff")
+    raise ValueError("must be a string of 16 hexadecimal digits")
 
 
 IdText = Annotated[
@@ -182,7 +182,7 @@ def parameter(kind: type[Struct], name: str) -> Parameter:
 
 def _pairs(pairs: list[str], name: str) -> dict[str, str]:
     if not all("=" in pair for pair in pairs):
-        raise invalid(name, "written as key=value, once for each pair")
+        raise invalid(name, "must have the form key=value; repeat the parameter for each pair")
     return dict(pair.split("=", 1) for pair in pairs)
 
 

@@ -98,9 +98,9 @@ def decode_json(raw: bytes) -> Any:
     try:
         return _decode(raw)
     except RecursionError:
-        raise invalid("body", "nested too deeply") from None
+        raise invalid("body", "is nested too deeply") from None
     except ValueError as error:
-        raise invalid("body", f"no valid JSON: {error}") from None
+        raise invalid("body", f"not valid JSON: {error}") from None
 
 
 class JsonRoute(APIRoute):

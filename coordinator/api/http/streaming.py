@@ -96,7 +96,12 @@ class HttpStream(Connection):
         if self.is_closed or self.error is not None:
             return
         if self._unread > self.limits.output_bytes:
-            self.stop(Exhausted("the client reads too slowly", limit="output_bytes"))
+            self.stop(
+                Exhausted(
+                    "the stream was closed because the client reads too slowly",
+                    limit="output_bytes",
+                )
+            )
             return
         self._queue.append((len(batch), MSGPACK.decode_value(batch, self._kind)))
         self._unread += len(batch)

@@ -65,7 +65,7 @@ async def _serve(
             elif await wait.undo(cancel(body.namespace, body.name, body.ticket)):
                 raise
             else:
-                advice = "close the session to be sure that it is not"
+                advice = "close the session to release it"
             raise OutcomeUnknown(
                 f"{error.message}; the ticket may still be queued or granted: {advice}",
                 cause=error.code,

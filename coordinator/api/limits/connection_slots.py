@@ -94,7 +94,10 @@ class ConnectionSlot:
             return
         pool = self.pool
         if pool.connections + len(pool.standbys) > pool.limits.connections:
-            raise Exhausted("standby connections: the member is full", limit="standbys")
+            raise Exhausted(
+                "standby connections: this member has reached its connection limit",
+                limit="standbys",
+            )
         use = QuotaUse(pool.quotas, pool.quotas.standbys, caller)
         use.check(caller)
         self.leave()

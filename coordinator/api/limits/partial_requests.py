@@ -71,4 +71,10 @@ class PartialRequests:
         oldest = next(holder for holder, (address, _) in self._held.items() if address == largest)
         self.hold(oldest, largest, 0)
         self.dropped += 1
-        oldest.give_up(Exhausted("partial requests use too much memory", limit="unfinished_bytes"))
+        oldest.give_up(
+            Exhausted(
+                "the request was dropped because partially received requests use too much memory; "
+                "try again",
+                limit="unfinished_bytes",
+            )
+        )

@@ -122,7 +122,7 @@ class OriginCheck:
             is_probe: Whether it reads one of `PROBED_PATHS`, which any host name may do.
         """
         if len(hosts) > 1 or (needs_host and not hosts):
-            return invalid("host", "exactly one Host header is needed")
+            return invalid("host", "exactly one Host header is required")
         host = hosts[0].strip().lower() if hosts else ""
         if hosts and not is_probe and not self._is_known_host(host_name(host)):
             return PermissionDenied(

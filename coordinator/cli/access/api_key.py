@@ -31,7 +31,7 @@ def add(command_set: CommandSet) -> None:
 
 async def create(context: Context) -> None:
     """Create an API key; print the secret to standard output, and its id to standard error."""
-    [name] = context.arguments(1, 1, "api-key create command requires user name as its argument")
+    [name] = context.arguments(1, 1, "api-key create takes a user name")
     flags = context.flags
     if flags.ttl is not None and flags.ttl <= 0:
         raise UsageError("--ttl: must be positive")
@@ -48,7 +48,7 @@ async def create(context: Context) -> None:
 
 async def revoke(context: Context) -> None:
     """Revoke an API key."""
-    [text] = context.arguments(1, 1, "api-key revoke command requires the id of a key")
+    [text] = context.arguments(1, 1, "api-key revoke takes the ID of an API key")
     full_key = KEY_TEXT.fullmatch(text)
     if full_key is None and text.startswith("ck_"):
         raise CommandError("not an API key: expected 16 hexadecimal digits after ck_")
@@ -60,7 +60,7 @@ async def revoke(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the keys of a user, or of all users."""
-    args = context.arguments(0, 1, "api-key list command takes at most a user name")
+    args = context.arguments(0, 1, "api-key list takes an optional user name")
     async with context.client() as client:
         keys = await client.auth.keys(args[0] if args else "")
     rows = [

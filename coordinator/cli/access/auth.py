@@ -94,7 +94,7 @@ async def login(context: Context) -> None:
     """Log in and print the token; its user and expiry go to standard error."""
     context.arguments(0, 0, _NO_ARGUMENTS.format("login"))
     if context.credential is None:
-        raise UsageError("auth login command needs --user")
+        raise UsageError("auth login requires --user")
     async with context.client() as client:
         token, identity = await client.auth.token(), await client.auth.whoami()
     if context.is_json:

@@ -46,7 +46,7 @@ async def blame(context: Context) -> None:
             raise UsageError(f"blame: the kind must be one of {', '.join(KINDS)}")
         name = "" if words[1] == "*" and words[0] == "auth" else words[1]
         if not name.isprintable():
-            raise UsageError("blame: the name is not UTF-8")
+            raise UsageError("blame: the name must be valid UTF-8")
         query |= {"domain": KINDS[words[0]], "name": name, "namespace": context.namespace}
         key = b""
     else:

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from coordinator.cli.command import CommandSet, Context
 
 USAGE = "<role> <issuer> <pattern>"
-_NEEDS = "role-rule {} command requires a role, an issuer and a pattern as its arguments"
+_NEEDS = "role-rule {} takes a role, an issuer and a pattern"
 
 
 def add(command_set: CommandSet) -> None:
@@ -41,7 +41,7 @@ async def delete(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the rules."""
-    context.arguments(0, 0, "role-rule list command requires no arguments")
+    context.arguments(0, 0, "role-rule list takes no arguments")
     async with context.client() as client:
         rules = await client.auth.role_rules()
     rows = [(rule.role, rule.issuer, rule.pattern) for rule in rules]

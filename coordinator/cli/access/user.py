@@ -62,7 +62,7 @@ def new_password(name: str, interactive: bool) -> str:
         again = prompt.ask(f"Type password of {name} again for confirmation: ")
         if not again:
             advice = "type it twice, or give it as one line with --no-interactive"
-            raise UsageError(f"the second password is empty: {advice}")
+            raise UsageError(f"the password confirmation is empty: {advice}")
         if again != password:
             raise UsageError("given passwords are different")
     return password

@@ -110,8 +110,8 @@ async def drain(context: Context) -> None:
             sessions = [session for session in await client.sessions.list() if session.host == host]
             if is_first and not sessions:
                 raise CommandError(
-                    f"no process that you can see is connected from {shown}; `coordctl session "
-                    "ls` lists the hosts"
+                    f"no process visible to you is connected from {shown}; `coordctl session ls` "
+                    "lists the hosts"
                 )
             ids = {session.session for session in sessions}
             left = []

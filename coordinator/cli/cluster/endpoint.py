@@ -111,7 +111,7 @@ def _http_get(context: Context, url: str, timeout: float) -> str:
 
 async def ready(context: Context) -> int:
     """Ask each endpoint for ``/readyz``."""
-    context.arguments(0, 0, "endpoint ready takes no argument")
+    context.arguments(0, 0, "endpoint ready takes no arguments")
     endpoints = await endpoints_of(context)
     reasons = await asyncio.gather(
         *(asyncio.to_thread(_why_not_ready, context, endpoint) for endpoint in endpoints)
@@ -173,7 +173,7 @@ def _lacks_space(context: Context, endpoint: str) -> bool:
 
 async def health(context: Context) -> int:
     """Check each endpoint by a linearizable read."""
-    context.arguments(0, 0, "endpoint health takes no argument")
+    context.arguments(0, 0, "endpoint health takes no arguments")
     begun = time.monotonic()
     answers = await ask_each(context, await endpoints_of(context), partial(_check_health, context))
     refusals = {endpoint: error for endpoint, error in answers if isinstance(error, REFUSALS)}
@@ -220,7 +220,7 @@ def _health_json(endpoint: str, reason: str, took: str) -> dict[str, Any]:
 
 async def status(context: Context) -> int:
     """Print the status of each endpoint."""
-    context.arguments(0, 0, "endpoint status takes no argument")
+    context.arguments(0, 0, "endpoint status takes no arguments")
     outcomes = await ask_each(
         context, await endpoints_of(context), lambda client: client.cluster.status()
     )
@@ -333,7 +333,7 @@ def _status_json(endpoint: str, status: ClusterStatusResult) -> dict[str, Any]:
 
 async def hashkv(context: Context) -> int:
     """Print a hash of the keys of each endpoint."""
-    context.arguments(0, 0, "endpoint hashkv takes no argument")
+    context.arguments(0, 0, "endpoint hashkv takes no arguments")
     revision = max(context.flags.rev, 0)
 
     async def ask(client: Client) -> tuple[HashKeysResult, dict[str, int]]:

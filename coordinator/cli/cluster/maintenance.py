@@ -83,7 +83,7 @@ def _print_alarms(context: Context, client: Client, alarms: Sequence[Alarm]) -> 
 
 async def defragment(context: Context) -> int:
     """Release the unused disk space of each endpoint."""
-    context.arguments(0, 0, "defrag takes no argument")
+    context.arguments(0, 0, "defrag takes no arguments")
     if context.flags.data_dir:
         raise UsageError(
             "--data-dir: offline defragmentation is not needed; a member reclaims space while it "

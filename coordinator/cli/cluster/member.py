@@ -53,7 +53,7 @@ def add(command_set: CommandSet) -> None:
 
 async def list_all(context: Context) -> None:
     """List the members."""
-    context.arguments(0, 0, "member list takes no argument")
+    context.arguments(0, 0, "member list takes no arguments")
     async with context.client() as client:
         members = await client.cluster.members()
         if context.is_json:
@@ -77,7 +77,7 @@ async def add_one(context: Context) -> None:
     urls = _peer_urls(context)
     flags = context.flags
     if flags.promote and not flags.learner:
-        raise UsageError("--promote: only a learner can be promoted")
+        raise UsageError("--promote: only a learner can be promoted; add --learner")
     async with context.client() as client:
         result = await client.cluster.add_member(
             urls, learner=flags.learner, promote_when_ready=flags.promote

@@ -71,7 +71,7 @@ def _state(info: NamespaceInfo) -> str:
 
 async def ls(context: Context) -> None:
     """List the namespaces."""
-    words = context.arguments(0, 1, "namespace ls takes at most a name prefix")
+    words = context.arguments(0, 1, "namespace ls takes an optional name prefix")
     async with context.client() as client:
         infos = await client.namespaces.list(*words)
     rows = [(info.name, *quota.cells(info.usage), _state(info)) for info in infos]
@@ -80,7 +80,7 @@ async def ls(context: Context) -> None:
 
 async def show(context: Context) -> None:
     """Show a namespace; by default that of ``--namespace``."""
-    words = context.arguments(0, 1, "namespace show takes at most a name")
+    words = context.arguments(0, 1, "namespace show takes an optional namespace name")
     async with context.client() as client:
         info = await client.namespaces.get(*words)
     lines = [*map(output.clean, (f"namespace {info.name}: {_state(info)}", *_lines(info)))]

@@ -94,7 +94,7 @@ async def change(context: Context) -> None:
     """Set the limits of a namespace or a key prefix."""
     (namespace, prefix), flags = _target(context, "set"), context.flags
     if flags.max_bytes is None and flags.max_objects is None and not (namespace and prefix):
-        raise UsageError("quota set takes --max-bytes or --max-objects")
+        raise UsageError("quota set requires --max-bytes or --max-objects")
     async with context.client() as client:
         changed = await client.quotas.set(
             namespace=namespace,

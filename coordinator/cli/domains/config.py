@@ -90,7 +90,7 @@ def _share(text: str) -> float:
 
 async def ls(context: Context) -> None:
     """List the documents."""
-    words = context.arguments(0, 1, "config ls takes at most a name prefix")
+    words = context.arguments(0, 1, "config ls takes an optional name prefix")
     async with context.client() as client:
         versions = await client.config.list(*words, revision=context.revision)
     rows = [
@@ -139,7 +139,11 @@ async def history(context: Context) -> None:
 
 async def diff(context: Context) -> None:
     """Show how two documents differ."""
-    name, *others = context.arguments(1, 3, "config diff takes a name, and what to compare with")
+    name, *others = context.arguments(
+        1,
+        3,
+        "config diff takes a document name, optionally followed by a file or up to two revisions",
+    )
     async with context.client() as client:
         before, after = await _documents_to_compare(client, name, others)
     (title, old), (new_title, new) = before, after
@@ -157,7 +161,7 @@ async def _documents_to_compare(
 ) -> list[tuple[str, dict[str, Any]]]:
     """Return the two documents to compare, each with a title."""
     if len(others) == 2 and not all(map(_is_revision, others)):
-        raise UsageError("config diff: to compare two documents, give two revisions")
+        raise UsageError("config diff: when two versions are given, both must be revision numbers")
     if others and not _is_revision(others[0]):
         now = await client.config.get(name)
         return [_titled(now), (others[0], documents.read_document(others[0]))]

@@ -312,7 +312,7 @@ async def drop(context: Context) -> None:
 
 
 async def _change_dead_letters(context: Context, verb: str, words: str) -> None:
-    usage = f"consumer {verb} takes a group, and dead letters as listed by `consumer dead`"
+    usage = f"consumer {verb} takes a group name and dead letter IDs as listed by `consumer dead`"
     name, *letters = context.arguments(1, 1000, usage)
     async with context.client() as client:
         count = await getattr(client.consumers, verb)(name, letters or None)

@@ -24,7 +24,7 @@ def add(command_set: CommandSet) -> None:
 
 async def make(context: Context) -> None:
     """Create a discovery token."""
-    context.arguments(0, 0, "discovery new takes no argument, only --size")
+    context.arguments(0, 0, "discovery new takes no arguments, only --size")
     async with context.client() as client:
         url = await client.discovery.new(context.flags.size)
     output.answer(context, {"url": url, "size": context.flags.size}, url)

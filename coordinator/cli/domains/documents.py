@@ -77,13 +77,13 @@ def _parse(data: bytes, name: str, suffix: str) -> dict[str, Any]:
         value, warnings = _load(text, suffix)
         if value is None:
             raise ValueError(
-                "is empty; a document must be a mapping, and '{}' is one without fields"
+                "is empty; a document must be a mapping, so write '{}' for an empty document"
             )
         json.dumps(value, allow_nan=False, default=str)
         # Round-trip through JSON (no dates, only string keys) to get what programs will see.
         document = msgspec.json.decode(msgspec.json.encode(value))
         if not isinstance(document, dict):
-            raise ValueError("a document must be a mapping, as in {...}")
+            raise ValueError("a document must be a mapping of field names to values")
     except (ValueError, TypeError, RecursionError) as error:
         raise CommandError(f"{name}: {_explain(error, text)}", BAD_INPUT) from None
     for warning in warnings:
@@ -122,5 +122,5 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(values) < len(pairs):
         names = [name for name, _ in pairs]
         duplicate = next(name for name in names if names.count(name) > 1)
-        raise ValueError(f"{duplicate!r} appears twice")
+        raise ValueError(f"the key {duplicate!r} appears twice")
     return values

@@ -51,7 +51,7 @@ async def hold(
         )
         if grant.lost.is_set():
             end = "continued without it" if context.flags.on_lost == "ignore" else "was stopped"
-            raise CommandError(f"{name} was lost, {command[0]!r} {end}")
+            raise CommandError(f"{name} was lost, and {command[0]!r} {end}")
     else:
         await wait_for_signal(context, grant.lost, announce)
         if grant.lost.is_set():

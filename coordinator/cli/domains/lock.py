@@ -95,6 +95,11 @@ async def hold(context: Context) -> int | None:
                 f"`{name}` is a command only directly after `lock`; to acquire a lock with that "
                 f"name, use `lock --name {name}`"
             )
+        if name == "list" and not args:
+            output.notify(
+                "Warning: this acquires a lock named 'list'. To list locks, press Ctrl-C and run "
+                "`coordctl lock ls`"
+            )
     if flags.shared and flags.permits is not None:
         raise UsageError(
             "--shared and --permits cannot be combined: a shared lock has any number of holders, "
@@ -143,10 +148,9 @@ def _announce(context: Context, lock: Lock | Semaphore, noun: str) -> None:
         output.say_json({"name": lock.name, "token": lock.token, "session": session})
     else:
         output.say(key_of(lock), "")
-        hint = " (`coordctl lock ls` lists locks)" if lock.name == "list" else ""
         output.notify(
             f"holding {noun} {lock.name!r} with fencing token {lock.token}; press Ctrl-C to "
-            f"release it{hint}"
+            "release it"
         )
 
 

@@ -96,7 +96,7 @@ def moment_of(text: str) -> datetime:
 
 async def planned(context: Context) -> None:
     """List the planned messages."""
-    words = context.arguments(0, 1, "topic planned takes at most a topic or pattern")
+    words = context.arguments(0, 1, "topic planned takes an optional topic or pattern")
     async with context.client() as client:
         pending = await client.topics.planned(*words)
     rows = [

@@ -45,10 +45,10 @@ async def run(context: Context) -> int:
     """Run a server as an instance of a service."""
     flags = context.flags
     if context.dashed != 1 or len(context.args) < 2:
-        raise UsageError("run takes a service, and a command after --")
+        raise UsageError("run takes a service name, then -- and the command")
     service, *command = context.args
     if flags.port is None:
-        raise UsageError("run needs --port, on which the command will listen")
+        raise UsageError("run needs --port, the port on which the command will listen")
     client = context.client(waits=flags.required)
     options = registration_options(flags) | {"address": flags.address}
     served = ServedPort(client, service, flags.port, **options)

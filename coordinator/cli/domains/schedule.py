@@ -99,7 +99,7 @@ async def _change(
     done: str,
     unchanged: str,
 ) -> None:
-    [name] = context.arguments(1, 1, "run, pause, resume and rm take the name of a schedule")
+    [name] = context.arguments(1, 1, f"{context.flags.command_name} takes the name of a schedule")
     async with context.client() as client:
         result = await change(client.schedules, name)
     word = done if result.changed else unchanged

@@ -293,7 +293,7 @@ async def _set_status(context: Context, command: str, wanted: str) -> None:
 
 async def watch(context: Context) -> None:
     """Print the changes of a service's instances."""
-    name = (context.arguments(0, 1, "service watch takes at most a service name") or [""])[0]
+    name = (context.arguments(0, 1, "service watch takes an optional service name") or [""])[0]
     before: dict[tuple[str, str], Instance] = {}
     async with context.client() as client:
         async for instances in client.services.watch(name, statuses=["*"]):

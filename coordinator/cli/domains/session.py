@@ -22,7 +22,7 @@ def add(command_set: CommandSet) -> None:
 
 async def list_all(context: Context) -> None:
     """List the sessions."""
-    context.arguments(0, 0, "session ls takes no argument")
+    context.arguments(0, 0, "session ls takes no arguments")
     async with context.client() as client:
         sessions = await client.sessions.list()
         rows = [

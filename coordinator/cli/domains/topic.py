@@ -104,7 +104,7 @@ def start_of(text: str, after_revision: int | None) -> dict[str, Any]:
         return {"start": text}
     if text.isascii() and text.isdigit() and int(text) < 1 << 63:
         return {"start": "sequence", "position": int(text)}
-    raise UsageError(f"bad --start {text!r}: expected latest, earliest, last or a sequence")
+    raise UsageError(f"--start {text!r}: expected latest, earliest, last or a sequence number")
 
 
 async def subscribe(context: Context) -> None:
@@ -147,7 +147,7 @@ def gap_notice(gap: TopicGap) -> str:
 
 async def last(context: Context) -> None:
     """Print the last message of each topic."""
-    words = context.arguments(0, 1, "topic last takes at most a topic or pattern")
+    words = context.arguments(0, 1, "topic last takes an optional topic or pattern")
     async with context.client() as client:
         for message in await client.topics.last(*words, headers=pairs(context.flags.header)):
             _print(context, message)

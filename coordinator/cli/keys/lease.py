@@ -109,7 +109,7 @@ async def timetolive(context: Context) -> None:
 
 async def list_all(context: Context) -> None:
     """List the leases."""
-    context.arguments(0, 0, "lease list command takes no argument")
+    context.arguments(0, 0, "lease list command takes no arguments")
     async with context.client() as client:
         leases = await client.leases.list()
         if context.is_json:

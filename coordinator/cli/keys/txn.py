@@ -77,8 +77,8 @@ def words(line: str) -> list[str]:
     """
     if any(quote in _WORD.sub("", line) for quote in "\"'"):
         raise CommandError(
-            "a quote is not closed on this line; a line break in a value is written \\n, in double "
-            "quotes",
+            "this line has an unclosed quote; to include a line break in a value, write \\n "
+            "inside double quotes",
             BAD_INPUT,
         )
     parsed = []

@@ -130,7 +130,8 @@ class WatchPrinter:
         except Compacted as error:
             output.notify(f"watch was canceled ({error})")
             raise CommandError(
-                f"{error}; begin at {error.details.get('compact_revision', 'a later revision')}",
+                f"{error}; restart the watch from "
+                f"{error.details.get('compact_revision', 'a later revision')}",
                 CANCELLED,
             ) from None
         finally:

@@ -92,7 +92,9 @@ def settings_of(arguments: argparse.Namespace) -> Settings:
     except InvalidRequest as error:
         raise ConfigError([str(error)]) from None
     if ":" in node:
-        raise ConfigError(["--node: must not contain a colon, which separates it from ids"])
+        raise ConfigError(
+            ["--node: must not contain a colon, which separates the node name from service IDs"]
+        )
     if "" in arguments.config_dir:
         raise ConfigError(["--config-dir: must not be empty"])
     dns = arguments.dns_listen

@@ -31,7 +31,9 @@ def read_file(path: str) -> dict[str, str]:
     try:
         data = Path(path).read_bytes()
         if len(data) > FILE_BYTES_MAX:
-            raise ConfigError([f"--config-file {path}: at most {FILE_BYTES_MAX} bytes"])
+            raise ConfigError(
+                [f"--config-file {path}: the file must be at most {FILE_BYTES_MAX} bytes"]
+            )
         text = text_of(data)
         content = yaml.load(text, ValueLoader)
     except (OSError, ValueError, RecursionError, yaml.YAMLError) as error:
@@ -41,7 +43,7 @@ def read_file(path: str) -> dict[str, str]:
     if content is None:
         return {}
     if not isinstance(content, dict):
-        problem = _explain("settings are written as NAME: VALUE", text)
+        problem = _explain("settings must have the form NAME: VALUE", text)
         raise ConfigError([f"--config-file {path}: {problem}"])
     settings: dict[str, str] = {}
     problems: list[str] = []

@@ -74,7 +74,7 @@ def run(arguments: argparse.Namespace) -> int:
         if name and not password:
             password = secret_of(os.environ, "COORDCTL_PASSWORD") or _ask_password(name)
             if not password:
-                return _fail(f"--user {name}: a password is needed")
+                return _fail(f"--user {name}: a password is required")
         source = Source(arguments.source, arguments.cacert, arguments.cert, arguments.key)
         source.log_in(name, password)
         contents = source.read()
@@ -84,8 +84,8 @@ def run(arguments: argparse.Namespace) -> int:
                 lease.ttl_ms = max(lease.remaining_ms, 1000)
         if contents.revision >= REVISIONS_SKIPPED:
             return _fail(
-                f"revision {contents.revision}: a restored backup begins at {REVISIONS_SKIPPED}, "
-                "so clients would see revisions go back"
+                f"the source's revision {contents.revision} is too high: a restored cluster "
+                f"starts at revision {REVISIONS_SKIPPED}, so clients would see revisions decrease"
             )
         backup = asyncio.run(_write_backup(contents, path))
     except (SourceError, CoordinatorError, ConfigError, OSError) as error:

@@ -50,12 +50,12 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}\Z")
 
 def _check_token(request: DiscoveryGet | DiscoveryRegister | DiscoveryNew) -> None:
     if not _TOKEN.match(request.token):
-        raise invalid("token", "32 hexadecimal digits, in lower case")
+        raise invalid("token", "must be 32 lowercase hexadecimal digits")
 
 
 def _check_new(request: DiscoveryNew) -> None:
     if not 1 <= request.size <= model.SIZE_MAX:
-        raise invalid("size", f"from 1 to {model.SIZE_MAX} members")
+        raise invalid("size", f"must be from 1 to {model.SIZE_MAX} members")
     if request.token:
         _check_token(request)
 
@@ -76,9 +76,9 @@ def _check_register(request: DiscoveryRegister) -> None:
     if not request.member:
         raise invalid("member", "must be the id of a member")
     if not _NAME.match(request.name):
-        raise invalid("name", "1 to 63 letters, digits, dots, dashes, underscores")
+        raise invalid("name", "must be 1 to 63 letters, digits, dots, dashes or underscores")
     if not 1 <= len(request.peer_urls) <= URLS_MAX:
-        raise invalid("peer_urls", f"from 1 to {URLS_MAX} of them")
+        raise invalid("peer_urls", f"must have from 1 to {URLS_MAX} URLs")
     for index, url in enumerate(request.peer_urls):
         field = f"peer_urls[{index}]"
         try:

@@ -67,7 +67,7 @@ def _follow(connection: Connection, id: int, request: GroupFollow) -> None:
                 why = NAMESPACE_REMOVED
             reason = why or "it has left, or its session has ended"
             raise errors.NotHeld(
-                f"ticket {ticket!r} is no member of group {name!r}: {reason}",
+                f"ticket {ticket!r} does not belong to a participant of group {name!r}: {reason}",
                 name=name,
                 reason=reason,
             )

@@ -45,12 +45,12 @@ def _check_finish(request: JobFinish) -> None:
     if len(request.outcome) > OUTCOME_BYTES_MAX:
         raise invalid(
             "outcome",
-            f"at most {OUTCOME_BYTES_MAX} bytes; store a larger result under a key, and use the "
-            "key's name as the outcome",
+            f"must be at most {OUTCOME_BYTES_MAX} bytes; store a larger result under a key, and "
+            "use the key's name as the outcome",
         )
     check_between("expire_after_ms", request.expire_after_ms, 0, TTL_MS_MAX)
     if request.error == "":
-        raise invalid("error", "must say why the run has failed; leave it out if the job is done")
+        raise invalid("error", "must describe why the run failed; omit it if the run succeeded")
     try:
         json.loads(request.outcome)
     except (ValueError, RecursionError):
@@ -61,7 +61,7 @@ def _get(view: View, request: JobGet) -> JobInfo:
     job = model.job_view(view, request.namespace, request.name)
     if job.runner is None and job.last is None:
         raise errors.NotFound(
-            f"there is no job {request.name!r}: it does not run, and no run has ended",
+            f"there is no job {request.name!r}: it is not running and has no recorded outcome",
             name=request.name,
         )
     return job

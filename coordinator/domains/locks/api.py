@@ -45,7 +45,9 @@ def _check_txn(request: LockTxn) -> None:
     check_set([request.name, *request.also])
     if not is_of_single_keys(request.txn):
         raise invalid(
-            "txn", "may only use single keys at the current revision; for more, take the lock"
+            "txn",
+            "may only use single keys at the current revision; for other operations, acquire the "
+            "lock and use it as a guard",
         )
 
 

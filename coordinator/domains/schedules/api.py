@@ -69,8 +69,8 @@ def _admit_set(connection: Connection, id: int, request: ScheduleSet) -> None:
     format, needed = connection.node.machine.format, features.EXTENDED_TIMETABLES
     if format < needed and timetable_of(request.every, request.zone).is_extended:
         raise errors.UpgradeNeeded(
-            f"every: {request.every!r} needs format {needed}, the cluster has "
-            f"format {format}: upgrade the other members first",
+            f"every: {request.every!r} needs format {needed}, but the cluster has format "
+            f"{format}: upgrade the other members first",
             format=needed,
         )
 

@@ -59,8 +59,8 @@ class Timetable:
         if count != FIELDS:
             raise invalid(
                 "every",
-                f"{self._every!r} has {count} fields: a cron expression has {FIELDS}, minute hour "
-                "day month weekday, and an interval looks like 30s, 5m or 1h30m",
+                f"{self._every!r} has {count} fields: expected a cron expression with {FIELDS} "
+                "fields (minute hour day month weekday), or an interval such as 30s, 5m or 1h30m",
             )
         try:
             next(CronSim(self._expanded, datetime(2024, 1, 1, tzinfo=UTC)))
@@ -185,7 +185,7 @@ def _interval_ms(every: str) -> int:
     )
     if not 1 <= seconds <= INTERVAL_SECONDS_MAX:
         raise invalid(
-            "every", f"{every!r}: an interval is from 1s to {INTERVAL_SECONDS_MAX // 86_400}d"
+            "every", f"{every!r}: an interval must be from 1s to {INTERVAL_SECONDS_MAX // 86400}d"
         )
     return seconds * 1000
 
@@ -198,5 +198,5 @@ def _zone_of(name: str) -> tzinfo:
     except (ValueError, OSError, KeyError, ImportError, RecursionError):
         # A malformed name, a folder or no such zone; zoneinfo imports each folder as a package.
         raise invalid(
-            "zone", f"{name[:100]!r} is unknown; use a name such as Europe/Berlin"
+            "zone", f"{name[:100]!r} is not a known time zone; use a name such as Europe/Berlin"
         ) from None

@@ -72,7 +72,9 @@ def _check_set_status(request: ServiceSetStatus) -> None:
     if request.report is not None and not request.session:
         raise invalid("report", "requires the session of the instance")
     if request.host_drain and request.session:
-        raise invalid("host_drain", "is for operators, and cannot be set with a session")
+        raise invalid(
+            "host_drain", "cannot be combined with session; only an operator can drain a host"
+        )
 
 
 def _check_discover(request: ServiceDiscover) -> None:

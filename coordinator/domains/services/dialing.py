@@ -72,7 +72,7 @@ class Dialer:
                 reader, writer = await self._connect(stack, instance, options)
                 return await _probe(instance, instance.probe, options, reader, writer)
         except ProtocolError:
-            return f"the answer is not {instance.probe.kind}"
+            return f"the response is not valid for {instance.probe.kind} probes"
         except ssl.SSLCertVerificationError as error:
             return f"certificate verification failed: {error.verify_message}"[:REASON_CHARACTERS]
         except ssl.SSLError as error:
@@ -91,7 +91,7 @@ class Dialer:
             self._contexts[options.verify] = await asyncio.to_thread(tls_context, options.verify)
         tls = self._contexts[options.verify] if options.tls else None
         name = options.server_name or instance.address
-        failure = OSError(f"{instance.address} has no address")
+        failure = OSError(f"{instance.address} does not resolve to an IP address")
         for address in map(unmapped, await self._addresses(instance)):
             try:
                 if refusal := self._networks.refusal(address):

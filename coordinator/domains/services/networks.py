@@ -28,12 +28,15 @@ class Networks:
     def refusal(self, address: str) -> str:
         """Return why an address must not be dialled; empty if it may be."""
         if not self._networks:
-            return "the cluster probes no instances unless its operator sets --probe-networks"
+            return "probes are disabled; start the members with --probe-networks to enable them"
         with suppress(ValueError):
             parsed = ip_address(unmapped(address))
             if any(parsed in network for network in self._networks):
                 return ""
-        return f"{address} is in none of the --probe-networks {', '.join(self._names)}"
+        return (
+            f"{address} is outside the networks allowed by --probe-networks "
+            f"{', '.join(self._names)}"
+        )
 
 
 @lru_cache(maxsize=1)

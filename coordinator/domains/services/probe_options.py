@@ -32,7 +32,7 @@ def check_probe_options(probe: Probe | None, options: ProbeOptions) -> None:
         raise invalid("probe_options", "requires a probe")
     check_between("probe_options.successes", options.successes, 1, SUCCESSES_MAX)
     if probe.kind != HTTP and (options.tls or options.headers):
-        raise invalid("probe_options", "only an http probe takes tls and headers")
+        raise invalid("probe_options", "tls and headers apply only to http probes")
     if not options.tls and (options.server_name or not options.verify):
         raise invalid("probe_options", "verify and server_name require tls")
     name = options.server_name
@@ -45,11 +45,11 @@ def _check_headers(headers: dict[str, str]) -> None:
     field = "probe_options.headers"
     check_count(field, headers, HEADERS_MAX, "entries")
     if sum(len(name) + len(value) for name, value in headers.items()) > HEADER_BYTES_MAX:
-        raise invalid(field, f"at most {HEADER_BYTES_MAX} bytes in total")
+        raise invalid(field, f"must be at most {HEADER_BYTES_MAX} bytes in total")
     for name, value in headers.items():
         if not _HEADER_NAME.fullmatch(name):
-            raise invalid(field, "a name must be an HTTP token, such as X-Api-Key")
+            raise invalid(field, "a header name must be an HTTP token, such as X-Api-Key")
         if name.lower() in RESERVED_HEADERS:
-            raise invalid(field, f"{name} cannot be set")
+            raise invalid(field, f"the header {name} cannot be set")
         if not _HEADER_VALUE.fullmatch(value):
             raise invalid(field, f"the value of {name} must be printable ASCII")

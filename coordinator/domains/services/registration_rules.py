@@ -55,7 +55,7 @@ def check_register(request: ServiceRegister) -> None:
     elif request.session or request.renews:
         raise invalid("session", "must be 0 for a permanent instance")
     check_report(request.report)
-    check_count("incarnation", request.incarnation, INCARNATIONS_MAX, "of them")
+    check_count("incarnation", request.incarnation, INCARNATIONS_MAX)
     for index, incarnation in enumerate(request.incarnation):
         _check_label(f"incarnation[{index}]", incarnation)
     check_between("port", request.port, 0, PORT_MAX)
@@ -81,7 +81,7 @@ def _check_probe(request: ServiceRegister, probe: Probe) -> None:
     if not (is_ip(request.address) or re.fullmatch(r"[A-Za-z0-9_][\w.-]*", request.address, re.A)):
         raise invalid(
             "address",
-            (f"{request.address!r} can't be probed: an IP address or the name of a host"),
+            (f"{request.address!r} cannot be probed: it must be an IP address or a host name"),
         )
     if not request.port:
         raise invalid("port", "required for an instance with a probe")
@@ -95,7 +95,7 @@ def _check_probe(request: ServiceRegister, probe: Probe) -> None:
     }.get(probe.kind, ("", "must be empty for a tcp probe"))
     is_long = len(probe.target) > PROBE_TARGET_BYTES_MAX
     if is_long or not re.fullmatch(pattern, probe.target, re.A):
-        rule = f"at most {PROBE_TARGET_BYTES_MAX} characters" if is_long else rule
+        rule = f"must be at most {PROBE_TARGET_BYTES_MAX} characters" if is_long else rule
         raise invalid("probe.target", rule)
     if probe.every_ms not in PROBE_EVERY_MS:
         raise invalid("probe.every_ms", "must be from 1 second to 1 day")
@@ -114,13 +114,15 @@ def _check_address(address: str) -> None:
     """Refuse an address that names no host; URLs, paths and host:port are accepted as they are."""
     if address.isdigit() or address.startswith(":") and not is_ip(address) or " " in address:
         raise invalid(
-            "address", f"{address!r} is not a host such as 10.0.0.5; the port has its own field"
+            "address",
+            f"{address!r} must be a host name or an IP address such as 10.0.0.5; pass the port "
+            "separately",
         )
 
 
 def check_tags(tags: list[str]) -> None:
     """Validate the tags of a registration or a query, or raise `InvalidRequest`."""
-    check_count("tags", tags, TAGS_MAX, "of them")
+    check_count("tags", tags, TAGS_MAX)
     for index, tag in enumerate(tags):
         _check_label(f"tags[{index}]", tag)
 

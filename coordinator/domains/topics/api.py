@@ -74,9 +74,11 @@ def _check_subscribe(request: TopicSubscribe) -> None:
     check_pattern(request)
     check_choice("start", request.start, STARTS)
     if request.start == SEQUENCE and not request.position:
-        raise invalid("position", "sequences begin at 1")
+        raise invalid(
+            "position", "must be a sequence number of at least 1 when start is 'sequence'"
+        )
     if request.start == TIME and not request.position:
-        raise invalid("position", "a time in Unix milliseconds")
+        raise invalid("position", "must be a Unix time in milliseconds when start is 'time'")
 
 
 def _check_subscribers(request: TopicSubscribers) -> None:
@@ -87,7 +89,7 @@ def _check_subscribers(request: TopicSubscribers) -> None:
 def _find(view: View, namespace: str, topic: str) -> model.TopicRecord:
     record = model.read_topic(view, namespace, topic)
     if record is None or record.is_deleted:
-        raise NotFound(f"no topic {topic!r}", topic=topic)
+        raise NotFound(f"topic {topic!r} does not exist", topic=topic)
     return record
 
 

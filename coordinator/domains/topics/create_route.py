@@ -32,7 +32,9 @@ def check_create(request: TopicCreate) -> None:
         check_choice("keep", name, Retention.__struct_fields__)
     retention = request.retention
     if retention is not None and 0 < retention.max_age_ms < AGE_TICK_MIN_MS:
-        raise invalid("retention.max_age_ms", f"0 for no limit, or at least {AGE_TICK_MIN_MS}")
+        raise invalid(
+            "retention.max_age_ms", f"must be at least {AGE_TICK_MIN_MS} ms, or 0 for no limit"
+        )
 
 
 async def serve_create(request: Request, body: TopicCreate) -> Response:

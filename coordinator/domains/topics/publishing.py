@@ -28,10 +28,10 @@ def check_publish(request: TopicPublish | MessageDraft) -> None:
     """
     check_topic_name("topic", request.topic, wildcards=False)
     if len(request.headers) > HEADERS_MAX:
-        raise invalid("headers", f"at most {HEADERS_MAX} headers")
+        raise invalid("headers", f"must have at most {HEADERS_MAX} headers")
     for name, value in request.headers.items():
         if len(value.encode()) > HEADER_BYTES_MAX:
-            raise invalid(f"headers.{name}", f"at most {HEADER_BYTES_MAX} bytes")
+            raise invalid(f"headers.{name}", f"must be at most {HEADER_BYTES_MAX} bytes")
     if request.id:
         check_name("id", request.id)
     if request.delay_ms or request.at_ms:
@@ -68,7 +68,7 @@ def _check_time(request: TopicPublish | MessageDraft) -> None:
     elif request.expected_sequence is not None:
         field, rule = "expected_sequence", "cannot be used with a delayed message"
     elif not 0 <= request.delay_ms <= DELAY_MS_MAX:
-        field, rule = "delay_ms", f"from 0 to {DELAY_MS_MAX}, which is 366 days"
+        field, rule = "delay_ms", f"must be from 0 to {DELAY_MS_MAX} ms (366 days)"
     elif not 0 <= request.at_ms <= AT_MS_MAX:
         field, rule = "at_ms", f"Unix time in milliseconds, from 0 to {AT_MS_MAX}"
     else:
@@ -83,7 +83,7 @@ def check_publish_many(request: TopicPublishMany) -> None:
         InvalidRequest: It names the field.
     """
     if not 1 <= len(request.messages) <= PUBLISHED_MAX:
-        raise invalid("messages", f"from 1 to {PUBLISHED_MAX} of them")
+        raise invalid("messages", f"must have from 1 to {PUBLISHED_MAX} messages")
     check_struct(TopicPublishMany)(request)
     for number, message in enumerate(request.messages):
         check_part(check_publish, f"messages[{number}]", message, index=number)

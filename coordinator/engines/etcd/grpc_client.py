@@ -321,7 +321,9 @@ class GrpcConnection(asyncio.Protocol):
                 stop = at + 9 + int.from_bytes(data[at : at + 3], "big")
                 kind, flags = data[at + 3], data[at + 4]
                 if not self._has_settings and kind != frames.SETTINGS:
-                    raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "it does not speak HTTP/2")
+                    raise ConnectionBroken(
+                        H2Error.PROTOCOL_ERROR, "the server does not speak HTTP/2"
+                    )
                 if stop > end:
                     break
                 stream = int.from_bytes(data[at + 5 : at + 9], "big") & frames.WINDOW_MAX
@@ -387,7 +389,9 @@ class GrpcConnection(asyncio.Protocol):
     def _headers(self, flags: int, stream: int, block: bytes) -> None:
         if not flags & frames.END_HEADERS:
             if len(block) > HEADER_BYTES_MAX:
-                raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "its headers are too large")
+                raise ConnectionBroken(
+                    H2Error.ENHANCE_YOUR_CALM, "the response headers are too large"
+                )
             self._continued = flags, stream, block
             return
         self._continued = None

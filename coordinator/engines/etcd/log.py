@@ -393,7 +393,7 @@ class EtcdLog:
         if after < trimmed:
             raise LogTrimmed(f"the log in etcd is trimmed up to position {trimmed}")
         if reached > trimmed and reached >= after and index.key(reached) != last:
-            raise LogRewound(f"the log in etcd has another batch at position {reached}")
+            raise LogRewound(f"the log in etcd has a different batch at position {reached}")
         # The earlier part of the listing may have gaps.
         return index._replace(keys=index.keys[max(after - 1, trimmed) - index.end :])
 

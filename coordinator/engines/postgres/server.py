@@ -66,7 +66,7 @@ class PostgresServer:
         try:
             address = parse_postgres_url(url, os.environ)
         except ValueError as error:
-            raise LogRefused(f"the URL of PostgreSQL: {error}") from None
+            raise LogRefused(f"invalid PostgreSQL URL: {error}") from None
         self._address = address
         self.hosts: list[Host] = list(address.hosts)
         self._read_password = read_password

@@ -67,7 +67,7 @@ class Acceptor:
 
     def _greet(self, connection: PeerConnection, kind: int, body: bytes) -> None:
         if kind != Kind.HELLO:
-            raise ProtocolViolation("a frame before the hello")
+            raise ProtocolViolation("received a frame before the handshake")
         hello = decode_hello(body)
         own = self._handler.hello()
         refusal = refusal_of_caller(hello, self._handler)

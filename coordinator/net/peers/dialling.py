@@ -79,7 +79,7 @@ class Dialler:
                     connection.abort()
                     raise
         except TimeoutError:
-            raise PeerUnreachable(f"{url}: no answer in time") from None
+            raise PeerUnreachable(f"{url}: the connection timed out") from None
 
     async def _connect(self, url: str) -> PeerConnection:
         """Resolve the URL's host, and connect to the first of its addresses that answers."""
@@ -134,7 +134,7 @@ class Dialler:
 
         def take(kind: int, body: bytes) -> None:
             if kind != Kind.HELLO:
-                raise ProtocolViolation("a frame before the hello")
+                raise ProtocolViolation("received a frame before the handshake")
             answer = decode_hello(body)
             connection.on_frame = on_frame
             connection.allow_large_frames()
@@ -155,4 +155,4 @@ class Dialler:
 
 
 def _unexpected(kind: int, body: bytes) -> None:
-    raise ProtocolViolation("an unexpected frame")
+    raise ProtocolViolation("received an unexpected frame")

@@ -118,7 +118,7 @@ def decode(body: bytes, struct_type: type[_Struct], what: str) -> _Struct:
     try:
         return msgspec.msgpack.decode(body, type=struct_type)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise ProtocolViolation(f"an unreadable {what}: {error}") from None
+        raise ProtocolViolation(f"received an unreadable {what}: {error}") from None
 
 
 def describe_foreign(start: bytes) -> str:
@@ -177,7 +177,9 @@ class FrameReader:
         while size - position >= HEADER_BYTES:
             length, kind, checksum = _HEADER.unpack_from(data, position)
             if length > self.body_bytes_max:
-                raise ProtocolViolation(f"a frame of {length} bytes, at most {self.body_bytes_max}")
+                raise ProtocolViolation(
+                    f"received a frame of {length} bytes; the limit is {self.body_bytes_max}"
+                )
             end = position + HEADER_BYTES + length
             if end > size:
                 wanted = end - position

@@ -224,7 +224,7 @@ class StreamNetwork:
                 traffic.dropped += 1
             return False
         if len(frame) > self._limits.frame_bytes_max:
-            raise ValueError(f"{len(frame)} bytes in one frame")
+            raise ValueError(f"a frame of {len(frame)} bytes exceeds the size limit")
         if connection.is_full:
             traffic.dropped += 1
             self._outgoing[member].overflow()

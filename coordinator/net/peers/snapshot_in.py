@@ -74,7 +74,9 @@ class IncomingSnapshots:
 
     def _begin(self, connection: PeerConnection, member: int, kind: int, body: bytes) -> None:
         if kind != Kind.HEAD:
-            raise ProtocolViolation(f"a frame of kind {kind} instead of a snapshot's head")
+            raise ProtocolViolation(
+                f"expected a snapshot header, but received a frame of kind {kind}"
+            )
         head = decode(body, SnapshotHead, "snapshot head")
         former = self._streams.get(member)
         if former and former.head.stream == head.stream:
@@ -195,7 +197,7 @@ class IncomingSnapshot:
             self._has_sender_aborted = True
             self.give_up("the sender gave up")
         elif self._total is not None or self._outcome:
-            raise ProtocolViolation("a frame after the end of a snapshot")
+            raise ProtocolViolation("received a frame after the end of a snapshot")
         elif kind == Kind.CHUNK:
             if len(self._queue) >= self._limits.chunks_in_flight_max:
                 raise ProtocolViolation("more snapshot chunks in flight than allowed")
@@ -206,10 +208,10 @@ class IncomingSnapshot:
                 self._connection.pause_reading()
         elif kind == Kind.END:
             if int.from_bytes(body, "big") != self._received:
-                raise ProtocolViolation("a snapshot's end states a wrong number of chunks")
+                raise ProtocolViolation("the snapshot's last frame has the wrong number of chunks")
             self._total = self._received
         else:
-            raise ProtocolViolation(f"a frame of kind {kind} in a snapshot")
+            raise ProtocolViolation(f"unexpected frame of kind {kind} in a snapshot")
         self._changed.set()
 
     async def _run(self, former: asyncio.Task[None] | None) -> None:

@@ -152,7 +152,8 @@ class OutgoingSnapshot:
     def _send(self, connection: PeerConnection, kind: Kind, body: bytes) -> None:
         if len(body) > self._limits.frame_bytes_max:
             raise ValueError(
-                f"{kind.name.lower()} of {len(body)} bytes, at most {self._limits.frame_bytes_max}"
+                f"{kind.name.lower()} of {len(body)} bytes exceeds the limit of "
+                f"{self._limits.frame_bytes_max}"
             )
         connection.send(kind, body)
 
@@ -173,13 +174,13 @@ class OutgoingSnapshot:
         elif kind in (Kind.FINISHED, Kind.FAILED, Kind.FORGOTTEN):
             self._outcome = (kind, body.decode(errors="replace"))
         else:
-            raise ProtocolViolation(f"a frame of kind {kind} as an answer")
+            raise ProtocolViolation(f"unexpected frame of kind {kind} in a response")
         self._changed.set()
 
     def _acknowledge(self, written: int) -> None:
         """Drop the buffered chunks that the receiver has written."""
         if not self._base <= written <= self._next:
-            raise ProtocolViolation("more chunks written than sent")
+            raise ProtocolViolation("the receiver acknowledged more chunks than were sent")
         while self._base < written:
             self._base += 1
             self._buffered_bytes -= len(self._buffer.popleft())

@@ -73,12 +73,17 @@ class CertificateRequest:
         """
         for host in self.hosts:
             if not _HOST.fullmatch(host):
-                raise CannotMake(f"--host {host}: is neither a host name nor an address")
+                raise CannotMake(f"--host {host}: must be a host name or an IP address")
         for name in self.clients:
             if not _NAME.fullmatch(name) or name in (*AUTHORITIES, *MEMBER_CERTIFICATES):
-                raise CannotMake(f"--client {name}: is reserved, or not usable as a file name")
+                raise CannotMake(
+                    f"--client {name}: the name is reserved or is not a valid file name"
+                )
             if name.endswith("-key"):
-                raise CannotMake(f"--client {name}: must not end in -key, as key files do")
+                raise CannotMake(
+                    f"--client {name}: must not end in -key, a suffix that is reserved for key "
+                    "files"
+                )
         if not 1 <= self.days <= self.authority_days <= 36_500:
             raise CannotMake("--days: must be from 1 to --ca-days, which must be at most 36500")
 
@@ -248,7 +253,7 @@ class CertificateFolder:
             old for old in self._certificates(REPLACED) if common_names_of(old) == common_names
         ]
         if not found:
-            raise CannotMake(f"{self.path}: there is no certificate of the client {name}")
+            raise CannotMake(f"{self.path}: there is no certificate for the client {name}")
         return found
 
     def _remember(self, name: str) -> None:
@@ -284,7 +289,8 @@ class CertificateFolder:
         existing = [file for file in files if (self.path / file).exists()]
         if existing and not force:
             raise CannotMake(
-                f"{self.path}: {', '.join(existing)} would be lost; --force overwrites them"
+                f"{self.path}: {', '.join(existing)} would be overwritten; use --force to allow "
+                "this"
             )
 
     def _new_authority(self, name: str, days: int) -> Pair:

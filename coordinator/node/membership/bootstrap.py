@@ -109,7 +109,12 @@ def initial_cluster(config: Config) -> InitialCluster | None:
     if not text:
         if config.initial_cluster_state == "existing":
             raise ConfigError(
-                ["--initial-cluster-state existing: needs --initial-cluster with all members"]
+                [
+                    (
+                        "--initial-cluster-state existing: requires --initial-cluster, listing all "
+                        "members"
+                    )
+                ]
             )
         return None
     cluster = parse_initial_cluster(config)

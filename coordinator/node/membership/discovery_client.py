@@ -84,7 +84,7 @@ class DiscoveryClient:
             bearer = credential.token() if callable(credential.token) else credential.token
         # The error of http.client for an invalid header would put the secret into the log.
         if not isinstance(bearer, str) or not bearer.strip().isprintable():
-            raise ValueError("the API key or token is not one line of text")
+            raise ValueError("the API key or token must be a single line of text")
         self._bearer = bearer.strip()
         return await self._send(method, target, body)
 
@@ -157,7 +157,7 @@ async def _request(
             with contextlib.suppress(OSError):
                 connected.shutdown(socket.SHUT_RDWR)
     if len(text) > ANSWER_BYTES_MAX:
-        raise ValueError("the answer is too long")
+        raise ValueError("the response is too long")
     try:
         return status, json.loads(text)
     except (ValueError, RecursionError):

@@ -59,7 +59,7 @@ class InitialCluster:
             ValueError: There is no member, one has no URL, or two have the same.
         """
         if not names_to_urls:
-            raise ValueError("at least one member is needed")
+            raise ValueError("at least one member is required")
         owners: dict[str, str] = {}
         for name, urls in names_to_urls.items():
             if not urls:

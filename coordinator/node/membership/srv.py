@@ -139,7 +139,7 @@ async def _addresses(url: str) -> list[tuple[str, str, int]]:
         resolved = await loop.getaddrinfo(parts.hostname, parts.port, type=socket.SOCK_STREAM)
     except socket.gaierror as error:
         raise socket.gaierror(
-            error.errno, f"{parts.hostname} has no address: {error.strerror}"
+            error.errno, f"{parts.hostname} cannot be resolved: {error.strerror}"
         ) from None
     return [(parts.scheme, str(place[0]), int(place[1])) for *_, place in resolved]
 
@@ -148,7 +148,11 @@ def _cluster(config: Config, urls: list[str], mine: list[str]) -> InitialCluster
     if len(mine) != 1:
         own = ", ".join(advertised_peer_urls(config))
         listed = ", ".join(urls)
-        wrong = f"leads to {len(mine)} members of" if mine else "leads to no member of"
+        wrong = (
+            f"matches {len(mine)} members in the SRV records of"
+            if mine
+            else "matches no member in the SRV records of"
+        )
         raise ConfigError(
             [f"--initial-advertise-peer-urls {own}: {wrong} {config.discovery_srv}: {listed}"]
         )

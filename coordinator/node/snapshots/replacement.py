@@ -71,7 +71,7 @@ class Replacement:
         store = await booted.directory.open_state()
         try:
             if store.durable_index != snapshot.index:
-                raise StateDamaged("the received snapshot is not what was installed")
+                raise StateDamaged("the installed state does not match the received snapshot")
             self._switch(snapshot.machine, store, take_over)
         except BaseException:
             await store.close()

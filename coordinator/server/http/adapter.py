@@ -232,7 +232,8 @@ class HttpAdapter(HttpToolsProtocol, ABC):
     def _headers_too_large(self) -> tuple[CoordinatorError, int]:
         limits = self._limits
         error = RequestTooLarge(
-            f"headers: at most {limits.headers}, of {limits.header_bytes} bytes in total",
+            f"headers: a request can have at most {limits.headers} headers and "
+            f"{limits.header_bytes} header bytes in total",
             field="headers",
         )
         return error, HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE

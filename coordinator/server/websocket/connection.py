@@ -295,7 +295,7 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if not self._is_paused:
             self._silence_s += limits.ping_s
             if self._silence_s >= limits.silence_s:
-                self._fail_core(CloseCode.POLICY_VIOLATION, "silent for too long")
+                self._fail_core(CloseCode.POLICY_VIOLATION, "the client was silent for too long")
                 return
         self._flush()  # So that an idle client also learns of membership changes.
         if self._needs_ping() and not self.transport.is_closing():
@@ -427,7 +427,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         if frame.opcode is not Opcode.CONT:
             if (frame.opcode is Opcode.BINARY) != self.codec.binary:
                 kind = "binary" if self.codec.binary else "text"
-                self._fail_core(CloseCode.UNSUPPORTED_DATA, f"{self.codec.name} is {kind}")
+                self._fail_core(
+                    CloseCode.UNSUPPORTED_DATA, f"{self.codec.name} requires {kind} frames"
+                )
                 return
             self._fragments = []
         assert self._fragments is not None
@@ -735,7 +737,9 @@ class WebSocketConnection(asyncio.Protocol, Connection):
         """Close the connection of a client that reads too slowly."""
         self._items.clear()
         self._queued_bytes = 0
-        error = Exhausted("the client reads too slowly", limit="output_bytes")
+        error = Exhausted(
+            "the stream was closed because the client reads too slowly", limit="output_bytes"
+        )
         self._items.append(self.codec.encode_closing(error))
         self.close(CloseCode.POLICY_VIOLATION, "slow client")
 

@@ -126,7 +126,9 @@ def _promote(connection: WebSocketConnection, id: int) -> bool:
     try:
         slot = standby.pool.admit(address_of(caller.origin), connection.transport)
         if slot is None:
-            raise Exhausted("connections: the member's limit is reached", limit="connections")
+            raise Exhausted(
+                "connections: this member has reached its connection limit", limit="connections"
+            )
         connection.slot = slot
         slot.take(caller)
     except Exhausted as error:
@@ -164,9 +166,9 @@ def _check(connection: WebSocketConnection, hello: Hello) -> None:
     if hello.version < 1:
         raise invalid("version", "must be at least 1")
     if hello.client < 0:
-        raise invalid("client", "ids must be positive")
+        raise invalid("client", "lease IDs must be positive")
     if len(hello.agent) > 256:
-        raise invalid("agent", "at most 256 characters")
+        raise invalid("agent", "must be at most 256 characters")
     if hello.cluster and hello.cluster != node.cluster_id:
         raise ClusterMismatch(
             f"this member belongs to cluster {node.cluster_id:016x}, but the client belongs to "

@@ -108,7 +108,7 @@ def _select_subprotocol(core: ServerProtocol, offered: Sequence[str]) -> str | N
         if name in offered:
             return name
     if offered:
-        raise NegotiationError(f"the subprotocols are {', '.join(SUBPROTOCOLS)}")
+        raise NegotiationError(f"unsupported subprotocol; use one of {', '.join(SUBPROTOCOLS)}")
     return None
 
 

@@ -70,7 +70,7 @@ def _parse(text: str) -> tuple[Any, bool]:
     try:
         return _decode(text), True
     except RecursionError:
-        raise invalid("message", "nested too deeply") from None
+        raise invalid("message", "is nested too deeply") from None
     except DECODE_ERRORS as error:
         try:
             return json.loads(text), False
@@ -191,7 +191,7 @@ class NamedCodec:
         try:
             return self._params.read(kind, params or {})
         except RecursionError:
-            raise invalid("params", "nested too deeply") from None
+            raise invalid("params", "is nested too deeply") from None
 
     def _floor(self, floors: list[int], requests: list[Request[Any]]) -> int:
         self._sends_floor = self._sends_floor or bool(floors)

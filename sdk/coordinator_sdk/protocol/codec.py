@@ -329,7 +329,7 @@ class RequestDecoder:
             floor, raws, sent_ms = frame.floor, frame.requests, frame.sent_ms
         ids = [floor, *(raw.id for raw in raws), *(id for id, _ in failures)]
         if any(abs(id) > INT64_MAX for id in ids):
-            raise InvalidRequest("floor and ids are 64-bit integers", field="frame")
+            raise InvalidRequest("floor and request IDs must be 64-bit integers", field="frame")
         for raw in raws:
             body = self._decode_body(raw.body)
             if isinstance(body, CoordinatorError):
@@ -346,7 +346,8 @@ class RequestDecoder:
     ) -> tuple[int, list[_RawRequest]]:
         """Recover the good requests of a JSON frame that contains invalid strings or numbers."""
         broken = InvalidRequest(
-            f"a frame is [floor, [[id, [operation, ...]], ...]]: {error}", field="frame"
+            f"a frame must have the form [floor, [[id, [operation, ...]], ...]]: {error}",
+            field="frame",
         )
         if self._decode_whole is not None:  # MessagePack
             raise broken
@@ -377,7 +378,7 @@ class RequestDecoder:
         except DECODE_ERRORS as error:
             return InvalidRequest(f"the request is malformed: {error}", field="request")
         if name is not None:
-            return InvalidRequest(f"{name}: does not fit a 64-bit integer", field=name)
+            return InvalidRequest(f"{name}: must fit in a 64-bit integer", field=name)
         return body
 
     def _from_json(self, raw: Raw) -> Any:
@@ -396,7 +397,8 @@ class RequestDecoder:
         tag = plain[0] if isinstance(plain, list) and plain else None
         if not isinstance(tag, str):
             return InvalidRequest(
-                "operation: a request is an array that starts with its name", field="operation"
+                "operation: a request must be an array that starts with the operation name",
+                field="operation",
             )
         if tag not in self._kinds:
             return UnknownOperation(f"unknown operation {tag[:80]!r}", operation=tag[:80])

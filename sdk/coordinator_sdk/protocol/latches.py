@@ -26,7 +26,7 @@ def check_latch(count: int, parties: list[str]) -> None:
         raise InvalidRequest(f"count: must be from 1 to {COUNT_MAX}, not {count}", field="count")
     if parties and not len(parties) == len(set(parties)) == count:
         raise InvalidRequest(
-            f"parties: must be {count} different names, as `count` says", field="parties"
+            f"parties: must have exactly {count} distinct names, to match `count`", field="parties"
         )
 
 

@@ -45,10 +45,12 @@ def check_set(names: Sequence[str], field: str = "also") -> None:
         InvalidRequest: There are too many, or one is repeated.
     """
     if len(names) > AT_ONCE_MAX:
-        raise InvalidRequest(f"{field}: at most {AT_ONCE_MAX} locks at once", field=field)
+        raise InvalidRequest(
+            f"{field}: at most {AT_ONCE_MAX} locks can be acquired at once", field=field
+        )
     for place, name in enumerate(names):
         if name in names[:place]:
-            raise InvalidRequest(f"{field}: {name!r} is named twice", field=field)
+            raise InvalidRequest(f"{field}: {name!r} is listed twice", field=field)
 
 
 class LockAcquire(ChangeRequest[TicketState], tag="locks.acquire"):

@@ -67,7 +67,9 @@ def _type_argument(kind: type[Any]) -> Any:
             if isinstance(named, ForwardRef):
                 named = getattr(import_module(kind.__module__), named.__forward_arg__)
             return None if named is type(None) else named
-    raise TypeError(f"{kind.__name__}: derive it from one kind of request, and name its answer")
+    raise TypeError(
+        f"{kind.__name__}: must derive from one request base class and specify its response type"
+    )
 
 
 class BaseRequest(Struct, Generic[AnswerT], array_like=True):

@@ -159,7 +159,7 @@ class Shape:
             if 0 <= index < len(shape.fields):
                 return _join(name, shape.fields[index][0]), "is required"
         if shape.kind == "id" and reason.startswith("Expected"):
-            reason = "an id is a positive number, in JSON 16 hexadecimal digits"
+            reason = "must be a positive ID, written as 16 hexadecimal digits in JSON"
         return name, reason
 
     def _pick(self, value: Any) -> Shape | None:

@@ -188,7 +188,7 @@ def test_an_unusable_key_fails_at_startup(tmp_path: Path, method: str) -> None:
         ("paseto", "simple, or jwt"),
         ("jwt,ttl", "NAME=VALUE"),
         ("jwt,ttl=", "NAME=VALUE"),
-        ("jwt,key=x", "the options are"),
+        ("jwt,key=x", "the supported options are"),
         ("jwt,sign-method=none", "sign-method must be one of"),
         ("jwt,sign-method=RS256", "needs pub-key or priv-key"),
         ("jwt,ttl=1ms", "ttl must be from"),

@@ -187,7 +187,7 @@ GOOD = {"issuer": "https://id", "audience": "us", "jwks-url": "https://id/keys"}
         ({"a": GOOD | {"jwks-url": "http://id/keys"}}, "must use https, unless the host is"),
         ({"a": GOOD | {"token-file": "planted"}}, "token-file: no such file"),
         ({"a": GOOD, "b": GOOD}, "choose another audience"),
-        ({"sso": GOOD}, "--oidc-user-prefix sso: would name"),
+        ({"sso": GOOD}, "--oidc-user-prefix sso: overlaps"),
         ({"a b": GOOD}, "--oidc-issuers-file"),
     ],
 )

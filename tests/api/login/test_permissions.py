@@ -341,7 +341,7 @@ async def test_client_supplied_hashes_are_rejected(member: Running) -> None:
         auth.ApiKeyCreate("root", secret_hash=b"h" * 32),
         auth.AuthInit(password_hash="h"),
     ):
-        with pytest.raises(CoordinatorError, match="is set by the server"):
+        with pytest.raises(CoordinatorError, match="the server sets it"):
             await ask(member, ROOT, body)
 
 

@@ -146,7 +146,7 @@ async def test_a_schedule_that_never_runs_in_its_zone_is_refused(rig, every, zon
 @pytest.mark.parametrize("zone", ["a/" * 500 + "b", "Europe", "../UTC", "a.b/c", "/", "é/é"])
 async def test_a_malformed_zone_is_refused(rig, zone):
     """Whatever the lookup of the zone raises, the error names the field."""
-    with pytest.raises(InvalidRequest, match=r"zone: .* is unknown"):
+    with pytest.raises(InvalidRequest, match=r"zone: .* is not a known time zone"):
         await rig.call(ScheduleSet(NS, "a", "0 3 * * *", zone))
 
 

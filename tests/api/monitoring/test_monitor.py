@@ -70,7 +70,10 @@ async def test_a_lock_held_for_unusually_long_is_stuck(server: EmbeddedCoordinat
             assert (found.namespace, found.domain, found.name) == ("default", "locks", "nightly")
             assert "worker-7" in found.found
             assert "(usually 4 s) and is blocking 1 waiter" in found.found
-            assert "coordctl lock release nightly --reason" in found.advice
+            [named] = (await client.locks.get("nightly")).holders
+            command = f"coordctl lock release nightly --reason stuck --ticket={named.ticket}"
+            assert found.command == command
+            assert command in found.advice
             await holder.release()
         server.clock.advance(10)
         over = await event(client, "lock_stuck_over", "nightly")
@@ -171,5 +174,5 @@ async def test_monitoring_history_covers_one_hour(server: EmbeddedCoordinator) -
         assert later.times[0] == times[-1]
         server.clock.advance(3601)
         assert all(each.name != "old" for each in (await client.cluster.events()).events)
-        with pytest.raises(InvalidRequest, match="is not kept"):
+        with pytest.raises(InvalidRequest, match="is not a recorded metric"):
             await client.cluster.metrics(["no_such"])

@@ -75,7 +75,7 @@ async def test_a_leader_is_notified_of_a_hand_over_request(small):
     follow = leader.send_request(ElectionTicket(NS, NAME, ticket, follow=True))
     watching = observer.send_request(ElectionObserve(NS, NAME))
     stands = candidate.answers[campaign(candidate, 2)][1].ticket
-    with pytest.raises(InvalidRequest, match="within_ms: from 1 to 3600000"):
+    with pytest.raises(InvalidRequest, match="within_ms: must be from 1 to 3600000"):
         leader.ask(ElectionHandOver(NS, NAME, within_ms=0))
     asked = candidate.ask(ElectionHandOver(NS, NAME, reason="deploy"))
     asking_again = leader.send_request(ElectionTicket(NS, NAME, ticket, follow=True))

@@ -156,7 +156,7 @@ async def test_the_stream_of_a_removed_member_ends_with_the_reason(small):
         client.ask(GroupRemove(*GROUP, ticket, "it hangs"))
         error = client.failures[streams[ticket]]
         assert (type(error), error.details["reason"]) == (NotHeld, "it hangs")
-    with pytest.raises(NotHeld, match="ticket 'c' is no member"):
+    with pytest.raises(NotHeld, match="ticket 'c' does not belong to a participant"):
         client.ask(GroupFollow(*GROUP, "c"))
 
 

@@ -301,7 +301,7 @@ async def test_a_lock_set_works_over_plain_http(small):
         assert given.json()["released"]
         assert (await http.get("/v1/locks")).json()["locks"] == []
         twice = await http.post("/v1/locks/a/acquire", json={**body, "also": ["a"]})
-        assert twice.json()["error"]["message"] == "also: 'a' is named twice"
+        assert twice.json()["error"]["message"] == "also: 'a' is listed twice"
 
 
 async def test_a_grant_over_the_stream_limit_stays_held(small):

@@ -228,7 +228,7 @@ async def test_others_wait_for_a_reentrant_lock(client: Client) -> None:
         with pytest.raises(AcquireTimeout, match="an enclosing block holds it; create both with"):
             await client.locks.lock("mine").acquire(timeout=0.01)
         async with other:
-            with pytest.raises(WouldDeadlock, match="share it there"):
+            with pytest.raises(WouldDeadlock, match="in the outermost block"):
                 await lock.share()
         await lock.share()
         async with client.locks.lock("mine", reentrant=True, shared=True) as again:
@@ -345,8 +345,8 @@ async def test_an_impossible_set_is_rejected_locally(client: Client) -> None:
     for names, why in (
         ((), "pass them as separate strings"),
         ((["a", "b"],), "pass them as separate strings"),
-        (("a", "b", "a"), "names: 'a' is named twice"),
-        ([str(number) for number in range(33)], "names: at most 32 locks at once"),
+        (("a", "b", "a"), "names: 'a' is listed twice"),
+        ([str(number) for number in range(33)], "names: at most 32 locks can be acquired at once"),
     ):
         with pytest.raises(InvalidRequest, match=why):
             client.locks.all(*names)

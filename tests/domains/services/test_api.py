@@ -170,7 +170,7 @@ async def test_a_watch_reports_its_progress(small):
     register(connection, "a")
     shown = small.node.revision
     register(connection, "b")
-    with pytest.raises(Unavailable, match="catch up"):
+    with pytest.raises(Unavailable, match="not caught up"):
         watcher.ask(Progress(id, max_staleness_ms=1))
     assert changes_of(watcher, id) == [([], []), (["a"], []), ([], [])]
     assert items(watcher, id)[-1] == ServiceChange(shown)

@@ -96,8 +96,8 @@ async def test_a_grpc_probe_uses_the_health_service(tmp_path: Path) -> None:
         assert await ask(member.port, "grpc") == "it is not serving"
         member.node.failure = None
     for answer, reason in (
-        (b"\0" * 9, "the answer is not grpc"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "the connection ended without an answer"),
+        (b"\0" * 9, "the response is not valid for grpc probes"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "the connection closed without a response"),
     ):
         async with site(answer) as legacy:
             assert await ask(legacy.port, "grpc") == reason
@@ -115,7 +115,9 @@ async def test_nothing_outside_of_the_networks_is_dialled() -> None:
             ("legacy", "::1", OUTSIDE),
         ):
             reason = await ask(outside.port, "tcp", "", name, *found)
-            assert reason == f"{OUTSIDE} is in none of the --probe-networks {ALLOWED}"
+            assert (
+                reason == f"{OUTSIDE} is outside the networks allowed by --probe-networks {ALLOWED}"
+            )
         assert outside.heard == []
         async with site() as inside:
             assert await ask(inside.port, "tcp", "", "legacy", OUTSIDE, "127.0.0.1") == ""
@@ -123,7 +125,7 @@ async def test_nothing_outside_of_the_networks_is_dialled() -> None:
 
 async def test_an_unresolvable_name_fails_the_probe() -> None:
     """A name without an address fails, and the reason says so."""
-    assert await ask(80, "tcp", "", "legacy") == "legacy has no address"
+    assert await ask(80, "tcp", "", "legacy") == "legacy does not resolve to an IP address"
 
 
 async def test_the_system_resolver_is_the_default() -> None:

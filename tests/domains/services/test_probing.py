@@ -109,24 +109,33 @@ async def test_only_changes_of_a_probe_result_are_reported(member: Running, clie
 @pytest.mark.parametrize(
     ("fields", "says"),
     [
-        ({"address": "127.0.0.200"}, "127.0.0.200 is in none of the --probe-networks 127.0.0.0/25"),
-        ({"address": "http://legacy/"}, "address: 'http://legacy/' can't be probed"),
+        (
+            {"address": "127.0.0.200"},
+            "127.0.0.200 is outside the networks allowed by --probe-networks 127.0.0.0/25",
+        ),
+        ({"address": "http://legacy/"}, "address: 'http://legacy/' cannot be probed"),
         ({"port": 0}, "port: "),
         ({"probe": Http("healthz")}, "probe.target: must be a path that begins with /"),
         ({"probe": Http("/a b")}, "probe.target: must be a path"),
         ({"probe": Http("/\r\nhost: a")}, "probe.target: must not contain control characters"),
-        ({"probe": Http("/" + "a" * 200)}, "probe.target: at most 120"),
+        ({"probe": Http("/" + "a" * 200)}, "probe.target: must be at most 120"),
         ({"probe": Grpc("a/b")}, "probe.target: must be the name of a gRPC service"),
         ({"probe": Tcp(every=1e6)}, "probe.every: "),
         ({"probe": Tcp(every=0)}, "probe.every: "),
         ({"probe": Tcp(failures=0)}, "probe.failures: "),
         ({"probe": Tcp(successes=0)}, "successes: "),
         ({"probe": Http(headers={"a": "b\r\nc: d"})}, "headers"),
-        ({"probe": Http(headers={"a b": "c"})}, "headers: a name must be an HTTP token"),
+        ({"probe": Http(headers={"a b": "c"})}, "headers: a header name must be an HTTP token"),
         ({"probe": Http(headers={"Content-Length": "5"})}, "Content-Length cannot be set"),
-        ({"probe": Http(headers=dict.fromkeys("ab", "c" * 3000))}, "headers: at most 4096 bytes"),
+        (
+            {"probe": Http(headers=dict.fromkeys("ab", "c" * 3000))},
+            "headers: must be at most 4096 bytes",
+        ),
         ({"probe": Https(server_name="a/b")}, "server_name: must be a host name"),
-        ({"probe": Https(), "address": "127.0.0.200"}, "is in none of the --probe-networks"),
+        (
+            {"probe": Https(), "address": "127.0.0.200"},
+            "is outside the networks allowed by --probe-networks",
+        ),
         ({"probe": "tcp"}, "probe: expected Http"),
     ],
 )
@@ -147,7 +156,7 @@ async def test_nothing_is_probed_unless_an_operator_allows_it(
     async with running(tmp_path, domains=[api.API]) as member:
         async with Client(f"http://127.0.0.1:{member.port}") as client:
             place: dict[str, Any] = {"address": "127.0.0.1", "port": 80, "probe": Tcp()}
-            with pytest.raises(InvalidRequest, match="unless its operator sets --probe-networks"):
+            with pytest.raises(InvalidRequest, match="start the members with --probe-networks"):
                 await client.services.register("legacy", **place)
             with pytest.MonkeyPatch.context() as patch:  # as another member would take it
                 patch.setattr(api, "networks_of", lambda names: Networks(["127.0.0.0/8"]))
@@ -206,4 +215,4 @@ async def test_a_probe_is_a_json_object_over_http(member: Running) -> None:
     assert created.status < 300
     assert (await member.ask("GET", path)).json["instances"][0]["probe"] == probe
     refused = await member.ask("POST", path, instance | {"probe": probe | {"kind": "ping"}})
-    assert refused.error["message"] == "probe.kind: one of http, tcp, grpc"
+    assert refused.error["message"] == "probe.kind: must be one of http, tcp, grpc"

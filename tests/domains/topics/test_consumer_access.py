@@ -84,5 +84,5 @@ async def test_a_header_filter_is_limited_in_bytes(tmp_path: Path) -> None:
     async with running(tmp_path, domains=apis()) as member:
         headers = dict.fromkeys("abcd", "x" * 4000)
         await ask(member, "", ConsumerGroupSet(*GROUP, "orders", headers=headers))
-        with pytest.raises(InvalidRequest, match="headers: at most"):
+        with pytest.raises(InvalidRequest, match="headers: names and values must be at most"):
             await ask(member, "", ConsumerGroupSet(*GROUP, headers=headers | {"e": "x" * 4000}))

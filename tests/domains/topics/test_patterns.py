@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from coordinator.domains.topics import model
-from coordinator.domains.topics.patterns import Patterns
+from coordinator.domains.topics.patterns import Patterns, check_topic_name
+from coordinator_sdk.errors import InvalidRequest
 
 token = st.sampled_from(["a", "b", "*"])
 pattern = st.builds(
@@ -15,6 +17,15 @@ pattern = st.builds(
     st.sampled_from([["a"], ["*"], [">"]]),
 )
 topic = st.lists(st.sampled_from(["a", "b", "c"]), min_size=1, max_size=5).map(".".join)
+
+
+@pytest.mark.parametrize("name", ["orders*", "orders>", "orders.>.paid"])
+def test_a_misplaced_wildcard_is_explained(name: str) -> None:
+    """The error shows valid patterns, or says that no pattern is accepted."""
+    with pytest.raises(InvalidRequest, match=r"^pattern: .* use `orders\.\*` .* `orders\.>`"):
+        check_topic_name("pattern", name, wildcards=True)
+    with pytest.raises(InvalidRequest, match=r"^topic: must be a single topic"):
+        check_topic_name("topic", name, wildcards=False)
 
 
 @given(st.sets(pattern), st.sets(pattern), st.lists(topic))

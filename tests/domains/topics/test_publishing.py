@@ -523,6 +523,6 @@ def test_an_invalid_message_is_rejected_by_field(options: dict[str, Any], field:
 @pytest.mark.parametrize("count", [0, PUBLISHED_MAX + 1, 2000])
 def test_the_batch_size_is_limited(count: int) -> None:
     """A batch has from 1 to 250 messages; the error says so."""
-    with pytest.raises(InvalidRequest, match="messages: from 1 to 250 of them"):
+    with pytest.raises(InvalidRequest, match="messages: must have from 1 to 250 messages"):
         check_publish_many(TopicPublishMany(NS, [MessageDraft(TOPIC, b"")] * count))
     check_publish_many(TopicPublishMany(NS, [MessageDraft(TOPIC, b"")] * PUBLISHED_MAX))

@@ -74,7 +74,7 @@ async def test_the_error_lists_every_unusable_member() -> None:
             with pytest.raises(LogUnreachable) as error:
                 await log.open()
     assert f"{gone}: " in str(error.value)
-    assert f"{web}: it does not speak HTTP/2" in str(error.value)
+    assert f"{web}: the server does not speak HTTP/2" in str(error.value)
 
 
 async def test_a_wrong_url_scheme_is_pointed_out(member: Running) -> None:

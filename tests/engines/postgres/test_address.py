@@ -102,8 +102,8 @@ def test_sslrootcert_system_uses_the_system_authorities() -> None:
         ("postgresql://db/shop?channel_binding=require", "remove it, and authenticate the server"),
         ("postgresql://db/shop?sslmode=no-verify", "require or verify-ca or verify-full"),
         ("postgresql://db/shop?connect_timeout=soon", "connect_timeout: must be a whole number"),
-        ("postgresql://me:sec#ret@db/shop", "# is written %23"),
-        ("postgresql://me:sec[r]ret@db/shop", "[ is written %5B"),
+        ("postgresql://me:sec#ret@db/shop", "encode # as %23"),
+        ("postgresql://me:sec[r]ret@db/shop", "encode [ as %5B"),
         ("postgresql://db:x/shop", "expected postgresql://USER@HOST"),
         ("postgresql://db:70000/shop", "port: must be a number from 1 to 65535"),
         (

@@ -60,7 +60,7 @@ def test_an_oversized_frame_is_rejected_by_its_header() -> None:
     assert next(got) == (0, b"four")
     reader.body_bytes_max = 5
     assert list(got) == []
-    with pytest.raises(ProtocolViolation, match="a frame of 6 bytes, at most 5"):
+    with pytest.raises(ProtocolViolation, match="a frame of 6 bytes; the limit is 5"):
         list(reader.feed(b"fives" + encode(2, b"sixsix")[:HEADER_BYTES]))
 
 

@@ -40,7 +40,7 @@ async def test_frames_arrive_whole_and_in_order(machine: Machine) -> None:
     await two.until(lambda: len(two.frames) == len(sent))
     assert two.frames == sent
     await one.until_event("received", 2, b"the other way")
-    with pytest.raises(ValueError, match="bytes in one frame"):
+    with pytest.raises(ValueError, match="bytes exceeds the size limit"):
         one.network.send(2, bytes(QUICK.frame_bytes_max + 1))
 
 

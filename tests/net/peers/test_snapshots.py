@@ -273,7 +273,7 @@ async def test_a_failing_source_aborts_the_sink(machine: Machine) -> None:
     with pytest.raises(OSError, match="the source cannot be read"):
         await send(one, Source(some_chunks(100), fails_at=50))
     await two.until(lambda: two.sinks and two.sinks[0].end == "aborted")
-    with pytest.raises(ValueError, match="at most"):
+    with pytest.raises(ValueError, match="exceeds the limit"):
         await send(one, Source([*[b"x"] * 50, bytes(QUICK.frame_bytes_max + 1)]))
     await two.until(lambda: len(two.sinks) > 1 and two.sinks[1].end == "aborted")
 

@@ -125,7 +125,7 @@ def test_unknown_suites_are_refused_with_the_list() -> None:
     assert "--cipher-suites TLS_RSA_WITH_RC4_128_SHA" in found
     assert "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384" in found
     (found,) = problems_of_suites(("TLS_AES_128_GCM_SHA256",))
-    assert "TLS 1.2 would have no suite" in found
+    assert "has no TLS 1.2 suite" in found
 
 
 def test_alpn_prefers_http1_when_both_are_offered(tmp_path: Path) -> None:

@@ -139,7 +139,7 @@ WRONG = [
     ),
     (
         {"initial_cluster": "", "initial_cluster_state": "existing"},
-        "--initial-cluster-state existing: needs --initial-cluster",
+        "--initial-cluster-state existing: requires --initial-cluster",
     ),
 ]
 

@@ -117,7 +117,7 @@ async def test_an_unknown_or_malformed_token_fails_the_start(keeper: Coordinator
     """A token that was never created, or is malformed, fails the start with the reason."""
     with pytest.raises(DiscoveryRefused, match="there is no discovery token"):
         await start_member(DiscoveryToken((keeper.url,), TOKEN), 1)
-    with pytest.raises(DiscoveryRefused, match="token: 32 hexadecimal digits"):
+    with pytest.raises(DiscoveryRefused, match="token: must be 32 lowercase hexadecimal digits"):
         await start_member(DiscoveryToken((keeper.url,), "x"), 1)
     with pytest.raises(DiscoveryRefused, match="there is no discovery token"):
         await start_member(DiscoveryToken((keeper.url,), TOKEN, "else/where"), 1)
@@ -324,7 +324,7 @@ async def test_credentials_go_only_to_the_server_that_refused(monkeypatch: pytes
 
 @pytest.mark.parametrize(
     ("host", "key", "reason"),
-    [("db.example", "secret", "only over https"), ("localhost", "secret\nx", "not one line")],
+    [("db.example", "secret", "only over https"), ("localhost", "secret\nx", "a single line")],
 )
 async def test_credentials_reach_neither_a_plain_network_nor_the_log(
     monkeypatch: pytest.MonkeyPatch,

@@ -109,7 +109,7 @@ async def test_secure_services_have_secure_urls():
         )
         found = await discover_srv(config, resolver)
         assert found.names_to_urls == {"me": ("https://127.0.0.1:2380",)}
-        with pytest.raises(ConfigError, match="leads to no member"):
+        with pytest.raises(ConfigError, match="matches no member"):
             await discover_srv(settings(), resolver)
 
 
@@ -118,9 +118,11 @@ async def test_a_member_must_be_in_the_list_once():
     double = [*LOOPBACK, Srv("localhost", 2380)]
     async with name_server({PLAIN: double}) as server:
         resolver = Resolver([server.address])
-        with pytest.raises(ConfigError, match=r"2999: leads to no member of db.test: http://"):
+        with pytest.raises(
+            ConfigError, match=r"2999: matches no member in the SRV records of db.test: http://"
+        ):
             await discover_srv(settings(2999), resolver)
-        with pytest.raises(ConfigError, match="leads to 2 members"):
+        with pytest.raises(ConfigError, match="matches 2 members"):
             await discover_srv(settings(2380), resolver)
 
 

@@ -126,7 +126,7 @@ async def test_a_compacted_or_future_revision_is_refused(tmp_path: Path):
         await node.execute(Compact(revision - 2))
         await node.save_backup(tmp_path / "backup.db")
     for wrong in (revision - 3, revision + 1):
-        with pytest.raises(HistoryGone, match=f"only {revision - 2} to {revision}"):
+        with pytest.raises(HistoryGone, match=f"revisions are {revision - 2} to {revision}"):
             await restored(tmp_path / "backup.db", tmp_path / "new", wrong)
         assert not (tmp_path / "new").exists()
     machine = await restored(tmp_path / "backup.db", tmp_path / "new", revision - 1)

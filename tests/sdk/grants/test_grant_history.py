@@ -136,7 +136,7 @@ def test_the_grant_history_is_paginated(near: Client) -> None:
 
 def test_an_invalid_domain_or_limit_is_rejected(near: Client) -> None:
     """The error names the field and its allowed values."""
-    with pytest.raises(InvalidRequest, match="domain: one of locks, semaphores"):
+    with pytest.raises(InvalidRequest, match="domain: must be one of locks, semaphores"):
         near.cluster.grants("topics", "x")
     with pytest.raises(InvalidRequest, match="limit"):
         near.cluster.grants("locks", "x", limit=-1)

@@ -66,5 +66,5 @@ def test_a_wait_chain_links_waiters_to_holders(server: EmbeddedCoordinator, near
 
 def test_a_wrong_limit_is_refused(near: Client) -> None:
     """The error names the field and the rule."""
-    with pytest.raises(InvalidRequest, match="limit: from 1 to 200"):
+    with pytest.raises(InvalidRequest, match="limit: must be from 1 to 200"):
         near.cluster.waits(limit=0)

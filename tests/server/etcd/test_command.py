@@ -70,7 +70,7 @@ def test_values_out_of_range_are_clamped(flag: str, given: str, taken: str) -> N
     """Values are clamped, as tests of etcd clients use tiny ones; no quota means the largest."""
     translation = translate([f"--{flag}={given}"], {})
     assert translation.flags[flag] == taken
-    assert f"--{flag} {given} is taken as {taken}" in translation.warnings[0]
+    assert f"--{flag} {given} was adjusted to {taken}" in translation.warnings[0]
     resolve(translation.flags, {})
     for plain in ("0", "nonsense") if flag == "quota-backend-bytes" else ("5000",):
         same = translate([f"--{flag}={plain}"], {})
@@ -194,7 +194,7 @@ def test_a_config_file_replaces_all_flags(tmp_path: Path) -> None:
     [
         ("nme: x", "nme is not a known setting"),
         ("peer-transport-security: {file: x}", "peer-file is not a known setting"),
-        ("- a", "settings are written as NAME: VALUE"),
+        ("- a", "settings must have the form NAME: VALUE"),
         ("name: {a: b}", "name: must be a string, number, list or boolean"),
         ("name: [", "while parsing"),
         ("name: !!python/object/apply:os.system [ls]", "could not determine a constructor"),

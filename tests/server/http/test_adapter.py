@@ -162,7 +162,7 @@ async def test_oversized_headers_get_431(front: Front, head: bytes) -> None:
         raw.send(head)
         answer = await raw.answer()
         assert (answer.status, answer.headers["connection"]) == (431, "close")
-        assert b"headers: at most" in answer.body
+        assert b"headers: a request can have at most" in answer.body
         assert await raw.rest() == b""
 
 

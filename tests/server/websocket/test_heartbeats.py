@@ -141,7 +141,7 @@ async def test_a_joint_progress_request_fails_if_any_watch_cannot_be_confirmed(
         async with member.web_socket() as writer:
             for _ in range(3):
                 await writer.call(Put(b"lagging", b""))
-        assert "catch up" in await refusal(Progress(current, 200, [lagging]))
+        assert "not caught up" in await refusal(Progress(current, 200, [lagging]))
         assert "no such watch" in await refusal(Progress(current, 200, [999]))
         assert "at most" in await refusal(Progress(current, 200, [current] * JOINT_PROGRESS_MAX))
 

@@ -678,4 +678,4 @@ async def test_thousands_of_leases_are_renewed_at_once(member: Running) -> None:
         renewed = await socket.call(LeaseKeepAlive(list(range(1, 10_001))), LeaseKeepAliveResult)
         assert len(renewed.ttls_ms) == 10_000
         refused = await socket.call(LeaseKeepAlive(list(range(1, 10_002))))
-        assert refused.message == "leases: at most 10000 at once"
+        assert refused.message == "leases: must have at most 10000 leases per request"

@@ -61,9 +61,9 @@ def private_key(data: bytes, algorithm: str) -> TokenKey:
     try:
         key = serialization.load_pem_private_key(data, None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise InvalidKey("it must be a private key, PEM, without a password") from None
+        raise InvalidKey("must be a private key in PEM format, without a password") from None
     if not isinstance(key, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey):
-        raise InvalidKey(f"it must be a key for {algorithm}")
+        raise InvalidKey(f"must be a key for {algorithm}")
     return _asymmetric(key.public_key(), algorithm, _construct(key, algorithm))
 
 
@@ -79,7 +79,7 @@ def public_key(data: bytes, algorithm: str) -> TokenKey:
         else:
             key = serialization.load_pem_public_key(data)
     except (ValueError, UnsupportedAlgorithm):
-        raise InvalidKey("it must be a public key or a certificate, PEM") from None
+        raise InvalidKey("must be a public key or a certificate in PEM format") from None
     return _asymmetric(key, algorithm)
 
 
@@ -93,14 +93,14 @@ def from_jwk(fields: Mapping[str, Any]) -> TokenKey:
     if not algorithm or fields.get("alg", algorithm) != algorithm:
         raise InvalidKey("only RS256 and ES256 keys are supported")
     if fields.get("use", "sig") != "sig":
-        raise InvalidKey("it is not for signatures")
+        raise InvalidKey("the key is not a signing key")
     kid = fields.get("kid")
     if not isinstance(kid, str) or not 0 < len(kid) <= KID_CHARACTERS_MAX:
-        raise InvalidKey("it has no kid")
+        raise InvalidKey("the key has no ID (kid)")
     try:
         key = (_rsa_of if algorithm == "RS256" else _ec_of)(fields)
     except (KeyError, TypeError, ValueError, AttributeError):
-        raise InvalidKey("it is malformed") from None
+        raise InvalidKey("the key is malformed") from None
     return _asymmetric(key, algorithm, kid=kid)
 
 
@@ -147,7 +147,7 @@ def _asymmetric(key: object, algorithm: str, signing: Key | None = None, kid: st
             "y": _unpadded(numbers.y.to_bytes(32, "big")),
         }
     else:
-        raise InvalidKey(f"it must be a key for {algorithm}")
+        raise InvalidKey(f"must be a key for {algorithm}")
     # The thumbprint of RFC 7638: the members in the order of their names, without spaces.
     canonical = json.dumps(public, sort_keys=True, separators=(",", ":")).encode()
     name = kid or _unpadded(hashlib.sha256(canonical).digest())
@@ -159,7 +159,7 @@ def _construct(key: object, algorithm: str) -> Key:
     try:
         return jwk.construct(key, algorithm)  # type: ignore[arg-type]
     except JOSEError:
-        raise InvalidKey(f"it must be a key for {algorithm}") from None
+        raise InvalidKey(f"must be a key for {algorithm}") from None
 
 
 def _is_asymmetric(secret: bytes) -> bool:

@@ -45,7 +45,7 @@ def read_key_set(data: bytes) -> dict[str, TokenKey]:
     try:
         entries = _decode(text_of(data)).keys
     except (ValueError, RecursionError):
-        raise InvalidKey("it must be a JSON Web Key Set") from None
+        raise InvalidKey("must be a JSON Web Key Set") from None
     keys: dict[str, TokenKey] = {}
     for entry in entries[:KEYS_MAX]:
         try:
@@ -54,7 +54,7 @@ def read_key_set(data: bytes) -> dict[str, TokenKey]:
             continue
         keys[key.kid] = key
     if not keys:
-        raise InvalidKey("it holds no key for RS256 or ES256 with a kid")
+        raise InvalidKey("the key set contains no RS256 or ES256 key with an ID (kid)")
     return keys
 
 
@@ -106,9 +106,9 @@ def fetch_key_set(url: str, token_file: str = "", ca_file: str = "") -> dict[str
             data = _read_body(answer)
     except urllib.error.HTTPError as error:
         error.close()
-        raise InvalidKey(f"they could not be fetched: HTTP status {error.code}") from None
+        raise InvalidKey(f"the keys could not be fetched: HTTP status {error.code}") from None
     except (OSError, ValueError, http.client.HTTPException) as error:
-        raise InvalidKey(f"they could not be fetched: {_describe(error)}") from None
+        raise InvalidKey(f"the keys could not be fetched: {_describe(error)}") from None
     return read_key_set(data)
 
 
@@ -120,7 +120,7 @@ def _authorization(token_file: str) -> dict[str, str]:
     except (OSError, ValueError) as error:
         raise InvalidKey(f"token-file {token_file}: {_describe(error)}") from None
     if not (token.isascii() and token.isprintable()):
-        raise InvalidKey(f"token-file {token_file}: it must hold one line of ASCII")
+        raise InvalidKey(f"token-file {token_file}: must contain one line of ASCII text")
     return {"Authorization": f"Bearer {token}"}
 
 

@@ -73,7 +73,9 @@ def check_password(password: str) -> None:
     if not password:
         raise InvalidRequest("password: must not be empty", field="password")
     if len(password.encode("utf-8", "surrogatepass")) > PASSWORD_BYTES_MAX:
-        raise InvalidRequest(f"password: at most {PASSWORD_BYTES_MAX} bytes", field="password")
+        raise InvalidRequest(
+            f"password: must be at most {PASSWORD_BYTES_MAX} bytes", field="password"
+        )
 
 
 def _scrypt(password: str, salt: bytes, cost: int, block: int, passes: int) -> bytes:

@@ -79,7 +79,9 @@ def _check_set(request: ConsumerGroupSet) -> None:
         check_pattern(request)
     _check_start(request)
     if records.filter_bytes(request.headers or {}) > FILTER_BYTES_MAX:
-        raise invalid("headers", f"at most {FILTER_BYTES_MAX} bytes of names and values")
+        raise invalid(
+            "headers", f"names and values must be at most {FILTER_BYTES_MAX} bytes in total"
+        )
     if request.ack_within_ms is not None:
         check_between("ack_within_ms", request.ack_within_ms, ACK_WITHIN_MS_MIN, ACK_WITHIN_MS_MAX)
     if request.tries is not None:
@@ -92,9 +94,11 @@ def _check_set(request: ConsumerGroupSet) -> None:
 
 def _check_start(request: ConsumerGroupSet | ConsumerGroupRewind) -> None:
     if request.start not in (EARLIEST, LATEST, TIME):
-        raise invalid("start", f"{EARLIEST}, {LATEST} or {TIME}")
+        raise invalid("start", f"must be {EARLIEST}, {LATEST} or {TIME}")
     if (request.start == TIME) != (request.since_ms > 0):
-        raise invalid("since_ms", f"a time in Unix milliseconds if start is {TIME}, else 0")
+        raise invalid(
+            "since_ms", f"must be a Unix time in milliseconds if start is {TIME}, and 0 otherwise"
+        )
 
 
 def _check_own_pattern(request: MessageTake | ConsumerGroupFollow) -> None:
@@ -111,7 +115,7 @@ def _check_take(request: MessageTake) -> None:
     check_session(request)
     _check_own_pattern(request)
     if request.max_bytes < 0:
-        raise invalid("max_bytes", "a number of bytes, or 0 for no limit")
+        raise invalid("max_bytes", "must be a number of bytes, or 0 for no limit")
     check_between("limit", request.limit, 1, TAKE_MAX)
     check_count("topics", request.topics, TOPICS_PER_TAKE)
     for topic in request.topics:
@@ -133,13 +137,16 @@ def _check_complete(request: MessageComplete) -> None:
     writes: list[Put | Delete] = [*request.puts, *request.deletes]
     if len(writes) + len(request.publishes) > EFFECTS_MAX:
         raise InvalidRequest(
-            f"puts, deletes and publishes: at most {EFFECTS_MAX} together", field="puts"
+            f"puts, deletes and publishes: must have at most {EFFECTS_MAX} items in total",
+            field="puts",
         )
     if len({write.key for write in writes}) < len(writes):
-        raise InvalidRequest("puts and deletes: each key at most once", field="puts")
+        raise InvalidRequest("puts and deletes: each key may appear only once", field="puts")
     for delete in request.deletes:
         if delete.range_end:
-            raise invalid("deletes.range_end", "only single keys can be deleted here")
+            raise invalid(
+                "deletes.range_end", "an acknowledgement can delete only single keys, not ranges"
+            )
 
 
 def _check_letters(request: DeadLetterReplay | DeadLetterDrop) -> None:

@@ -37,7 +37,7 @@ PUBLISH_FIELDS: Final = {
 def _check_list(request: PlannedMessageList) -> None:
     check_pattern(request)
     if request.page and " " not in request.page:
-        raise invalid("page", "must be the `next` of an earlier page")
+        raise invalid("page", "must be the `next` value from a previous page")
 
 
 OPERATIONS: Final[dict[type[Any], Operation]] = {

@@ -275,7 +275,9 @@ class Requests:
         question = self._open.get(number)
         if question is not None:
             text = f"the server of {question.request.topic!r} disconnected without replying"
-            self._end(number, "abandoned", OutcomeUnknown(f"{text}; it may have been handled"))
+            self._end(
+                number, "abandoned", OutcomeUnknown(f"{text}; the request may have been handled")
+            )
 
     def lost(self, member: int) -> None:
         """Fail the requests that an unreachable member had: their outcome is unknown."""
@@ -289,7 +291,7 @@ class Requests:
             if question.at:
                 self._ask_last(question.at, request, SILENT_SECONDS)
             text = f"no reply on {request.topic!r} within {request.timeout_ms / 1000:g} s"
-            self._end(number, "timeout", AnswerTimeout(f"{text}; it may still be handled"))
+            self._end(number, "timeout", AnswerTimeout(f"{text}; the request may still be handled"))
 
     def _end(self, number: int, outcome: str, answer: TopicAnswer | CoordinatorError) -> None:
         question = self._open.pop(number)
@@ -324,4 +326,7 @@ def parse_question_name(name: str) -> tuple[int, int]:
             return int(member, 16), int(number, 16)
         except ValueError:
             pass
-    raise InvalidRequest("question: is the text that came with the request", field="question")
+    raise InvalidRequest(
+        "question: must be the unchanged `question` value of the request that is being answered",
+        field="question",
+    )
