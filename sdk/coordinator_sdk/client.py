@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
 from ._base.arguments import check_seconds, to_seconds
-from ._base.unused_warnings import warn_if_unused
+from ._base.unused_warnings import AsyncOnly, warn_if_unused
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import Journal
@@ -71,8 +71,8 @@ def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
     for entry in given:
         if not isinstance(entry, str):
             raise InvalidRequest(
-                f"endpoint: expected a URL, got {mask_url(repr(entry))}; "
-                "pass several as separate arguments",
+                f"endpoint: expected a URL, got {mask_url(repr(entry))}; pass multiple URLs as "
+                "separate arguments",
                 field="endpoint",
             )
     urls = [url for entry in given for url in entry.split(",") if url.strip()]
@@ -88,7 +88,7 @@ def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
         raise InvalidRequest(f"endpoint: {error}", field="endpoint") from None
 
 
-class Client:
+class Client(AsyncOnly):
     """A client of the cluster.
 
     Example::
@@ -433,5 +433,7 @@ def _dereference(reference: weakref.ref[Client]) -> Client:
     """Return the client, which its parts and its connection refer to only weakly."""
     client = reference()
     if client is None:
-        raise ClientClosed("the client has been garbage-collected")
+        raise ClientClosed(
+            "the client has been garbage-collected: keep a reference to it while you use it"
+        )
     return client

@@ -137,7 +137,7 @@ class TLS(_Unpicklable):
 
     def __post_init__(self) -> None:
         if self.key is not None and self.cert is None:
-            raise InvalidRequest("key: requires a certificate, cert=", field="key")
+            raise InvalidRequest("key: requires a certificate; pass cert= as well", field="key")
 
     def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
         if self.password is not None:

@@ -146,7 +146,7 @@ class CoordinatorError(Exception):
         if not code:  # An alias that keeps its parent's code.
             return
         if code in _BY_CODE:  # pragma: no cover - a programming error, seen at import
-            raise RuntimeError(f"error code {code!r} is taken by {_BY_CODE[code].__name__}")
+            raise RuntimeError(f"error code {code!r} is already used by {_BY_CODE[code].__name__}")
         cls.code = code
         if http is not None:
             cls.http_status = http

@@ -284,7 +284,7 @@ class Lock(_Acquirable, Replaceable):
         if isinstance(error, UnknownOperation):
             return UpgradeNeeded(
                 f"{self._full_name}: the connected member runs an older release without shared "
-                "locks and sets of locks",
+                "locks and sets of locks; upgrade the cluster",
                 name=self.name,
             )
         return error
@@ -441,8 +441,8 @@ class ReentrantLock(Lock):
         """
         if self._reentries or self._nested:
             raise WouldDeadlock(
-                f"lock {self.name!r} was acquired more than once, and an enclosing block may still "
-                "need it exclusively: share it there",
+                f"lock {self.name!r} was acquired more than once, and an enclosing block may "
+                "still need it exclusively: call share() in the outermost block",
                 name=self.name,
             )
         await super().share()

@@ -59,7 +59,8 @@ class Namespaces(ClientPart):
         info = await self._find(name)
         if info is None:
             raise NotFound(
-                f"namespace {name!r} has no records, quota or roles, or you may not read its usage",
+                f"namespace {name!r} has no records, quota or roles, or you lack permission to "
+                "read its usage",
                 namespace=name,
             )
         return info

@@ -368,7 +368,7 @@ def _why_unusable(instance: Instance) -> str:
         reason = f" ({instance.status_reason})" if instance.status_reason else ""
         return f"is {instance.status}{reason}"
     if not instance.address:
-        return "has no registered address"
+        return "has no registered address (pass address= when you register it)"
     return "" if instance.weight else "has weight 0"
 
 

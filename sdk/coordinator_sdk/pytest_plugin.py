@@ -1,6 +1,7 @@
 """Fixtures that give each test its own coordinator; pytest discovers them automatically.
 
-Neither the client nor the server is imported until a test uses one of them.
+Neither the client nor the server is imported until a test uses one of them. The server runs in the
+test process if it is importable; otherwise the fixtures start the ``coordinator`` program.
 """
 
 from __future__ import annotations
@@ -56,7 +57,11 @@ def _fail_on_leaks(item: pytest.Item, held: Mapping[Dependent, str]) -> None:
     names = {name for args in allowed for name in args}
     leaks = [text for dependent, text in held.items() if names.isdisjoint(_names(dependent))]
     if leaks and () not in allowed:  # A marker without names allows everything.
-        pytest.fail(f"the test has ended and still holds {'; '.join(leaks)}", pytrace=False)
+        pytest.fail(
+            f"the test has ended and still holds {'; '.join(leaks)}\n"
+            f"Release these resources, or mark the test with @pytest.mark.{MAY_HOLD}.",
+            pytrace=False,
+        )
 
 
 def _names(held: Dependent) -> set[str]:
@@ -112,10 +117,10 @@ def coordinator_server(
     monkeypatch: pytest.MonkeyPatch,
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCoordinator]:
-    """An in-process coordinator for this test alone; ``Client()`` connects to it."""
-    from .testing._embedded import embedded
+    """A server for this test alone; ``Client()`` connects to it."""
+    from .testing._program import fixture_server
 
-    with embedded(options=coordinator_options) as server:
+    with fixture_server(coordinator_options, is_cluster=False) as server:
         with _tracking(request, monkeypatch, server.url):
             yield server
 
@@ -126,10 +131,10 @@ def coordinator_cluster(
     monkeypatch: pytest.MonkeyPatch,
     coordinator_options: list[str],
 ) -> Iterator[EmbeddedCluster]:
-    """An in-process three-member cluster for this test alone; ``Client()`` connects to it."""
-    from .testing._embedded import embedded_cluster
+    """A three-member cluster for this test alone; ``Client()`` connects to it."""
+    from .testing._program import fixture_server
 
-    with embedded_cluster(options=coordinator_options) as cluster:
+    with fixture_server(coordinator_options, is_cluster=True) as cluster:
         with _tracking(request, monkeypatch, cluster.url):
             yield cluster
 

@@ -81,7 +81,9 @@ async def first_of(
                 return successes[0]
             for error in failed.values():
                 if not isinstance(error, OSError):
-                    raise error or RuntimeError("an attempt has neither failed nor succeeded")
+                    raise error or RuntimeError(
+                        "internal error: a connection attempt finished without a result"
+                    )
                 errors.append(error)
     finally:
         for attempt in running:

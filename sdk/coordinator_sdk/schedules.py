@@ -250,14 +250,18 @@ class Worker:
         except JobLost:
             if run._has_begun:
                 raise
-            _log.info("schedule %r: the offer of a run has ended: %s", run.name, run.reason_lost)
+            _log.info(
+                "schedule %r: the run was withdrawn before it started: %s",
+                run.name,
+                run.reason_lost,
+            )
         finally:
             self._round_trip = run._round_trip
 
     def on_task_done(self, task: asyncio.Task[None]) -> None:
         """Log an unexpected error of the worker's task, and fail callers that still wait for it."""
         if not task.cancelled() and (error := task.exception()) is not None:
-            _log.error("%s has ended", task.get_name(), exc_info=error)
+            _log.error("task %s failed unexpectedly", task.get_name(), exc_info=error)
         self._end()
 
     def _end(self, _: object = None) -> None:
@@ -408,7 +412,11 @@ class Schedules(WorkerPart, Grants[ScheduleInfo]):
     ) -> None:
         name = definition.name
         if name in self._names:
-            raise InvalidRequest(f"name: schedule {name!r} already has a function", field="name")
+            raise InvalidRequest(
+                f"name: schedule {name!r} already has a function in this client; use a different "
+                "name",
+                field="name",
+            )
         self._names.add(name)
         self._add_task(partial(self._start, definition, work, ttl, time_limit))
 

@@ -67,5 +67,5 @@ class Semaphores(Grants[SemaphoreInfo]):
         """
         change = await self._link.call(SemaphoreCancel(self._namespace, name, ticket, reason))
         if not change.changed:
-            raise NotFound(f"ticket {ticket!r} holds no permits of {name!r}", name=name)
+            raise NotFound(f"ticket {ticket!r} holds no permits of semaphore {name!r}", name=name)
         return change

@@ -156,6 +156,11 @@ class Session:
         self._is_kept = True
         return self
 
+    def _explain(self, reason: str) -> str:
+        """Add a blocked event loop to the reason for a loss; the cluster cannot know about it."""
+        stall = self._renewal.stall
+        return reason if stall in reason else reason + stall
+
     @property
     def _is_idle(self) -> bool:
         return not (self._is_kept or self._users or self._dependents)
@@ -275,7 +280,8 @@ def session_or_ttl(session: OpenSession | None, ttl: Duration) -> Session | floa
         return check_ttl(ttl)
     if not isinstance(session, Session):
         raise InvalidRequest(
-            f"session: expected one from `client.sessions.open`, got {session!r}", field="session"
+            f"session: expected a session from `client.sessions.open`, got {session!r}",
+            field="session",
         )
     return session
 

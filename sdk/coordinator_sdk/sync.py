@@ -596,7 +596,9 @@ class Services(SyncWrapper[_services.Services], covers=_services.Services):
     def _living_client(self) -> Client:
         client = self._client()
         if client is None:
-            raise ClientClosed("the client is gone")
+            raise ClientClosed(
+                "the client has been garbage-collected: keep a reference to it while you use it"
+            )
         return client
 
 

@@ -2145,7 +2145,7 @@ class Services:
 
         Args:
             service: Name of the service.
-            address: The address at which it listens.
+            address: The address at which it listens; required for calls by name.
             port: The port at which it listens.
             ttl: Seconds until the cluster removes an instance whose process has died.
             tags: Labels for filtering in `discover`.
@@ -2195,7 +2195,7 @@ class Services:
         Args:
             service: Name of the service.
             instance: Its id. Registering the same id again replaces the registration.
-            address: The address at which it listens.
+            address: The address at which it listens; required for calls by name.
             port: The port at which it listens.
             tags: Labels for filtering in `discover`.
             metadata: Further information, as pairs of strings.

@@ -161,7 +161,7 @@ def _import_optional(name: str, package: str) -> Any:
     try:
         return import_module(name)
     except ImportError as error:
-        raise ImportError(f"{error}: pip install {package}") from None
+        raise ImportError(f"{error}: install it with `pip install {package}`") from None
 
 
 # Names of earlier releases, which programs may still use.

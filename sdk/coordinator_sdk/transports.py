@@ -14,7 +14,11 @@ from typing import TYPE_CHECKING, Final, Generic, Self, TypeVar, cast
 from urllib.parse import urlsplit
 from urllib.request import getproxies
 
-import httpx
+try:
+    import httpx
+except ModuleNotFoundError as error:
+    error.add_note("Calling services by name requires httpx, even with httpx2: pip install httpx")
+    raise
 
 from ._base.arguments import to_str_list
 from ._connection.clock import now
@@ -33,6 +37,7 @@ if TYPE_CHECKING:
 __all__ = ["ServiceTransport", "SyncServiceTransport"]
 
 Copy = TypeVar("Copy", bound="Cache | sync.Cache")
+_Inner = TypeVar("_Inner")
 _HttpClient = TypeVar("_HttpClient", httpx.AsyncClient, httpx.Client)
 
 TRIES_MAX: Final = 5
@@ -66,6 +71,21 @@ def _proxy_client(kind: type[_HttpClient]) -> _HttpClient | None:
     ask which proxy a URL takes. Borrowing a plain client's transports keeps its exact rules.
     """
     return kind() if getproxies().keys() & {"http", "https", "all"} else None
+
+
+def _is_from_httpx2(value: object) -> bool:
+    """Whether a request or transport belongs to httpx2, and therefore must be converted."""
+    if isinstance(value, (httpx.Request, httpx.BaseTransport, httpx.AsyncBaseTransport)):
+        return False
+    return any(base.__module__.partition(".")[0] == "httpx2" for base in type(value).__mro__)
+
+
+def _as_httpx(inner: _Inner) -> _Inner:
+    if not _is_from_httpx2(inner):
+        return inner
+    from ._parts.httpx2_bridge import InnerTransport
+
+    return cast("_Inner", InnerTransport(inner))
 
 
 def is_service(url: httpx.URL) -> bool:
@@ -154,7 +174,9 @@ class _Attempts:
                 url = request.url.copy_with(host=parts.hostname, port=parts.port)
             except (httpx.InvalidURL, ValueError):
                 pick.end(is_error=None)
-                self._tried[pick.instance.instance] = "has an address that is not a host"
+                self._tried[pick.instance.instance] = (
+                    "has an address that is not a host name or IP address"
+                )
                 continue
             # An instance's certificate is issued for the name of its service.
             extensions = {"sni_hostname": request.url.host, **request.extensions}
@@ -237,7 +259,11 @@ def _forget_one(caches: dict[str, Copy], pickers: dict[str, Picker]) -> Copy:
         if not cache.instances(service, statuses=["*"]) and caches.pop(service, None) is cache:
             pickers.pop(service, None)
             return cache
-    raise Exhausted(f"a transport can watch at most {SERVICES_MAX} services", limit="services")
+    raise Exhausted(
+        f"a transport can watch at most {SERVICES_MAX} services: create another transport for "
+        "additional services",
+        limit="services",
+    )
 
 
 class _FollowedServices(Generic[Copy]):
@@ -299,13 +325,17 @@ class ServiceTransport(_FollowedServices["Cache"], httpx.AsyncBaseTransport):
         trust_env: bool = True,
     ) -> None:
         super().__init__(client, zone, disk, tags, version)
-        self._inner = inner or httpx.AsyncHTTPTransport(trust_env=trust_env)
+        self._inner = _as_httpx(inner) or httpx.AsyncHTTPTransport(trust_env=trust_env)
         self._uses_proxies = trust_env and inner is None
         self._proxies: httpx.AsyncClient | None = None
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request, and retry it on other instances where that is safe."""
+        if _is_from_httpx2(request):
+            from ._parts.httpx2_bridge import send_async
+
+            return cast("httpx.Response", await send_async(self.handle_async_request, request))
         service = request.url.host
         if not is_service(request.url):
             return await self._transport_to(request.url).handle_async_request(request)
@@ -372,7 +402,7 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
         trust_env: bool = True,
     ) -> None:
         super().__init__(client, zone, disk, tags, version)
-        self._given_inner, self._trust_env = inner, trust_env
+        self._given_inner, self._trust_env = _as_httpx(inner), trust_env
         self._inherited: dict[str, _InheritedService] = {}
         self._reset()
 
@@ -393,6 +423,10 @@ class SyncServiceTransport(_FollowedServices["sync.Cache"], httpx.BaseTransport)
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Send a request, and retry it on other instances where that is safe."""
+        if _is_from_httpx2(request):
+            from ._parts.httpx2_bridge import send
+
+            return cast("httpx.Response", send(self.handle_request, request))
         if self._generation != PROCESS.generation:
             with PROCESS.lock_of(self):
                 if self._generation != PROCESS.generation:

@@ -20,7 +20,6 @@ from tests.support.waiting import block_until
 pytestmark = [pytest.mark.timeout(120), pytest.mark.process, pytest.mark.slow]
 
 
-@pytest.mark.filterwarnings("ignore:Using `httpx` with `starlette.testclient`")
 def test_declarations_run_with_the_application(
     server: CoordinatorProcess, repository: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -36,7 +35,7 @@ def test_declarations_run_with_the_application(
             self.end_headers()
 
     monkeypatch.setenv("COORDINATOR_ENDPOINTS", server.url)
-    text = blocks(repository / "docs/howto/drain.md")["orders_app.py"]
+    text = blocks(repository / "docs/howto/fastapi.md")["orders_app.py"]
     module = ModuleType("orders_app")
     code = compile(text.replace("8001", str(free_port())), "orders_app", "exec", dont_inherit=True)
     exec(code, vars(module))

@@ -202,9 +202,9 @@ async def test_a_copy_goes_stale_in_an_outage_and_resyncs(
     assert len(near.range(prefix="config/")) == 2
     with monkeypatch.context() as later:
         later.setattr(cache, "now", lambda: now() + 100)
-        with pytest.raises(Stale, match="older than 60 s"):
+        with pytest.raises(Stale, match="exceeds max_age=60 s"):
             near.get("config/a", max_age=60)
-    with pytest.raises(Stale, match="not yet at"):
+    with pytest.raises(Stale, match="timed out waiting for revision"):
         await near.reached(near.revision + 1, timeout=0.01)
     node = Node(Config(data_dir=str(tmp_path / "data")), DOMAINS, RaftEngine())
     await node.start()
@@ -256,7 +256,7 @@ async def test_a_copy_is_rebuilt_after_a_restore(
         await until(lambda: near.restarts == 1)
         assert near.revision > before
         assert [record.value for record in near.range(prefix="config/")] == [b"1"]
-        assert "starts over" in caplog.text
+        assert "reloading the local copy" in caplog.text
         await near.close()
         await client.close()
 
@@ -371,4 +371,4 @@ async def test_a_failing_disk_is_reported_once(
             await until(lambda: bool(caplog.records))
             await near.reached((await client.kv.put("config/a")).revision)
             assert near.source == "live"
-    assert [record.message for record in caplog.records if "cannot be kept" in record.message]
+    assert [record.message for record in caplog.records if "cannot be saved" in record.message]

@@ -213,7 +213,7 @@ async def test_an_inaccessible_copy_folder_is_not_fatal(
     async with Client(url(member)) as client:
         async with client.config.follow("no-disk", Checkout, disk="a" * 300) as config:
             assert config.source == "defaults"
-            await until(lambda: "cannot be kept in" in caplog.text)
+            await until(lambda: "cannot be saved in" in caplog.text)
 
 
 @anew
@@ -331,7 +331,7 @@ async def test_an_invalid_document_is_not_written(member: Running) -> None:
             await client.config.get("refused")
         with pytest.raises(NotFound, match="fields without defaults"):
             await client.config.follow("refused", Strict)
-        with pytest.raises(NotFound, match="for all instances first"):
+        with pytest.raises(NotFound, match="for all instances before"):
             await client.config.put("refused", Strict(1), share=5)
 
 

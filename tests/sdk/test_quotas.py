@@ -49,6 +49,6 @@ async def test_a_trial_ends_at_a_full_quota(
         ended = await getattr(client.config, verb)("flags", reason="long " * 20)
         assert (ended.value, ended.trial, ended.reason) == ({"a": value}, None, "")
         assert await client.config.get("flags") == ended
-        assert "written without its reason" in caplog.text
+        assert "the reason for the change could not be saved" in caplog.text
         with pytest.raises(NoSpace):
             await client.config.put("flags", {"a": 1000}, reason="more")

@@ -61,7 +61,9 @@ def key_range(
     """
     if prefix is not None:
         if key is not None or range_end is not None:
-            raise InvalidRequest("prefix: not allowed with key or range_end", field="prefix")
+            raise InvalidRequest(
+                "prefix: not allowed with key or range_end; pass only one of them", field="prefix"
+            )
         start = to_bytes(prefix, "prefix")
         return (start, prefix_end(start)) if start else (FROM_KEY, FROM_KEY)
     if key is None:
@@ -135,7 +137,10 @@ def _bounded_seconds(value: Duration, name: str) -> float:
     if isinstance(seconds, bool) or not isinstance(seconds, _NUMBER):
         raise InvalidRequest(f"{name}: expected seconds or a timedelta, got {value!r}", field=name)
     if not 0 <= seconds <= _TEN_YEARS_SECONDS:
-        raise InvalidRequest(f"{name}: {value!r} is out of range", field=name)
+        raise InvalidRequest(
+            f"{name}: {value!r} is out of range; expected a duration between 0 and 10 years",
+            field=name,
+        )
     return seconds
 
 
@@ -154,7 +159,7 @@ def since_ms(since: datetime | timedelta) -> int:
             raise InvalidRequest(f"since: {since!s} is out of range", field="since") from None
     else:
         raise InvalidRequest(
-            f"since: expected a datetime, or a timedelta for how long ago, got {since!r}",
+            f"since: expected a datetime, or a timedelta relative to now, got {since!r}",
             field="since",
         )
     if past_ms > (time.time() + CLOCK_SKEW_SECONDS) * 1000:

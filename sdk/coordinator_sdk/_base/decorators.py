@@ -36,7 +36,8 @@ def remembers_factory(method: Callable[Concatenate[Any, P], T]) -> Callable[Conc
 def returns_early_error(function: object, title: str, statement: str) -> InvalidRequest:
     """Build the error for decorating a function whose work continues after it returns."""
     return InvalidRequest(
-        f"{title}: {function!r} returns before its work is done: write `{statement}` in its body"
+        f"{title}: {function!r} returns before its work is done, so it cannot be decorated: write "
+        f"`{statement}` in its body"
     )
 
 

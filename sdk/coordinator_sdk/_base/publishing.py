@@ -62,7 +62,7 @@ def to_draft(
         InvalidRequest: An argument is invalid.
     """
     if not isinstance(id, str):
-        raise InvalidRequest(f"id: expected text, got {id!r}", field="id")
+        raise InvalidRequest(f"id: expected a string, got {id!r}", field="id")
     if expected_sequence is not None:
         check_non_negative_int(expected_sequence, "expected_sequence")
     delay_ms, at_ms = to_milliseconds(delay, "delay"), 0 if at is None else _unix_ms(at)
@@ -93,7 +93,7 @@ def _unix_ms(at: datetime) -> int:
         raise InvalidRequest(f"at: expected a datetime, got {at!r}", field="at") from None
     if not has_zone:
         raise InvalidRequest(
-            "at: needs a time zone, as in datetime.now(UTC) + timedelta(hours=1)", field="at"
+            "at: needs a time zone, for example datetime.now(UTC) + timedelta(hours=1)", field="at"
         )
     return max(1, round(at.timestamp() * 1000))
 
@@ -116,7 +116,8 @@ def to_drafts(messages: Iterable[Any]) -> list[MessageDraft]:
                 raise
         else:
             raise InvalidRequest(
-                f"messages[{number}]: expected a NewMessage, or topic and payload, got {message!r}",
+                f"messages[{number}]: expected a NewMessage, or a (topic, payload) pair, got "
+                f"{message!r}",
                 field="messages",
                 index=number,
             )

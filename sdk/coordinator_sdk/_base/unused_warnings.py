@@ -16,7 +16,22 @@ if TYPE_CHECKING:
 UnusedT = TypeVar("UnusedT", bound="WarnsIfUnused")
 
 
-class WarnsIfUnused:
+class AsyncOnly:
+    """Base of asynchronous context managers; explains the mistake of using a plain ``with``."""
+
+    if not TYPE_CHECKING:  # Type checkers must still reject the statement.
+
+        def __enter__(self):
+            raise TypeError(
+                f"this {type(self).__name__} object is asynchronous: use `async with`, or use "
+                "`coordinator_sdk.sync.Client` in synchronous code"
+            )
+
+        def __exit__(self, *exc):
+            """Python looks this method up before it calls ``__enter__``."""
+
+
+class WarnsIfUnused(AsyncOnly):
     """Base of objects that do nothing until they are awaited, entered or iterated over."""
 
     _may_be_kept: ClassVar[bool] = True

@@ -282,8 +282,8 @@ def _takes_run(function: Callable[..., Any], name: str) -> bool:
             continue
         return bool(arguments)
     raise _invalid_work(
-        f"{name}{signature} needs more than one argument: it is called without any, or with the "
-        "run; bind the others with `functools.partial`"
+        f"{name}{signature} needs more than one argument: it can receive only the run; bind the "
+        "other arguments with `functools.partial`"
     )
 
 
@@ -316,7 +316,8 @@ class _EnclosingJobs:
         """
         if any(job[:2] == (namespace, name) for job in self._jobs.get() & self._live):
             raise WouldDeadlock(
-                f"job {name!r} is requested by its own work, and would wait for itself",
+                f"job {name!r} was called from its own function and would wait for itself: use a "
+                "different job name",
                 name=name,
             )
 

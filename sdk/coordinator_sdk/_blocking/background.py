@@ -198,7 +198,10 @@ class Background:
         job = Job(work, undo, must_finish)
         if threading.current_thread() is self.thread:
             if not must_finish:
-                raise ClientClosed("the sync client cannot be used from its own event loop")
+                raise ClientClosed(
+                    "the sync client cannot be used from its own event loop: move the call out "
+                    "of the callback, or into another thread"
+                )
             job.begin(self)  # a finalizer that the garbage collector runs here cannot wait
             return cast("T", None)
         try:

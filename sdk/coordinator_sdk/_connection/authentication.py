@@ -96,7 +96,7 @@ class Authentication:
             proof = await prover.proof(now())
 
     def _end_calls(self, ids: list[int], lost: asyncio.Future[Exception]) -> None:
-        reason = lost.result() if lost.done() else "the attempt has ended"
+        reason = lost.result() if lost.done() else "the connection attempt was aborted"
         for id in ids:
             self._conversation.refuse(id, ConnectionLost(f"the connection broke: {reason}"))
 

@@ -136,7 +136,7 @@ class Journal:
             try:
                 telemetry.note(event)
             except Exception:
-                _log.exception("telemetry failed")
+                _log.exception("recording telemetry failed")
         if self._on_event is not None:
             self._schedule_callback(event)
 
@@ -165,7 +165,7 @@ class Journal:
             try:
                 await call_function(call, "coordinator-on-event")
             except Exception:
-                _log.exception("on_event failed")
+                _log.exception("the on_event callback failed")
 
 
 def _is_telemetry_list(telemetry: Any) -> bool:
@@ -213,7 +213,7 @@ class Outage:
         self._since = self._since or at
         if is_refusal:
             text = _text_of(error)
-            self._refusals[url] = text if url in text else f"{url} rejects this client: {text}"
+            self._refusals[url] = text if url in text else f"{url} rejected this client: {text}"
         if self.is_awaited:
             return
         self._report_loss()
@@ -261,7 +261,7 @@ class Outage:
 
 def describe_also_lost(titles: Sequence[str]) -> str:
     """Return a clause that lists what was lost along with a session."""
-    return f", and with it {_listed(titles, ', ')}" if titles else ""
+    return f", along with {_listed(titles, ', ')}" if titles else ""
 
 
 def _listed(names: Sequence[str], separator: str) -> str:

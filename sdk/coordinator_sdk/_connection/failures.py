@@ -103,7 +103,7 @@ def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> 
         if isinstance(error, CoordinatorError) and not isinstance(error, ClientError)
     }
     if answers:
-        refusals = "; ".join(f"{url} answers: {error}" for url, error in answers.items())
+        refusals = "; ".join(f"{url} responded: {error}" for url, error in answers.items())
         return ConnectFailed(
             f"no coordinator can serve requests at the moment: {refusals}", endpoints=[*urls]
         )
@@ -115,7 +115,7 @@ def connect_error(urls: Sequence[str], last_errors: Mapping[str, Exception]) -> 
     if isinstance(last_error, ConnectionLost) and last_error.details.get("is_stranger"):
         why, advice = f", but another program does{why}", "check that the port is correct"
     if [*urls] == [DEFAULT_ENDPOINT]:
-        advice += "; if it runs elsewhere, set COORDINATOR_ENDPOINTS, or the URL in the program"
+        advice += "; if it runs elsewhere, set COORDINATOR_ENDPOINTS or pass its URL to the client"
     return ConnectFailed(
         f"no coordinator answers at {', '.join(urls)}{why}; {advice}", endpoints=[*urls]
     )

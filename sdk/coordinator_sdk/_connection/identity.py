@@ -37,7 +37,7 @@ GRACE_SECONDS = 3.0
 """How long a member keeps the streams of a connection whose token has expired."""
 
 _ADVICE: dict[type[Any], str] = {
-    type(None): "authentication is on: pass auth=Password(...), Token(...) or ApiKey(...)",
+    type(None): "authentication is enabled: pass auth=Password(...), Token(...) or ApiKey(...)",
     Password: "check the user and the password in auth=Password(...)",
     Token: (
         "the token in auth=Token(...) is invalid or has expired: pass a new token, or a function "

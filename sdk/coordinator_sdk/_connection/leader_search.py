@@ -115,7 +115,9 @@ class LeaderSearch:
         if self.rounds:
             url = self._rotation.current().url
             self._journal.report(
-                "leader_found", f"{url} has a leader: watches and changes resume", endpoint=url
+                "leader_found",
+                f"{url} has a leader again: resuming watches and writes",
+                endpoint=url,
             )
         self.rounds = 0
         self._others = {}
@@ -171,8 +173,8 @@ class LeaderSearch:
                 members = {current.url: NO_LEADER, **self._others}
                 self._journal.report(
                     "leaderless",
-                    f"no leader: {_listed(members)}. Watches and changes are on hold; "
-                    "reads with serializable=True are still answered",
+                    f"no leader: {_listed(members)}. Watches and writes are paused; reads with "
+                    "serializable=True are still answered",
                     members=members,
                 )
             await asyncio.sleep(self._pause(self.rounds))

@@ -113,7 +113,7 @@ class LoopBound:
         elif self.is_elsewhere():
             assert self.make_successor is not None
             self._successor = self.make_successor()
-            self._sever("the event loop that it was opened in has ended")
+            self._sever("the client's event loop has ended")
             return self._successor.here()
         return self
 

@@ -62,7 +62,7 @@ class MeasuredConnection(ClusterConnection):
             try:
                 ends.append(telemetry.begin(operation))
             except Exception:
-                _log.exception("telemetry failed")
+                _log.exception("recording telemetry failed")
         return ends
 
 
@@ -82,4 +82,4 @@ def _end(ends: EndCallbacks, error: BaseException | None) -> None:
         try:
             end(error)
         except Exception:
-            _log.exception("telemetry failed")
+            _log.exception("recording telemetry failed")

@@ -38,9 +38,20 @@ class Renewal:
         state: ``connected``, ``suspended`` (no connection, still trusted) or ``lost``.
         reason: Why it was lost.
         refusal: The error of the last renewal, if it lacked a permission.
+        stall: The explanation if this process sent no renewal before the deadline; else empty.
     """
 
-    __slots__ = ("deadline", "lease", "next_at", "on_change", "reason", "refusal", "state", "ttl")
+    __slots__ = (
+        "deadline",
+        "lease",
+        "next_at",
+        "on_change",
+        "reason",
+        "refusal",
+        "stall",
+        "state",
+        "ttl",
+    )
 
     def __init__(
         self, lease: int, ttl: float, sent_at: float, on_change: Callable[[Renewal], None]
@@ -52,6 +63,7 @@ class Renewal:
         self.state: str = CONNECTED
         self.reason: str = ""
         self.refusal: str = ""
+        self.stall: str = ""
         self.on_change: Callable[[Renewal], None] = on_change
 
     def lose(self, reason: str) -> None:
@@ -63,9 +75,18 @@ class Renewal:
     def trusted(self, now: float) -> bool:
         """Whether the lease is certainly alive; marks it as lost if its deadline has passed."""
         if self.state != LOST and now >= self.deadline:
-            silence = f"no renewal was acknowledged within the TTL of {self.ttl:g} s"
+            self._detect_stall(now)
+            silence = f"no renewal was acknowledged within the TTL of {self.ttl:g} s{self.stall}"
             self.lose(f"its renewal was rejected: {self.refusal}" if self.refusal else silence)
         return self.state != LOST
+
+    def _detect_stall(self, now: float) -> None:
+        if self.state == CONNECTED and now >= max(self.deadline, self.next_at + self.ttl / 3):
+            self.stall = (
+                f"; the event loop was blocked or the process was paused for at least "
+                f"{now - self.next_at:.1f} s: move blocking calls such as time.sleep() to "
+                "asyncio.to_thread(), or increase ttl"
+            )
 
     def _set_state(self, state: str) -> None:
         if self.state not in (state, LOST):
@@ -127,6 +148,7 @@ class LeaseRenewals:
         batch: list[int] = []
         for renewal in values:
             if renewal.next_at <= now + max(ahead, renewal.ttl / 12):
+                renewal._detect_stall(now)
                 renewal.next_at = now + renewal.ttl / 3
                 batch.append(renewal.lease)
         return batch
@@ -147,7 +169,7 @@ class LeaseRenewals:
             if ttl_ms <= 0:
                 self._drop(renewal, "it has expired or was revoked")
                 continue
-            renewal.ttl, renewal.refusal = ttl_ms / 1000, ""
+            renewal.ttl, renewal.refusal, renewal.stall = ttl_ms / 1000, "", ""
             deadline = sent_at + renewal.ttl - margin(renewal.ttl)
             renewal.deadline = max(renewal.deadline, deadline)
 

@@ -23,7 +23,11 @@ REPLACING_SECONDS = 2.0
 """How long replacing a certificate and its key is assumed to take at most."""
 
 # The numbers are OpenSSL's verification codes, X509_V_ERR_*.
-_FLAWS = {9: "is not valid yet: is one of the clocks wrong?", 10: "has expired", 23: "was revoked"}
+_FLAWS = {
+    9: "is not valid yet: check the clocks of the client and the server",
+    10: "has expired",
+    23: "was revoked",
+}
 _UNKNOWN_ISSUER = frozenset((2, 18, 19, 20, 21))
 _OTHER_NAME = frozenset((62, 64))
 _WANTS_CERTIFICATE = ("CERTIFICATE_REQUIRED", "HANDSHAKE_FAILURE")
@@ -171,8 +175,8 @@ def explain_tls_error(error: Exception, endpoint: Endpoint) -> tuple[Exception, 
         return _connect_error(f"{endpoint.url} {_why(error, endpoint)}", error, endpoint), True
     if endpoint.secure and isinstance(error, ConnectionResetError):
         text = (
-            f"{endpoint.url} reset the connection during the TLS handshake; if it speaks plain "
-            f"text, use http://{endpoint.authority}"
+            f"{endpoint.url} reset the connection during the TLS handshake; if it does not use "
+            f"TLS, use http://{endpoint.authority}"
         )
         return _connect_error(text, error, endpoint), False
     return error, False
@@ -197,11 +201,14 @@ def _why(error: Exception, endpoint: Endpoint) -> str:
         return _why_not_trusted(error)
     reason = str(getattr(error, "reason", None) or "")
     if any(word in reason for word in _NO_TLS):
-        return f"does not speak TLS: use http://{endpoint.authority}, or turn TLS on there"
+        return f"does not speak TLS: use http://{endpoint.authority}, or enable TLS on the server"
     if any(word in reason for word in _WANTS_CERTIFICATE):
         return "requires a client certificate: pass tls=TLS(cert=..., key=...)"
     if any(word in reason for word in _REFUSES_CERTIFICATE):
-        return "does not accept the certificate of this client, given as tls=TLS(cert=...)"
+        return (
+            "does not accept the certificate of this client, given as tls=TLS(cert=...): check "
+            "that it is valid and issued by a CA that the server trusts"
+        )
     return f"cannot be reached over TLS: {reason or error}"
 
 
@@ -214,8 +221,8 @@ def _why_not_trusted(error: ssl.SSLCertVerificationError) -> str:
         )
     if code in _UNKNOWN_ISSUER:
         return (
-            "presents a certificate whose issuer this client does not trust: pass the file of its "
-            "CA as tls=TLS(ca=...)"
+            "presents a certificate whose issuer this client does not trust: pass the CA "
+            "certificate file as tls=TLS(ca=...)"
         )
     flaw = _FLAWS.get(code, f"cannot be trusted: {error.verify_message}")
     return f"presents a certificate that {flaw}"

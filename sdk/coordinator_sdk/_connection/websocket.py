@@ -259,11 +259,19 @@ class WebSocket(asyncio.Protocol):
                 start = at + 10
                 size = int.from_bytes(data[at + 2 : start], "big") if end >= start else end
             elif size > 127:
-                self.abort(ConnectionLost("the server sent a masked frame"))
+                self.abort(
+                    ConnectionLost(
+                        "the server sent a masked frame, which violates the WebSocket protocol"
+                    )
+                )
                 return end
             stop = start + size
             if size > MESSAGE_BYTES_MAX:
-                self.abort(ConnectionLost(f"the server sent a message of {size} bytes"))
+                self.abort(
+                    ConnectionLost(
+                        f"the server sent a message of {size} bytes, which exceeds the size limit"
+                    )
+                )
                 return end
             if stop > end:
                 break
@@ -280,7 +288,9 @@ class WebSocket(asyncio.Protocol):
             if not isinstance(event, Frame) or event.opcode not in DATA_OPCODES:
                 continue
             if event.opcode is Opcode.TEXT:
-                self.abort(ConnectionLost("the server sent text"))
+                self.abort(
+                    ConnectionLost("the server sent text instead of a binary WebSocket message")
+                )
                 return
             self._fragments.append(bytes(event.data))
             if event.fin:

@@ -140,15 +140,17 @@ class Held:
         )
 
     def _not_held_error(self) -> NotHeld:
-        return NotHeld(
-            f"{self._full_name} is not held by this object; each object is a separate "
-            "owner, and only the one that acquired it can release it",
-            name=self.name,
+        advice = (
+            "acquire it first, or use the object that acquired it; each object is a separate owner"
+            if self._session is None
+            else "it was already released or was not granted; use it only inside its `with` block"
         )
+        return NotHeld(f"{self._full_name} is not held by this object: {advice}", name=self.name)
 
     def _lost_error(self) -> SessionLost:
+        session, reason = self._session, self.reason_lost
         return self._lost_error_type(
-            f"{self._full_name} was lost: {self.reason_lost}",
+            f"{self._full_name} was lost: {session._explain(reason) if session else reason}",
             name=self.name,
             reason=self.reason_lost,
         )
@@ -283,7 +285,7 @@ class Grant(Held, WarnsIfUnused):
         Raises:
             AcquireTimeout: It did not pass in time.
         """
-        reason = "it has not answered"
+        reason = "the check has not returned"
         try:
             async with asyncio.timeout(
                 None if deadline is None else max(0.0, deadline - now()) + GRACE_SECONDS
@@ -305,7 +307,7 @@ class Grant(Held, WarnsIfUnused):
     async def _on_health_change(self, reason: str) -> None:
         """Give the grant up to the next waiter if the health check fails; ``reason`` says why."""
         if reason and self._state == HELD:
-            self._lose(f"its health check fails: {reason}")
+            self._lose(f"its health check failed: {reason}")
             self._link.send_and_forget(self._make_cancel(), NO_TIMEOUT)
 
     def _held_by(self, caller: object) -> list[Grant]:

@@ -87,7 +87,9 @@ class Reader(WarnsIfUnused, Generic[T]):
         """Return a future for the stream's next update; the caller must then reset ``wake``."""
         stream = self._stream
         if stream.wake is not None:
-            raise ClientClosed("another task is already reading this iterator")
+            raise ClientClosed(
+                "another task is already reading this iterator: create one iterator per task"
+            )
         waiter: asyncio.Future[None] = self._link.create_future()
         stream.wake = MethodType(_wake, waiter)  # Cheaper than a partial, which is three objects.
         return waiter

@@ -101,9 +101,9 @@ class Cache(WarnsIfUnused):
         self._prefixes = tuple(dict.fromkeys(to_bytes(prefix, "prefixes") for prefix in prefixes))
         names = tuple(dict.fromkeys(to_str_list(services, "services")))
         if not self._prefixes and not names and not ranges:
-            raise InvalidRequest("prefixes: pass a prefix or a service", field="prefixes")
+            raise InvalidRequest("prefixes: pass a prefix or a service to cache", field="prefixes")
         if "" in names:
-            raise InvalidRequest("services: a name is empty", field="services")
+            raise InvalidRequest("services: service names must not be empty", field="services")
         of_prefixes = (key_range(None, prefix, None) for prefix in self._prefixes)
         self._scope = CopyScope((*of_prefixes, *ranges), client.namespace, names)
         urls = [endpoint.url for endpoint in client._endpoints]
@@ -240,7 +240,8 @@ class Cache(WarnsIfUnused):
         if service not in self._scope.services:
             covered = ", ".join(self._scope.services) or "none"
             raise InvalidRequest(
-                f"service: this copy does not include {service!r}; it includes {covered}",
+                f"service: this copy does not include {service!r}; add it to services= (cached "
+                f"services: {covered})",
                 field="service",
             )
 
@@ -248,7 +249,8 @@ class Cache(WarnsIfUnused):
         if not key.startswith(self._prefixes):
             covered = ", ".join(repr(prefix.decode(errors="replace")) for prefix in self._prefixes)
             raise InvalidRequest(
-                f"{field}: this copy includes only keys that begin with {covered or 'nothing'}",
+                f"{field}: not in the local copy; add its prefix to cache() (cached prefixes: "
+                f"{covered or 'none'})",
                 field=field,
             )
 
@@ -260,7 +262,11 @@ class Cache(WarnsIfUnused):
         max_age = to_seconds(max_age, "max_age")
         age = self.age
         if age > max_age:
-            raise Stale(f"the local copy is {age:.1f} s old, older than {max_age:g} s", age=age)
+            raise Stale(
+                f"the local copy is {age:.1f} s old, which exceeds max_age={max_age:g} s: check "
+                "the connection to the cluster",
+                age=age,
+            )
 
     def _not_open(self) -> ClientClosed:
         return ClientClosed(f"the copy is not open: use it in `{self._link.entered_by}`")
@@ -297,7 +303,8 @@ class Cache(WarnsIfUnused):
                 await waiter.future
         except TimeoutError:
             raise Stale(
-                f"the local copy is at revision {self.revision}, not yet at {revision}",
+                f"timed out waiting for revision {revision}: the local copy is at revision "
+                f"{self.revision}",
                 age=self.age,
             ) from None
         finally:
@@ -440,8 +447,8 @@ class Cache(WarnsIfUnused):
         if is_new_cluster:
             self.restarts += 1
             _log.warning(
-                "the cluster was replaced, for example by a restore: the local copy starts over "
-                "at revision %d",
+                "the cluster was replaced, for example by a restore: reloading the local copy at "
+                "revision %d",
                 revision,
             )
             copy.retain()
@@ -596,7 +603,7 @@ class Cache(WarnsIfUnused):
             await asyncio.to_thread(self._file.write, stored)
         except (OSError, ValueError) as error:
             if not self._stored_at:  # Warn only on the first attempt.
-                _log.warning("the local copy cannot be kept in %s: %s", self._file.path, error)
+                _log.warning("the local copy cannot be saved in %s: %s", self._file.path, error)
         self._stored_revision, self._stored_at, self._store_task = stored.revision, at, None
 
 

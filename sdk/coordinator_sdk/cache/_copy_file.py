@@ -120,7 +120,7 @@ class CopyFile:
         body_at = len(_HEAD) + _DIGEST_BYTES
         digest, body = content[len(_HEAD) : body_at], content[body_at:]
         if not content.startswith(_HEAD) or sha256(body).digest() != digest:
-            raise ValueError("it is damaged, or is not a copy")
+            raise ValueError("the file is damaged or has an unknown format")
         try:
             copy = _decode(body)
         except DECODE_ERRORS as error:

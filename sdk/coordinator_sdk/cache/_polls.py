@@ -34,10 +34,11 @@ def progress_requests(
     """
     hello, ids = link.hello, [stream.id for stream in copy.streams]
     if hello is None or not all(ids):
-        raise ConnectionLost("the watches are being opened")
+        raise ConnectionLost("the local copy is still reconnecting")
     if PROGRESS not in hello.features:
         raise UpgradeNeeded(
-            f"member {hello.member_name} must be upgraded to confirm local copies",
+            f"member {hello.member_name} must be upgraded to report whether a local copy is up to "
+            "date",
             members=[hello.member_name],
         )
     step = JOINT_PROGRESS_MAX if JOINT_PROGRESS in hello.features else 1

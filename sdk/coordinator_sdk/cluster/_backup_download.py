@@ -174,4 +174,4 @@ def _error_of(response: HTTPResponse) -> Exception:
         error: dict[str, Any] = json.loads(response.read())["error"]
         return error_from_wire(error["code"], error["message"], error["details"])
     except (ValueError, KeyError, TypeError):
-        return ConnectFailed(f"the member answered with status {response.status}")
+        return ConnectFailed(f"the backup request failed with HTTP status {response.status}")

@@ -177,7 +177,10 @@ class Configuration(ClientPart):
             if not percent and not named:
                 return ConfigVersion(name, value=document)
             if latest is None and (isinstance(value, dict) or kind.default() is None):
-                raise NotFound(f"config {name!r} does not exist: put one for all instances first")
+                raise NotFound(
+                    f"config {name!r} does not exist: create it for all instances before you "
+                    "start a trial"
+                )
             others = {} if latest is None else _readable(latest).value
             return ConfigVersion(name, value=others, trial=document, share=percent, instances=named)
 
@@ -372,7 +375,12 @@ class Configuration(ClientPart):
                     version.reason, refusal = "", error
             if outcome.succeeded:
                 if refusal is not None:
-                    _log.warning("config %r was written without its reason: %s", name, refusal)
+                    _log.warning(
+                        "config %r was written, but the reason for the change could not be "
+                        "saved: %s",
+                        name,
+                        refusal,
+                    )
                 version.revision = outcome.revision
                 return version
 
@@ -434,7 +442,7 @@ class Configuration(ClientPart):
         if latest is None:
             # Before 0.6.0 this needs `cluster:read`: report that, not an empty history.
             await self._client().cluster.blame(keys_of(self._namespace, name).document, limit=1)
-        raise NotFound(f"config {name!r} has no other version in its history")
+        raise NotFound(f"config {name!r} has no other version in its history to roll back to")
 
     async def _blame(self, name: str, limit: int) -> Sequence[BlameLine]:
         """Return the changes of a document, newest first; none without the permission."""

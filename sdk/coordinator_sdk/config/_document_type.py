@@ -129,7 +129,10 @@ class DocumentType(Generic[T]):
         lost = self.differing_fields(read_back, value)
         if not lost:
             return ""
-        return f"{', '.join(lost)}: cannot be read back; it may be hidden, or of the wrong type"
+        return (
+            f"{', '.join(lost)}: cannot be read back after encoding; check for secret or excluded "
+            "fields and incorrect types"
+        )
 
 
 def _is_text(kind: Any) -> bool:

@@ -308,7 +308,7 @@ class LiveConfig(Generic[T]):
             try:
                 await call_function(partial(function, value), "coordinator-on-change")
             except Exception:
-                _log.exception("on_change of config %r failed", self._keys.name)
+                _log.exception("the on_change callback of config %r failed", self._keys.name)
 
     def _report_change(self, fields: list[str]) -> None:
         trial = ", on trial" if self.on_trial else ""
@@ -333,4 +333,4 @@ class LiveConfig(Generic[T]):
 
 def unreadable(version: ConfigVersion, why: str) -> UnreadableConfig:
     """Build the error for an invalid version of a document."""
-    return UnreadableConfig(f"config {version.name!r} of revision {version.revision} {why}")
+    return UnreadableConfig(f"config {version.name!r} at revision {version.revision} {why}")

@@ -201,7 +201,9 @@ class Consumer(WarnsIfUnused):
                 self._ack_within, self._tries = joined.ack_within_ms / 1000, joined.tries
                 for difference in joined.differences:
                     _log.warning(
-                        "consumer group %r: %s: changed by this consumer", self.group, difference
+                        "consumer group %r: this consumer changed a setting: %s",
+                        self.group,
+                        difference,
                     )
                 await self._join()
                 if not self._worker.is_stopping:

@@ -210,7 +210,7 @@ class ReceivedMessage:
     async def _give_back(self, back: GivenBack, *, at_once: bool = False) -> None:
         state = self._unsettled()
         if not isinstance(back.reason, str):
-            raise InvalidRequest(f"reason: expected text, got {back.reason!r}", field="reason")
+            raise InvalidRequest(f"reason: expected a string, got {back.reason!r}", field="reason")
         if len(to_bytes(back.reason, "reason")) > REASON_BYTES_MAX:
             limit = f"reason: must be at most {REASON_BYTES_MAX} bytes"
             raise InvalidRequest(limit, field="reason")
@@ -238,7 +238,11 @@ class ReceivedMessage:
         if state.is_lost:
             raise state.lost_error()
         if state.is_settled:
-            raise NotHeld(f"{state.title} is already settled", topic=self.topic)
+            raise NotHeld(
+                f"{state.title} is already settled: a message can be acknowledged or rejected "
+                "only once",
+                topic=self.topic,
+            )
         return state
 
     # ------------------------------------------------------------- the body

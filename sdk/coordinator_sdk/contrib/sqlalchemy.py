@@ -85,7 +85,8 @@ class Fences:
         """
         if hasattr(session, "run_sync"):
             raise InvalidRequest(
-                "session: is async; use `await session.run_sync(fences.guard, lock)`",
+                "session: expected a synchronous session; with an AsyncSession, use `await "
+                "session.run_sync(fences.guard, lock)`",
                 field="session",
             )
         guard = to_guard(held)

@@ -112,7 +112,7 @@ class _Delivery:
         except MessageLost:
             pass  # `acknowledge` reports it.
         except Exception:
-            _log.exception("task %s failed outside its function", self.task_id)
+            _log.exception("task %s failed in the worker, outside the task function", self.task_id)
 
 
 class _Deliveries(TaskiqMiddleware):
@@ -217,7 +217,8 @@ class Broker(AsyncBroker):
             if not await self._is_held_already() and not self._has_warned:
                 self._has_warned = True
                 _log.warning(
-                    "retention can remove waiting tasks of %r unless its group holds them: %s",
+                    "retention can remove waiting tasks of %r, because `hold` could not be "
+                    "enabled for its consumer group: %s",
                     self.queue,
                     error,
                 )
@@ -341,7 +342,9 @@ class ResultBackend(AsyncResultBackend[ResultT]):
                 if not (error.retryable or isinstance(error, TRANSIENT_ERRORS)):
                     raise
                 if not backoff.failures:
-                    _log.warning("retrying to store the result of task %s: %s", task_id, error)
+                    _log.warning(
+                        "could not store the result of task %s; retrying: %s", task_id, error
+                    )
                 await backoff.sleep()
 
     async def set_progress(self, task_id: str, progress: TaskProgress[Any]) -> None:

@@ -249,8 +249,8 @@ class GroupMember(Grant):
         ):
             raise Conflict(
                 f"this participant has arrived at barrier {previous.barrier!r} of group "
-                f"{self.name!r} and has not waited for the others: wait there before barrier "
-                f"{name!r}",
+                f"{self.name!r} and has not waited for the others: wait at that barrier before "
+                f"you use barrier {name!r}",
                 name=self.name,
                 barrier=previous.barrier,
             )

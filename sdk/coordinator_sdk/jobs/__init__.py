@@ -112,7 +112,11 @@ class Run(Held):
             raise self._lost_error()
 
     def _not_held_error(self) -> NotHeld:
-        return NotHeld(f"job {self.name!r} is not run by this process", name=self.name)
+        return NotHeld(
+            f"job {self.name!r} is not running in this process: use the run only inside the job's "
+            "function",
+            name=self.name,
+        )
 
     # ------------------------------------------------------------- starting
 
@@ -146,7 +150,7 @@ class Run(Held):
                         break
         except TimeoutError:
             raise AcquireTimeout(
-                f"job {self.name!r} has no outcome after {timeout:g} s: the cluster did not "
+                f"job {self.name!r} did not finish within {timeout:g} s: the cluster did not "
                 "respond",
                 name=self.name,
             ) from None
@@ -239,8 +243,8 @@ class Run(Held):
                 return await self._follow(runner.token)
         except TimeoutError:
             raise AcquireTimeout(
-                f"job {self.name!r} has no outcome after {self._timeout:g} s: it runs on "
-                f"{runner.host} ({runner.application}, process {runner.pid})",
+                f"job {self.name!r} did not finish within {self._timeout:g} s: it is still "
+                f"running on {runner.host} ({runner.application}, process {runner.pid})",
                 name=self.name,
             ) from None
 
@@ -357,7 +361,11 @@ class Run(Held):
                         self._abandon()
                         raise
                     # Dropping the outcome would repeat the work.
-                    _log.warning("job %r: its outcome will not expire: %s", self.name, error)
+                    _log.warning(
+                        "job %r: could not set an expiration time for its outcome: %s",
+                        self.name,
+                        error,
+                    )
                     request = replace(request, expire_after_ms=0)
         finally:
             lost.cancel()
@@ -379,7 +387,7 @@ class Run(Held):
         """Lose the run if it ends while its session lasts, as when its namespace is removed."""
         if self._jobs._followers.link is not self._link:
             self._jobs._followers = RunFollowers(self._link)
-        on_end = partial(self.session_lost, "the cluster has ended it")
+        on_end = partial(self.session_lost, "the cluster ended the run")
         followed = FollowedRun(JobFollow(self._namespace, self.name), self._token, on_end)
         self._stop_following = partial(self._jobs._followers.remove, followed)
         self._jobs._followers.add(followed)

@@ -402,7 +402,9 @@ class KeyWatch(Reader[Event]):
             if stream.error is not None:
                 raise stream.error
             if stream.closed or not self._opened:
-                raise ClientClosed("the watch is not open")
+                raise ClientClosed(
+                    "the watch is not open: use it in a `with` or `async with` block"
+                )
             stream_id, stream.progress_revision = stream.id, 0
             if stream.ready and stream_id:
                 try:

@@ -71,7 +71,10 @@ class Used(WarnsIfUnused):
     async def __aenter__(self) -> Self:
         self._creation_site = None
         if self._pool is not None:
-            raise InvalidRequest(f"limit {self._budget.name!r}: call `take` again for each block")
+            raise InvalidRequest(
+                f"limit {self._budget.name!r}: the result of take() cannot be reused; call `take` "
+                "again for each block"
+            )
         self._pool = self._budget._pool()
         self._batch = await self._pool.take(self.units, self._timeout)
         return self

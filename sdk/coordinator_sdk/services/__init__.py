@@ -26,7 +26,7 @@ from ..protocol.services import (
     ServiceSummary,
 )
 from ..sessions import DEFAULT_TTL
-from ._registration import Registration, register_request, warn_of_wildcard
+from ._registration import Registration, register_request, warn_of_missing_address, warn_of_wildcard
 from ._watch_stream import InstancesStream
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ class Services(Listing[ServiceSummary]):
 
         Args:
             service: Name of the service.
-            address: The address at which it listens.
+            address: The address at which it listens; required for calls by name.
             port: The port at which it listens.
             ttl: Seconds until the cluster removes an instance whose process has died.
             tags: Labels for filtering in `discover`.
@@ -140,6 +140,7 @@ class Services(Listing[ServiceSummary]):
         )
         _set_health(body, status, probe)
         health = health_check(check, every, failures, successes)
+        warn_of_missing_address(service, address, port)
         return warn_if_unused(Registration(self._link, self._sessions, body, ttl, health))
 
     async def register_permanent(
@@ -162,7 +163,7 @@ class Services(Listing[ServiceSummary]):
         Args:
             service: Name of the service.
             instance: Its id. Registering the same id again replaces the registration.
-            address: The address at which it listens.
+            address: The address at which it listens; required for calls by name.
             port: The port at which it listens.
             tags: Labels for filtering in `discover`.
             metadata: Further information, as pairs of strings.
@@ -182,6 +183,7 @@ class Services(Listing[ServiceSummary]):
         _set_health(body, status, probe)
         body.permanent = True
         warn_of_wildcard(service, address)
+        warn_of_missing_address(service, address, port)
         try:
             return await self._link.call(body)
         except InvalidRequest as error:

@@ -84,10 +84,21 @@ def warn_of_wildcard(service: str, address: str) -> None:
         if ip_address(str(address).strip("[]")).is_unspecified:
             _log.warning(
                 "service %s is registered at the wildcard address %s, which other hosts cannot "
-                "connect to; register the address at which they reach this host",
+                "connect to; register this host's name or IP address instead",
                 service,
                 address,
             )
+
+
+def warn_of_missing_address(service: str, address: str, port: int) -> None:
+    """Log a warning for a port without an address; an instance with neither expects no calls."""
+    if port and not address:
+        _log.warning(
+            "service %s is registered with port %s but no address, so it cannot be called by "
+            "name: set the address to the instance's host name or IP address",
+            service,
+            port,
+        )
 
 
 def check_service(service: Any) -> None:
@@ -413,7 +424,7 @@ class Registration(WarnsIfUnused):
             await self._report_check(_HEALTH_CHECK, PASSING)
 
     def _report_failing(self, reason: str) -> None:
-        text = f"the health check of {self._label} fails: {reason}"
+        text = f"the health check of {self._label} failed: {reason}"
         self._report("check_failed", text, reason=reason)
 
     def _stop_checking(self) -> None:

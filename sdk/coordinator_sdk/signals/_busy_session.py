@@ -84,4 +84,6 @@ class BusySession:
             self._is_denied, self._opening = True, None
             self.close()
         except CoordinatorError as error:  # The next check tries again.
-            _log.debug("the requests of this process are not yet visible in a session: %s", error)
+            _log.debug(
+                "`coordctl drain` cannot see this process's in-flight requests yet: %s", error
+            )

@@ -64,12 +64,22 @@ own."""
 LOG_CHARS_SHOWN = 4000
 
 
+def _is_server_importable() -> bool:
+    """Whether ``coordinator`` is the server, and not missing or a module of the application."""
+    spec = importlib.util.find_spec("coordinator")
+    folders = (spec.submodule_search_locations if spec else None) or ()
+    return any(Path(folder, "raft").is_dir() for folder in folders)
+
+
 def _command() -> list[str]:
-    if importlib.util.find_spec("coordinator") is not None:
+    if _is_server_importable():
         return [sys.executable, "-m", "coordinator", "serve"]
     program = shutil.which("coordinator")
     if program is None:
-        raise ConnectFailed("the server is not installed here: install it from its source")
+        raise ConnectFailed(
+            "the server is not installed: there is no `coordinator` program on PATH; run "
+            "`uv tool install .` in a checkout of Coordinator"
+        )
     return [program, "serve"]
 
 
@@ -181,8 +191,11 @@ class CoordinatorProcess:
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=subprocess.STDOUT,
-            env={**os.environ, **self.environment},
+            env={**self._inherited_environment(), **self.environment},
         )
+
+    def _inherited_environment(self) -> dict[str, str]:
+        return dict(os.environ)
 
     def terminate(self) -> None:
         """Ask the process to shut down, without waiting."""
@@ -241,7 +254,7 @@ class CoordinatorProcess:
 
     def wipe(self) -> None:
         """Delete the server's data. The server must be stopped."""
-        assert not self.is_running, "the coordinator is still running"
+        assert not self.is_running, "the coordinator is still running: call stop() or kill() first"
         shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def status(self, within: Duration = 1.0) -> dict[str, Any]:
@@ -303,6 +316,8 @@ class ClusterProcess:
         members: Its members.
         directory: The directory with their data and logs.
     """
+
+    _member_type: type[CoordinatorProcess] = CoordinatorProcess
 
     def __init__(
         self,
@@ -429,7 +444,7 @@ class ClusterProcess:
         self._member_count += 1
         name = f"m{self._member_count}"
         port, peer_port = free_port(), free_port()
-        member = CoordinatorProcess(self.directory / name, port=port, environment=self._environment)
+        member = self._member_type(self.directory / name, port=port, environment=self._environment)
         member.name = name
         listen_url = f"http://127.0.0.1:{peer_port}"
         member.peer_url = self._advertise(listen_url)

@@ -114,7 +114,7 @@ def _expire(members: Sequence[EmbeddedCoordinator], leases: list[int]) -> None:
 def _active(members: Sequence[EmbeddedCoordinator]) -> list[EmbeddedCoordinator]:
     """Return the members that are running and not paused."""
     active = [member for member in members if member.is_running and not member.is_paused]
-    assert active, "every coordinator is stopped or paused"
+    assert active, "every coordinator is stopped or paused: call start() or resume() first"
     return active
 
 
@@ -233,7 +233,8 @@ class EmbeddedCoordinator:
             if error.name not in ("coordinator", "coordinator.testing"):
                 raise
             raise ConnectFailed(
-                "the server is not installed here: install it from the source of the project"
+                "the server is not installed in this Python environment: install it, or use "
+                "running() to start the `coordinator` program"
             ) from None
         self.data_dir.parent.mkdir(parents=True, exist_ok=True)
         own = ["--data-dir", str(self.data_dir), "--listen-client-urls", self.url]
@@ -283,7 +284,7 @@ class EmbeddedCoordinator:
             paused.set()
             resumed.wait()
 
-        assert self.is_running, "the coordinator is not running"
+        assert self.is_running, "the coordinator is not running: call start() first"
         self._loop.call_soon_threadsafe(hang)
         paused.wait()
         self.is_paused = True
@@ -336,8 +337,8 @@ class EmbeddedCoordinator:
 
     def _await(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run a coroutine in the coordinator's thread, and return its result."""
-        assert self.is_running, "the coordinator is not running"
-        assert not self.is_paused, "the coordinator is paused"
+        assert self.is_running, "the coordinator is not running: call start() first"
+        assert not self.is_paused, "the coordinator is paused: call resume() first"
         return asyncio.run_coroutine_threadsafe(work(), self._loop).result()
 
     def __enter__(self) -> Self:

@@ -60,7 +60,7 @@ class Holdings:
             elif isinstance(dependent, ScheduledRun) or link not in (None, session._link):
                 continue  # A client runs schedules by itself.
             elif title:
-                held[dependent] = f"{title}, taken at {call_site}" if call_site else title
+                held[dependent] = f"{title}, acquired at {call_site}" if call_site else title
         return held
 
 

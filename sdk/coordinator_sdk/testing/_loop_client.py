@@ -42,7 +42,7 @@ class LoopClient(Client):
                 try:
                     await self.sessions.close(CLOSE_SECONDS)
                 finally:
-                    link.abort(ConnectionLost("the event loop ends"))
+                    link.abort(ConnectionLost("the event loop is shutting down"))
                     await asyncio.sleep(0)  # the transport closes its socket in the next turn
 
     def close_anywhere(self) -> None:

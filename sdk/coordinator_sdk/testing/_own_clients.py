@@ -83,7 +83,12 @@ def cut_off(client: Client | sync.Client) -> Iterator[None]:
 
     link.connector.try_endpoint = attempt_after_healing  # type: ignore[method-assign,assignment]
     _cut_off.add(link)
-    _run_in_loop(link, partial(link.abort, ConnectionLost("no answer comes any more")))
+    _run_in_loop(
+        link,
+        partial(
+            link.abort, ConnectionLost("the test has partitioned this client from the cluster")
+        ),
+    )
     try:
         yield
     finally:

@@ -526,7 +526,7 @@ class Topics(SignalCalls, HandlerCalls, Grants[TopicInfo]):
         hello = self._link.hello
         if hello is not None and SELECTING not in hello.features:
             raise UpgradeNeeded(
-                f"member {hello.member_name} must be upgraded to select messages",
+                f"member {hello.member_name} must be upgraded to filter messages",
                 members=[hello.member_name],
             )
 

@@ -157,7 +157,10 @@ class HandlerCalls(WorkerPart):
         """Refuse a second filter: both handlers would get only the messages of the last one."""
         known = self._filters.setdefault(group, headers)
         if (known or {}) != (headers or {}):
-            text = f"the handlers of group {group!r} share one filter; give each filter its group"
+            text = (
+                f"the handlers of group {group!r} must share one filter; use a separate group for "
+                "each filter"
+            )
             if known is not None and headers is not None:
                 raise InvalidRequest(f"headers: {text}", field="headers")
             _log.warning(text)

@@ -261,8 +261,9 @@ def _describe_gap(gap: topics.TopicGap) -> str:
     last, seen = gap.first_sequence - 1, gap.after_sequence
     if seen > last:
         return (
-            f"topic {gap.topic!r} ends with message {last}, but {seen} was seen: it was restored "
-            "or recreated, a failover lost messages, or `after` is wrong"
+            f"topic {gap.topic!r} ends with message {last}, but message {seen} was already "
+            "received: the topic was restored or recreated, a failover lost messages, or `after` "
+            "is wrong"
         )
     return (
         f"messages {seen + 1} to {last} of topic {gap.topic!r} were removed by retention or a "

@@ -13,7 +13,7 @@ import os
 import sys
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 from .._base.arguments import Duration, check_ttl, to_seconds
 from .._base.health import CHECK_EVERY, CHECK_FAILURES, CHECK_SUCCESSES, health_check
@@ -32,7 +32,7 @@ from ..services._registration import check_service, register_request
 from ..sessions import DEFAULT_TTL
 from ._declared_config import DeclaredConfig
 from ._run_channel import RunChannel
-from ._served_port import ServedPort, check_port
+from ._served_port import ApplicationPort, ServedPort, check_port
 from ._stop_signal import HeldSignal, noticing_stop
 
 if TYPE_CHECKING:
@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 
     from .._base.health import Check
     from ..services._registration import Registration
+    from ._options import ConfigOptions, HandlerOptions, ScheduleOptions, TransportOptions
 
     Function = Callable[..., Awaitable[Any]]
     Functions = Sequence[Function] | Mapping[str, Function]
@@ -84,6 +85,7 @@ class coordinated:
     instance is drained first, so that new requests go elsewhere, and the client's workers finish
     their work. The server then receives the signal and closes its port. If the cluster is
     unreachable, an application without ``once`` functions still serves, and is registered later.
+    In a test, it is registered only if the test process itself listens on the port.
 
     `schedule`, `handler`, `config` and `transport` declare at import time what the application uses
     while it runs. If there is a lifespan already, nest this one in it, after everything that
@@ -162,7 +164,8 @@ class coordinated:
         if client is not None and not callable(client):
             raise InvalidRequest(
                 "client: expected a function that creates a client, such as `lambda: "
-                "Client(namespace='shop')`: each start needs a new one",
+                "Client(namespace='shop')`, because the application needs a new client on every "
+                "startup",
                 field="client",
             )
         check_port(port)
@@ -196,7 +199,11 @@ class coordinated:
             ClientClosed: The application is not running.
         """
         if self._client is None:
-            raise ClientClosed(f"the application of {self._service!r} is not running")
+            raise ClientClosed(
+                f"application {self._service!r} is not running: pass the `coordinated` object as "
+                "lifespan=, and use its client only after startup; in tests, use `with "
+                "TestClient(app):`"
+            )
         return self._client
 
     @property
@@ -205,7 +212,7 @@ class coordinated:
         return None if self._served is None else self._served.registration
 
     def schedule(
-        self, every: str | float | timedelta, name: str, **options: Any
+        self, every: str | float | timedelta, name: str, **options: Unpack[ScheduleOptions]
     ) -> Callable[[_FunctionT], _FunctionT]:
         """Declare a scheduled function; a decorator with the arguments of `Schedules.every`.
 
@@ -218,7 +225,7 @@ class coordinated:
         return self._declare_worker(lambda client: client.schedules.every(every, name, **options))
 
     def handler(
-        self, pattern: str, *, group: str, **options: Any
+        self, pattern: str, *, group: str, **options: Unpack[HandlerOptions]
     ) -> Callable[[_FunctionT], _FunctionT]:
         """Declare a handler of messages; a decorator with the arguments of `Topics.handler`.
 
@@ -227,11 +234,14 @@ class coordinated:
         """
         from ..topics import Topics
 
-        options["group"] = group
-        self._check_declaration(Topics.handler, pattern, **options)
-        return self._declare_worker(lambda client: client.topics.handler(pattern, **options))
+        self._check_declaration(Topics.handler, pattern, group=group, **options)
+        return self._declare_worker(
+            lambda client: client.topics.handler(pattern, group=group, **options)
+        )
 
-    def config(self, name: str, model: type[_T], **options: Any) -> DeclaredConfig[_T]:
+    def config(
+        self, name: str, model: type[_T], **options: Unpack[ConfigOptions[_T]]
+    ) -> DeclaredConfig[_T]:
         """Declare a configuration document, with the arguments of `Configuration.follow`.
 
         It is loaded before the ``once`` functions run; if that fails, so does startup.
@@ -242,11 +252,11 @@ class coordinated:
         from ..config import Configuration
 
         self._check_declaration(Configuration.follow, name, model, **options)
-        declared = DeclaredConfig(name, model, options)
+        declared = DeclaredConfig(name, model, dict(options))
         self._resources.append(declared._opened)
         return declared
 
-    def transport(self, **options: Any) -> httpx.AsyncBaseTransport:
+    def transport(self, **options: Unpack[TransportOptions]) -> httpx.AsyncBaseTransport:
         """Declare a transport that calls services by name; see `Services.transport`.
 
         It is closed with the application, not with an `httpx` client that uses it.
@@ -254,18 +264,20 @@ class coordinated:
         Raises:
             InvalidRequest: The application is already running.
         """
+        from .. import transports  # noqa: F401 - explains a missing httpx
         from ..services import Services
         from ._declared_transport import DeclaredTransport
 
         self._check_declaration(Services.transport, **options)
-        declared = DeclaredTransport(options)
+        declared = DeclaredTransport(dict(options))
         self._resources.append(declared._opened)
         return declared
 
     def _check_declaration(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> None:
         if self._client is not None:
             raise InvalidRequest(
-                f"the application of {self._service!r} is already running: use its `client`"
+                f"application {self._service!r} is already running: make this declaration at "
+                "import time, or use its `client`"
             )
         inspect.signature(method).bind(None, *args, **kwargs)  # Reports a misspelt argument now.
 
@@ -310,7 +322,7 @@ class coordinated:
             if parent is not None:
                 await parent.ready()
             else:
-                served = ServedPort(client, self._service, **self._options)
+                served = ApplicationPort(client, self._service, **self._options)
                 self._served = await stack.enter_async_context(served)
             for name, function in self._leader_only.items():
                 tasks.start(_lead(client, name, function))

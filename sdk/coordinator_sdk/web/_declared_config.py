@@ -34,7 +34,8 @@ class DeclaredConfig(Generic[T]):
         """
         if self._live is None:
             raise ClientClosed(
-                f"config {self._name!r} cannot be read while its application is not running"
+                f"config {self._name!r} cannot be read while its application is not running: pass "
+                "the `coordinated` object as lifespan=; in tests, use `with TestClient(app):`"
             )
         return self._live
 

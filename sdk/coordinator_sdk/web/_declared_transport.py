@@ -29,7 +29,10 @@ class DeclaredTransport(httpx.AsyncBaseTransport):
             ClientClosed: The application is not running.
         """
         if self._current is None:
-            raise ClientClosed("a transport cannot be used while its application is not running")
+            raise ClientClosed(
+                "a transport cannot be used while its application is not running: pass the "
+                "`coordinated` object as lifespan=; in tests, use `with TestClient(app):`"
+            )
         return await self._current.handle_async_request(request)
 
     @asynccontextmanager

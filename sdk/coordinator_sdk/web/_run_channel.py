@@ -75,7 +75,8 @@ class RunChannel:
         ignored = [*self._report.options, *(["check"] if self._health else [])]
         if self._writer is None and ignored:
             _log.warning(
-                "%s is registered by its parent process, which cannot be reached; ignored: %s",
+                "%s is registered by its parent process, which cannot be reached; these "
+                "arguments are ignored: %s",
                 self._report.service,
                 ", ".join(f"{name}=" for name in ignored),
             )

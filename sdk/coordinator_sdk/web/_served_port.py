@@ -20,6 +20,7 @@ from ..errors import CoordinatorError, InvalidRequest, PermissionDenied
 from ..protocol.services import CRITICAL, DRAINING, PASSING, Instance, ServiceResult
 from ..services._registration import LOST, REPLACED, Registration, register_request
 from ..sessions import DEFAULT_TTL
+from ._own_ports import is_under_test, listening_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -36,6 +37,8 @@ _LOCAL_ERRORS = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _PORT = "port"
 CLOSED_SECONDS = 30.0
 """How long a port may stay closed before a warning is logged."""
+_LIFESPAN_SECONDS = 2.0
+"""The same for an application, whose server opens the port right after the lifespan starts."""
 CONNECT_SECONDS = 1.0
 LEAVE_SECONDS = 0.5
 REGISTERING_SECONDS = 1.0
@@ -277,7 +280,7 @@ class ServedPort:
         try:
             await registration._describe(fields)
         except (InvalidRequest, PermissionDenied) as error:
-            _log.error("%s keeps its previous registration details: %s", self, error)
+            _log.error("the registration of %s could not be updated: %s", self, error)
         except CoordinatorError:
             return  # The next round tries again.
         if self._description is fields:
@@ -319,16 +322,20 @@ class ServedPort:
 
     async def _wait_until_open(self) -> None:
         loop, backoff = asyncio.get_running_loop(), doubling(POLL_SECONDS, POLL_SECONDS_MAX)
-        warns_at = loop.time() + CLOSED_SECONDS
+        warns_at = loop.time() + self._startup_seconds()
         while not await is_open(self._body.address, self._body.port):
-            if loop.time() > warns_at:
+            if loop.time() >= warns_at:
                 warns_at = float("inf")
                 _log.warning(
-                    "%s is not registered: it accepts no connections. Does the server listen on "
-                    "this address, or only on 127.0.0.1?",
-                    self,
+                    "%s is not registered: it accepts no connections; %s", self, self._advice()
                 )
             await backoff.sleep()
+
+    def _startup_seconds(self) -> float:
+        return CLOSED_SECONDS
+
+    def _advice(self) -> str:
+        return "check that the server is running and listens on this address and port"
 
     async def __aenter__(self) -> Self:
         self._task = asyncio.create_task(self._register(), name="register-port")
@@ -346,6 +353,39 @@ class ServedPort:
 
     def __str__(self) -> str:
         return f"{self._body.service} at {self._body.address or '?'}:{self._body.port}"
+
+
+class ApplicationPort(ServedPort):
+    """The port of an application that runs in this process.
+
+    In production, a proxy or a container runtime may own the advertised port. In a test, another
+    process on that port is typically the development server, which must not receive test traffic.
+    """
+
+    async def __aenter__(self) -> Self:
+        self._is_under_test = is_under_test()
+        return await super().__aenter__()
+
+    async def _wait_until_open(self) -> None:
+        backoff = doubling(POLL_SECONDS, POLL_SECONDS_MAX)
+        while self._is_under_test and not self._owns_port():
+            await backoff.sleep()
+        await super()._wait_until_open()
+
+    def _owns_port(self) -> bool:
+        return any(port == self._body.port for _, port in listening_addresses() or ())
+
+    def _startup_seconds(self) -> float:
+        return _LIFESPAN_SECONDS
+
+    def _advice(self) -> str:
+        addresses = listening_addresses()
+        if not addresses:
+            return super()._advice()
+        listed = ", ".join(f"{host} port {port}" for host, port in addresses)
+        if self._owns_port():
+            return f"this process listens on {listed}: bind the server to 0.0.0.0, or set address="
+        return f"this process listens on {listed}: pass the server's port as port="
 
 
 def check_port(port: Any) -> None:

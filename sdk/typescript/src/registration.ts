@@ -229,7 +229,7 @@ export class KeptRegistration implements Registration {
     if (revision < this.#revision) return;
     if (!instance) void this.#checkRemoval(session);
     else if (instance.session !== session.id) {
-      this.#end(new CoordinatorError("not_held", `another process has registered ${this.#title}`));
+      this.#end(new CoordinatorError("not_held", `another process has registered ${this.#title}; use a unique instance ID`));
     } else if (instance.sources) {
       // An operator may have overruled the process, which the next registration must not undo.
       const report = { status: instance.sources.process, reason: instance.sources.process_reason };

@@ -194,7 +194,7 @@ async def test_a_timed_out_barrier_must_be_passed_before_the_next(client: Client
         with pytest.raises(Conflict, match="has arrived at barrier 'a'"):
             await first.barrier("b")
         await second.barrier("a")
-        with pytest.raises(Conflict, match="wait there before barrier 'b'"):
+        with pytest.raises(Conflict, match="before you use barrier 'b'"):
             await first.barrier("b")
         await first.regroup()
         await first.barrier("a")

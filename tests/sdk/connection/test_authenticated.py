@@ -206,7 +206,7 @@ async def test_a_client_survives_enabling_authentication() -> None:
                 await admin.auth.init(SECRET)
                 await client.kv.put("k", "1")
                 assert (await anext(watch)).kv.value == b"1"
-            with pytest.raises(Unauthenticated, match="authentication is on: pass auth="):
+            with pytest.raises(Unauthenticated, match="authentication is enabled: pass auth="):
                 await admin.kv.put("k")
             await client.auth.disable()
             await admin.kv.put("k")

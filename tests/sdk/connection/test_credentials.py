@@ -239,7 +239,7 @@ async def test_an_api_key_is_enough(guarded: FakeServer) -> None:
         (Password("ada", SECRET + "!"), r"check the user and the password in auth=Password"),
         (Token(SECRET), r"invalid or has expired: pass a new token"),
         (ApiKey(SECRET), r"invalid, revoked or expired: create a new one with `coordctl api-key"),
-        (None, r"authentication is on: pass auth=Password"),
+        (None, r"authentication is enabled: pass auth=Password"),
     ],
     ids=lambda value: type(value).__name__ if not isinstance(value, str) else "",
 )

@@ -136,7 +136,7 @@ async def test_on_event_receives_events_in_order(
     ]
     lost = recorder.events[3]
     assert lost.message == (
-        "a session was lost, and with it registration web/one, lock 'nightly': "
+        "a session was lost, along with registration web/one, lock 'nightly': "
         "no renewal was acknowledged"
     )
     [record] = [record for record in caplog.records if record.getMessage() == lost.message]

@@ -367,7 +367,7 @@ async def test_a_task_stays_unacknowledged_until_its_result_has_room(client, cap
     async with started("no-room") as broker:
         try:
             task = await broker.register_task(lambda: 7, task_name="seven").kiq()
-            await until(lambda: "retrying to store" in caplog.text, interval=0.01)
+            await until(lambda: "could not store" in caplog.text, interval=0.01)
             assert (await client.consumers.get("no-room")).under_way == 1
         finally:
             await client.quotas.remove(prefix="taskiq/results/")

@@ -161,7 +161,7 @@ async def test_a_waiter_times_out_and_the_job_continues(replicas: list[Client]) 
     working = asyncio.create_task(first.jobs.once("job", work))
     await until_job(second, lambda job: job.state == "running")
     for timeout in (0, 0.05):
-        with pytest.raises(AcquireTimeout, match="it runs on"):
+        with pytest.raises(AcquireTimeout, match="it is still running on"):
             await second.jobs.once("job", work, timeout=timeout)
     is_over.set()
     assert await working is None
@@ -239,7 +239,7 @@ async def two(first: int, second: int) -> None:
     [
         (plain, r"define it with `async def`, or pass `lambda: asyncio.to_thread\(plain\)`"),
         (lambda: plain(), r"must return a coroutine, such as `asyncio.to_thread\(function\)`"),
-        (two, "bind the others with `functools.partial`"),
+        (two, "bind the other arguments with `functools.partial`"),
         ("migrate", "expected a function, got 'migrate'"),
     ],
 )

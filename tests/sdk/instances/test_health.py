@@ -210,7 +210,7 @@ async def test_an_unhealthy_leader_steps_down(
     """The next candidate leads, and the former leader's body is cancelled."""
     check: dict[str, Any] = {"check": database.answers, "every": SOON, "failures": 2}
     successor = client.elections.lead("l")
-    with pytest.raises(LeadershipLost, match="its health check fails: OSError: no route"):
+    with pytest.raises(LeadershipLost, match="its health check failed: OSError: no route"):
         async with client.elections.lead("l", **check):
             campaign = asyncio.create_task(successor.campaign())
             await until(lambda: len(server.cluster.queue("elections", "l").places) == 2)

@@ -118,7 +118,8 @@ def test_no_instance_explains_why_each_is_unavailable() -> None:
         world.picker.pick(["d"])
     assert str(caught.value) == (
         "no instance of service 'web' is available: a at 10.0.0.5:80 is maintenance (new disk); "
-        "b at 10.0.0.5:80 has weight 0; c has no registered address; "
+        "b at 10.0.0.5:80 has weight 0; "
+        "c has no registered address (pass address= when you register it); "
         "d at 10.0.0.5:80 is excluded"
     )
     many = World(*(instance(f"{number:02}", status="draining") for number in range(30)))

@@ -189,7 +189,9 @@ def test_a_position_past_the_end_of_a_topic_is_reported() -> None:
     """The error says where the topic ends, instead of reporting lost messages."""
     stream = MessageStream(topics.TopicSubscribe("n", "t", after={"t": 50}))
     stream.deliver(Raw(MSGPACK.encode_value(topics.TopicGap("t", 2, 50))))
-    assert str(stream.error).startswith("topic 't' ends with message 1, but 50 was seen")
+    assert str(stream.error).startswith(
+        "topic 't' ends with message 1, but message 50 was already received"
+    )
 
 
 async def test_a_gap_can_be_skipped() -> None:

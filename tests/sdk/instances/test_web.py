@@ -244,7 +244,7 @@ async def test_one_instance_id_on_two_ports_is_reported(
     ):
         await wait_for(lambda: served.registration)
         async with ServedPort(client, "twice", other_port, instance="one") as other:
-            await wait_for(lambda: state(served) == "standby")
+            await wait_for(lambda: state(served) == "standby" and other.registration)
             assert other.registration is not None
             await other.registration.set_status("warning")
             await wait_for(lambda: len(events) > 1)

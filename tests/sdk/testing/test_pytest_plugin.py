@@ -141,13 +141,13 @@ def test_a_leaked_grant_fails_the_test(project: pytest.Pytester) -> None:
     result.assert_outcomes(failed=5, passed=2, errors=1)
     result.stdout.fnmatch_lines_random(
         [
-            "*still holds lock 'sync', taken at *test_a_leaked_grant_fails_the_test.py:4",
-            "*still holds leadership 'async', taken at *.py:7",
-            "*still holds registration service/*, taken at *.py:10",
-            "*still holds semaphore 'not allowed', taken at *.py:15",
+            "*still holds lock 'sync', acquired at *test_a_leaked_grant_fails_the_test.py:4",
+            "*still holds leadership 'async', acquired at *.py:7",
+            "*still holds registration service/*, acquired at *.py:10",
+            "*still holds semaphore 'not allowed', acquired at *.py:15",
             "*the real reason*",
             "*ERROR at teardown of test_untidy*",
-            "*still holds lock 'untidy', taken at *.py:28",
+            "*still holds lock 'untidy', acquired at *.py:28",
         ]
     )
     result.stdout.no_fnmatch_line("*still holds*hidden*")

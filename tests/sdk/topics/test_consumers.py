@@ -731,7 +731,7 @@ async def test_a_joining_member_keeps_or_changes_the_group_settings(
         assert (group.tries, group.hold, caplog.text) == (2, True, "")
         async with second.topics.consume(**usual, tries=3):
             assert (
-                "consumer group 'billing': tries is 3 and was 2: changed by this consumer"
+                "consumer group 'billing': this consumer changed a setting: tries is 3 and was 2"
                 in caplog.text
             )
 

@@ -120,7 +120,7 @@ export class Connection {
   constructor(options: ConnectionOptions) {
     checkDuration("timeoutMs", options.timeoutMs);
     const { spread = "given" } = options;
-    if (!["given", "all", "none"].includes(spread)) throw invalid("spread", "must be given, all or none");
+    if (!["given", "all", "none"].includes(spread)) throw invalid("spread", 'must be "given", "all" or "none"');
     this.#options = options;
     this.#endpoints = new Endpoints(options.endpoints);
     this.#authentication = new Authentication(options);

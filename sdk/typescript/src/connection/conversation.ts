@@ -259,7 +259,7 @@ export class Conversation {
       this.#retry(call, isInDoubt, error);
     } else if (call.isChange && error.code === "outcome_unknown" && "client" in error.details) {
       this.isForgotten = true; // This attempt was not applied.
-      this.#retry(call, isInDoubt, new CoordinatorError("unavailable", "the client is registering again"));
+      this.#retry(call, isInDoubt, new CoordinatorError("unavailable", "the client is registering with the cluster again; retry the request"));
     } else if (error.retryable || error.details.ask_again) {
       call.retryAt = now() + backoff(++call.refusals);
       this.#retry(call, isInDoubt || (call.isChange && !error.notApplied), error);

@@ -1,0 +1,55 @@
+"""Calls by name from httpx2 clients return that library's responses and errors."""
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import httpx
+import httpx2
+import pytest
+
+from coordinator_sdk import Client, NoInstance, sync
+from tests.sdk.instances.world import World, instance
+
+pytestmark = pytest.mark.parametrize("inner", [httpx, httpx2])
+
+
+def transport_of(client: Any, inner: Any, answer: Any) -> Any:
+    transport = client.services.transport(inner=inner.MockTransport(answer))
+    transport._pickers["web"] = World(instance("a", address="a")).picker
+    return transport
+
+
+async def test_streams_and_their_errors_are_converted(inner: Any) -> None:
+    async def body(content: bytes) -> AsyncIterator[bytes]:
+        yield content
+        if not content:
+            raise inner.ReadTimeout("slow")
+
+    def answer(request: Any) -> Any:
+        assert isinstance(request, inner.Request)
+        assert (request.url.host, request.headers["host"]) == ("a", "web")
+        if request.method == "DELETE":
+            raise inner.ConnectTimeout("down")
+        return inner.Response(201, content=body(request.content))
+
+    client = Client("http://127.0.0.1:1")
+    async with httpx2.AsyncClient(transport=transport_of(client, inner, answer)) as http:
+        response = await http.post("http://web/", content=body(b"tea"))
+        assert (response.status_code, response.content) == (201, b"tea")
+        with pytest.raises(httpx2.ReadTimeout):
+            await http.get("http://web/")
+        with pytest.raises(httpx2.ConnectTimeout) as caught:
+            await http.delete("http://web/")
+        assert isinstance(caught.value, NoInstance)
+
+
+def test_a_safe_request_is_retried(inner: Any, coordinator_sync_client: sync.Client) -> None:
+    errors = [inner.ReadError("reset")]
+
+    def answer(request: Any) -> Any:
+        if errors:
+            raise errors.pop()
+        return inner.Response(200, content=iter([b"tea"]))
+
+    with httpx2.Client(transport=transport_of(coordinator_sync_client, inner, answer)) as http:
+        assert http.get("http://web/").content == b"tea"

@@ -1,0 +1,121 @@
+"""Common mistakes are harmless, and their messages name the cause and the fix."""
+
+import asyncio
+import inspect
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from fastapi import FastAPI
+from fastapi.testclient import TestClient
+
+from coordinator_sdk import Client, LockLost, NotHeld
+from coordinator_sdk.config import Configuration
+from coordinator_sdk.schedules import Schedules
+from coordinator_sdk.services import Services
+from coordinator_sdk.testing import free_port
+from coordinator_sdk.topics import Topics
+from coordinator_sdk.web import _options, _own_ports, _served_port, coordinated
+from tests.support.waiting import block_until
+
+
+@pytest.fixture
+def foreign_port() -> Iterator[int]:
+    """A port on which only another process listens."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        command = [sys.executable, "-c", "import sys; sys.stdin.read()"]
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[listener.fileno()])
+    with process:
+        yield port
+
+
+@pytest.mark.usefixtures("coordinator_server")
+@pytest.mark.parametrize("runner", ["test client", "pytest", "production"])
+async def test_a_foreign_port_is_registered_only_in_production(
+    runner: str, foreign_port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """There it belongs to a proxy; in a test it belongs to the development server."""
+    checks: list[Any] = []
+
+    def addresses() -> Any:
+        checks.append(_own_ports.listening_addresses())
+        return checks[-1]
+
+    def wait() -> None:
+        block_until("a decision", lambda: orders.registration or len(checks) > 2)
+        assert (orders.registration is not None) == (runner == "production")
+
+    monkeypatch.setattr(_served_port, "listening_addresses", addresses)
+    if runner != "pytest":
+        monkeypatch.delenv("PYTEST_CURRENT_TEST")
+    orders = coordinated(service="orders", port=foreign_port)
+    if runner == "test client":
+        with TestClient(FastAPI(lifespan=orders)):
+            wait()
+    else:
+        async with orders():
+            await asyncio.to_thread(wait)
+
+
+@pytest.mark.usefixtures("coordinator_server")
+async def test_a_wrong_port_is_reported_with_the_real_one(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.delenv("PYTEST_CURRENT_TEST")
+    monkeypatch.setattr(_served_port, "_LIFESPAN_SECONDS", 0)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        async with coordinated(service="orders", port=free_port())():
+            await asyncio.to_thread(block_until, "a warning", lambda: "as port=" in caplog.text)
+        assert f"127.0.0.1 port {listener.getsockname()[1]}" in caplog.text
+
+
+def test_a_plain_with_names_the_synchronous_client(coordinator_client: Any) -> None:
+    for target in (coordinator_client, coordinator_client.locks.lock("a")):
+        with pytest.raises(TypeError, match=r"async with.*coordinator_sdk\.sync"), target:
+            pass
+
+
+async def test_a_guard_after_its_block_is_explained(coordinator_client: Client) -> None:
+    async with coordinator_client.locks.lock("a") as lock:
+        pass
+    with pytest.raises(NotHeld, match="already released.*inside its `with` block"):
+        await coordinator_client.kv.put("a", "1", guard=lock)
+
+
+async def test_a_blocked_event_loop_is_named(
+    coordinator_client: Client, coordinator_sync_client: Any
+) -> None:
+    with pytest.raises(LockLost, match="event loop was blocked.*to_thread"):  # noqa: PT012
+        async with coordinator_client.locks.lock("a", ttl=1):
+            with coordinator_sync_client.locks.lock("a"):  # Blocks until the session expires.
+                pass
+
+
+async def test_a_port_without_an_address_is_reported(
+    coordinator_client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with coordinator_client.services.register("worker"):
+        assert "no address" not in caplog.text
+    async with coordinator_client.services.register("orders", port=8001):
+        assert "port 8001 but no address" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("options", "method"),
+    [
+        (_options.ScheduleOptions, Schedules.every),
+        (_options.HandlerOptions, Topics.handler),
+        (_options.ConfigOptions, Configuration.follow),
+        (_options.TransportOptions, Services.transport),
+    ],
+)
+def test_typed_options_match_their_methods(options: Any, method: Any) -> None:
+    assert {name: kind.__forward_arg__ for name, kind in options.__annotations__.items()} == {
+        name: parameter.annotation
+        for name, parameter in inspect.signature(method).parameters.items()
+        if parameter.kind is parameter.KEYWORD_ONLY and name != "group"
+    }
