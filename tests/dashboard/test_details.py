@@ -131,3 +131,41 @@ def test_a_rate_limit_has_a_row_and_a_page(tab: Tab) -> None:
     expect(cell(row, "Burst")).to_have_text("50")
     row.get_by_role("link").click()
     tab.shows("0 clients waiting", "No clients are holding or waiting for units")
+
+
+def test_a_dead_letter_is_deleted_only_after_a_confirmation(tab: Tab, client: Client) -> None:
+    """Cancelling keeps it, and confirming deletes no other."""
+    with client.topics.consume("orders", group="billing") as consumer:
+        for _ in range(2):
+            client.topics.publish("orders", b"x")
+            next(iter(consumer)).reject("no")
+    tab.open("consumers", "billing")
+    dialog = tab.page.get_by_role("dialog", name="Delete the dead letter orders #1?")
+    for button, left in {"Cancel": 2, "Delete dead letter": 1}.items():
+        tab.content.get_by_role("button", name="Delete… orders #1").click()
+        dialog.get_by_role("button", name=button).click()
+        expect(dialog).to_have_count(0)
+        assert client.consumers.get("billing").dead == left
+    tab.content.get_by_role("button", name="Replay orders #2").click()
+    expect(tab.fact("waiting")).to_have_text("1")
+
+
+def test_times_are_shown_and_entered_in_utc(
+    browser: Browser, server: EmbeddedCoordinator, client: Client
+) -> None:
+    """The switch applies at once and survives a reload; both zones show seconds."""
+    client.topics.publish("orders", b"x")
+    with tab_of(browser, server.url, timezone_id="Asia/Tokyo") as tab, client.locks.lock("timed"):
+        tab.open("locks", "timed")
+        started = cell(tab.fact("history"), "Started")
+        expect(started).to_have_text(re.compile(r"\d\d:\d\d:\d\d\s*$"))
+        switch = tab.page.get_by_role("button", name="UTC", exact=True)
+        switch.click()
+        expect(started).to_have_text(re.compile(r"\d\d:\d\d:\d\d UTC"))
+        tab.open("topics", "orders")
+        date = time.strftime("%Y-%m-%d", time.gmtime(time.time() + 2 * 86_400))
+        tab.content.get_by_label("Delay until in UTC").fill(f"{date}T03:04:05")
+        tab.content.get_by_role("button", name="Publish to orders").click()
+        expect(tab.fact("planned")).to_contain_text(f"{date} 03:04:05 UTC")
+        switch.click()
+        expect(tab.fact("planned")).to_contain_text("12:04:05")

@@ -106,6 +106,11 @@ def test_all_application_failures_are_named_at_once(browser: Browser) -> None:
             for row in rows.values():
                 expect(row).to_be_in_viewport(ratio=1)
                 expect(row.locator(".advice")).to_be_visible()
+            expect(rows["service_unavailable"].get_by_role("img")).to_have_accessible_name(
+                "Critical"
+            )
+            expect(rows["instance_flapping"].get_by_role("img")).to_have_accessible_name("Warning")
+            expect(tab.page.locator("[data-finding]:not(.bad) + .bad")).to_have_count(0)
             assert tab.violations() == []
             for panel in ("overview", "services", "consumers", "schedules", "namespaces"):
                 expect(tab.page.locator(f"[data-issues='{panel}']")).to_be_in_viewport()

@@ -332,7 +332,8 @@ def test_a_key_permission_is_granted_and_revoked(tab: Tab, guarded: ClusterProce
         tab.page.goto(f"{tab.url}/#/access/role/editing")
         log_in(tab, "root", ROOT_PASSWORD)
         tab.shows("read keys", "0xfe*")
-        tab.content.get_by_role("button", name="Revoke").click()
+        tab.content.get_by_role("button", name="Revoke…").click()
+        tab.page.get_by_role("dialog").get_by_role("button", name="Revoke permission").click()
         tab.lacks("0xfe*")
         tab.content.get_by_role("button", name="Grant permission…").click()
         dialog = tab.page.get_by_role("dialog")
@@ -340,6 +341,20 @@ def test_a_key_permission_is_granted_and_revoked(tab: Tab, guarded: ClusterProce
         dialog.get_by_label("Key", exact=True).fill("grün/")
         dialog.get_by_role("button", name="Grant").click()
         tab.shows("read and write keys", "grün/*")
+
+
+def test_a_role_is_revoked_after_a_confirmation(tab: Tab, guarded: ClusterProcess) -> None:
+    """The dialog names the role and the user."""
+    with Client(*guarded.urls, auth=Password("root", ROOT_PASSWORD)) as root:
+        root.auth.add_role("interim")
+        root.auth.add_user("intern", ROOT_PASSWORD)
+        root.auth.grant_role("intern", "interim")
+    tab.page.goto(f"{tab.url}/#/access/user/intern")
+    log_in(tab, "root", ROOT_PASSWORD)
+    tab.content.get_by_role("button", name="Revoke…").click()
+    dialog = tab.page.get_by_role("dialog", name="Revoke the role interim from intern?")
+    dialog.get_by_role("button", name="Revoke role").click()
+    tab.shows("This user has no roles")
 
 
 def test_a_login_works_without_the_member_that_served_the_page(browser: Browser) -> None:

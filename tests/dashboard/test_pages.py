@@ -7,6 +7,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from threading import Barrier, Event, Thread
 
+import httpx
 import pytest
 from playwright.sync_api import Browser, WebSocket, expect
 
@@ -149,7 +150,7 @@ def test_a_consumer_group_shows_its_backlog(tab: Tab, client: Client) -> None:
 
 
 def test_a_consumer_group_is_operated_from_its_page(tab: Tab, client: Client) -> None:
-    """The page retries all dead letters at once, changes the group, and deletes it by its name."""
+    """The page replays all dead letters at once, changes the group, and deletes it by its name."""
     for number in range(2):
         client.topics.publish("operated", str(number))
     with client.topics.consume("operated", group="operated", hold=True) as consumer:
@@ -158,7 +159,7 @@ def test_a_consumer_group_is_operated_from_its_page(tab: Tab, client: Client) ->
     tab.open()
     expect(tab.fact("consumers")).to_have_text(str(len(client.consumers.list())))
     tab.open("consumers", "operated")
-    tab.content.get_by_role("button", name="Retry all").click()
+    tab.content.get_by_role("button", name="Replay all").click()
     expect(tab.fact("waiting")).to_have_text("2")
     tab.content.get_by_role("button", name="Settings…").click()
     dialog = tab.page.get_by_role("dialog", name="Settings for operated")
@@ -422,3 +423,19 @@ def test_namespaces_show_usage_against_quotas(tab: Tab, client: Client) -> None:
     tab.shows("shop")
     client.namespaces.remove("shop")
     tab.lacks("shop")
+
+
+def test_a_group_lists_idle_consumers_of_all_members(
+    tab: Tab, client: Client, cluster: ClusterProcess
+) -> None:
+    """They hold no message, and leave the list when they disconnect."""
+    rows = tab.content.get_by_role("table", name="Connected consumers").locator("tbody tr")
+    follow = "v1/consumers/idle/follow?process=till"
+    with client.topics.consume("idle", group="idle"):
+        with httpx.stream("GET", f"{cluster.urls[2]}/{follow}", trust_env=False, timeout=30):
+            tab.open("consumers", "idle")
+            expect(rows).to_have_count(2)
+            expect(rows.filter(has_text="till")).to_have_count(1)
+            tab.lacks("More consumers")
+        tab.page.reload()
+        expect(rows).to_have_count(1)

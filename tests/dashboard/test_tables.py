@@ -10,7 +10,7 @@ from playwright.sync_api import Browser, expect
 from coordinator_sdk import NewMessage
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import ClusterProcess
-from tests.dashboard.browser import tab_of
+from tests.dashboard.browser import Tab, tab_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(120)]
 
@@ -77,3 +77,40 @@ def test_an_age_sorts_oldest_first_and_a_row_opens_its_page(
         tab.content.get_by_role("link", name="← Locks").click()
         names.first.press("Enter")
         expect(tab.content.get_by_role("heading", name="older", exact=True)).to_be_focused()
+
+
+UNMATCHED_TEXTS = """async (row) => {
+    const input = document.querySelector("[data-filter]");
+    const link = `main tbody a[href^="${row.querySelector("a").hash.split("?")[0]}"]`;
+    const find = () => document.querySelector(link);
+    const type = async (text) => {
+        input.value = text;
+        input.dispatchEvent(new Event("input", { bubbles: true }));
+        await Promise.resolve(); // The page is updated, but no timer can change an age.
+    };
+    const texts = [...row.querySelectorAll("td:not([data-label=''])")]
+        .flatMap((cell) => cell.innerText.split(/[^ -~]/))
+        .filter((text) => text.trim());
+    const unmatched = [];
+    for (const text of [...texts, "not shown"]) {
+        await type(text.toUpperCase());
+        if (!find()) unmatched.push(text);
+    }
+    return unmatched;
+}"""
+FILTERED = "services locks elections topics consumers schedules sessions namespaces services/racked"
+
+
+def test_a_filter_matches_every_text_of_a_row(tab: Tab, client: Client) -> None:
+    """Whatever a cell shows finds its row, in any case."""
+    client.consumers.set("filtered", pattern="filtered.>")
+    with client.services.register(
+        "racked", address="10.1.2.3", port=8080, tags=["http"], metadata={"rack": "r3"}
+    ):
+        tab.open()
+        for path in FILTERED.split():
+            tab.go(*path.split("/"))
+            if "/" in path:
+                tab.shows("10.1.2.3:8080", "rack=r3")
+            row = tab.content.locator("tbody tr").first
+            assert row.evaluate(UNMATCHED_TEXTS) == ["not shown"], path

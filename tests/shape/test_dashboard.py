@@ -7,6 +7,12 @@ from pathlib import Path
 
 from tests.shape.source import ROOT
 
+HARMLESS = re.compile(
+    r"\w+\.add|api_keys\.create|auth\.init|consumers\.replay|members\.promote|roles\.grant"
+    r"|topics\.publish|users\.grant_role"
+)
+"""The changes that destroy nothing, so that a page may make them without a confirmation."""
+
 
 def test_a_change_of_the_client_rebuilds_the_dashboard(tmp_path: Path) -> None:
     """The client's source is an input of the dashboard's build; the client's own build is not."""
@@ -34,6 +40,23 @@ def test_the_dashboard_has_no_client_of_its_own() -> None:
     """Only the TypeScript client opens WebSockets."""
     for file in (ROOT / "dashboards/web/src").rglob("*.*"):
         assert "new WebSocket" not in file.read_text(encoding="utf-8"), file
+
+
+def test_destructive_operations_need_a_confirmation() -> None:
+    """Every change that a page names is harmless, or has a type that only `Confirm` can call."""
+    source = ROOT / "dashboards/web/src"
+    texts = {file: file.read_text(encoding="utf-8") for file in source.rglob("*.*")}
+    protocol = (ROOT / "sdk/typescript/src/generated/protocol.ts").read_text(encoding="utf-8")
+    quoted = re.compile(r'"([\w.]+)"').findall
+    changes = set(quoted(protocol.split("const CHANGES")[1].split(";")[0]))
+    destructive = set(quoted(texts.pop(source / "lib/destructive.ts")))
+    named = changes.intersection(quoted("".join(texts.values())))
+    assert "consumers.drop" in named
+    for change in named:
+        assert HARMLESS.fullmatch(change) or {change, change.split(".")[1]} & destructive, change
+    assert "client: Unconfirmed" in texts[source / "state/cluster.svelte.ts"]
+    cast = re.compile(r"\bas (Confirmed|PageConnection)\b|\.client as\b")
+    assert [file.name for file, text in texts.items() if cast.search(text)] == ["Confirm.svelte"]
 
 
 def test_the_lock_file_names_no_registry() -> None:

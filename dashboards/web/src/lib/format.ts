@@ -53,22 +53,6 @@ export function process({ application, host, pid }: Process): string {
   return `${application || "?"}@${host || "?"}${pid ? `/${pid}` : ""}`;
 }
 
-export function clock(ms: number): string {
-  return new Date(ms).toLocaleTimeString([], { hourCycle: "h23" });
-}
-
-export function moment(ms: number): string {
-  return new Date(ms).toLocaleString([], { hourCycle: "h23" });
-}
-
-/** A short time, with the date only if it is not today. */
-export function day(ms: number): string {
-  const then = new Date(ms);
-  const isToday = then.toDateString() === new Date().toDateString();
-  const time: Intl.DateTimeFormatOptions = { hour: "2-digit", minute: "2-digit", hourCycle: "h23" };
-  return then.toLocaleString([], isToday ? time : { ...time, day: "numeric", month: "short" });
-}
-
 /** Quote a word for a POSIX shell, if it needs quotes. */
 export function shellWord(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`;

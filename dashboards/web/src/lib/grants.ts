@@ -2,6 +2,8 @@
 
 import type { Action, ElectionCandidate, ElectionLeader, GrantDomain, LockWaiter } from "coordinator-sdk/protocol";
 
+import type { Confirmed } from "./destructive";
+
 export type Holder = Omit<ElectionLeader, "value" | "encoding" | "waits_for" | "asked_to_leave"> &
   Partial<Pick<ElectionLeader, "waits_for" | "asked_to_leave">>;
 
@@ -25,8 +27,6 @@ export interface Kind<Info, H extends Holder> {
   grantOf: (info: Info) => Grant<H>;
   noun: string;
   about: (held: number, waiting: number) => string;
-  /** Names the fields that the filter matches. */
-  filter: string;
   none: string;
   /** Says that one object has no holder, as in “is not held”. */
   free: string;
@@ -46,5 +46,5 @@ export interface Kind<Info, H extends Holder> {
   verb: string;
   question: string;
   hasReason: boolean;
-  end: (name: string, holder: H, reason: string, isShared: boolean) => Promise<unknown>;
+  end: (client: Confirmed, name: string, holder: H, reason: string, isShared: boolean) => Promise<unknown>;
 }

@@ -16,7 +16,7 @@
   verb="Change password"
   isDanger={false}
   isReady={Boolean(current && password) && password === repeated}
-  act={() => session.changePassword(current, password)}
+  act={(client) => session.changePassword(client, current, password)}
   {close}
 >
   <p>You will be logged out everywhere else. Your API keys will remain valid.</p>

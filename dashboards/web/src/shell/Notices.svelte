@@ -1,12 +1,13 @@
 <!-- Banners on every page: an outage, with what still works and what to do; or unauthenticated access. -->
 <script lang="ts">
-  import { clock, span } from "../lib/format";
+  import { span } from "../lib/format";
   import { logSystem } from "../lib/standing";
   import { cluster } from "../state/cluster.svelte";
   import { health } from "../state/health.svelte";
   import { href } from "../state/place.svelte";
   import { session } from "../state/session.svelte";
   import { ticking } from "../state/ticking.svelte";
+  import { clock } from "../state/times.svelte";
   import Findings from "../ui/Findings.svelte";
   import Sentence from "../ui/Sentence.svelte";
 

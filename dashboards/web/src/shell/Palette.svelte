@@ -9,6 +9,7 @@
   import { goTo, nounOf, rankOf, search } from "../state/search";
   import { session } from "../state/session.svelte";
   import { nextTheme } from "../state/theme.svelte";
+  import { switchZone, zone } from "../state/times.svelte";
   import { keyboard } from "./keyboard.svelte";
 
   interface Command {
@@ -39,6 +40,7 @@
     commands.push(
       { words: "Back to live", hint: "", run: () => place.travel(0) },
       { words: "Switch theme", hint: "", run: nextTheme },
+      { words: zone.isUtc ? "Show local times" : "Show times in UTC", hint: "", run: switchZone },
       { words: "Keyboard shortcuts", hint: "?", run: () => (keyboard.open = "sheet") },
     );
     if (session.user) commands.push({ words: "Log out", hint: "", run: () => void session.logout() });

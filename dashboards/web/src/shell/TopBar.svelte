@@ -8,6 +8,7 @@
   import { place } from "../state/place.svelte";
   import { look, nextTheme } from "../state/theme.svelte";
   import { ticking } from "../state/ticking.svelte";
+  import { switchZone, zone } from "../state/times.svelte";
   import { keyboard } from "./keyboard.svelte";
   import Namespaces from "./Namespaces.svelte";
 
@@ -80,6 +81,7 @@
       <svg viewBox="0 0 16 16" aria-hidden="true"><circle cx="7" cy="7" r="4.75" /><path d="m10.5 10.5 4 4" /></svg>
       <span class="wide">Search</span> <kbd class="wide">Ctrl K</kbd>
     </button>
+    <button type="button" class="zone" title="Show times in UTC" aria-pressed={zone.isUtc} onclick={switchZone}>UTC</button>
     <button type="button" class="theme" onclick={nextTheme} aria-label="Theme: {look.theme}" title="Theme: {look.theme}">
       <span aria-hidden="true">{look.theme === "system" ? "◐" : look.theme === "light" ? "○" : "●"}</span>
     </button>
@@ -174,10 +176,11 @@
     }
   }
 
-  /* Keep the bar on one line. The palette can switch the theme. */
+  /* Keep the bar on one line. The palette can switch the time zone and the theme. */
   @media (max-width: 480px) {
     dl,
     .detail,
+    .zone,
     .theme {
       display: none;
     }

@@ -4,6 +4,7 @@
   import { cluster } from "../state/cluster.svelte";
   import type { Panel } from "../state/panels";
   import { place } from "../state/place.svelte";
+  import { parseMoment, zoneHint } from "../state/times.svelte";
 
   let { panel }: { panel: Panel } = $props();
   const uid = $props.id();
@@ -27,7 +28,7 @@
   let problem = $state("");
 
   async function goTo(event: Event & { currentTarget: HTMLInputElement }): Promise<void> {
-    const moment = new Date(event.currentTarget.value).getTime();
+    const moment = parseMoment(event.currentTarget.value);
     problem = "";
     if (!Number.isFinite(moment)) return;
     try {
@@ -124,8 +125,8 @@
       class="moment"
       type="datetime-local"
       step="1"
-      aria-label="Revision at a time"
-      title="Go to a date and time"
+      aria-label="Revision at a time{zoneHint()}"
+      title="Go to a date and time{zoneHint()}"
       onchange={goTo}
     />
     {#if problem}<span class="bad" role="alert">{problem}</span>{/if}

@@ -4,6 +4,7 @@ import { type Credentials, hasCode, type Header, NO_ID } from "coordinator-sdk/c
 import type { ClusterSample, HelloResult, MemberStanding } from "coordinator-sdk/protocol";
 
 import { PageConnection } from "../lib/connection";
+import type { Unconfirmed } from "../lib/destructive";
 import { inOrder } from "../lib/format";
 import { isReached } from "../lib/standing";
 import { ticking } from "./ticking.svelte";
@@ -28,7 +29,7 @@ class Cluster {
   leaderlessMs = $state(0);
   sample = $state.raw<ClusterSample | null>(null);
 
-  readonly client = new PageConnection((header) => this.#seen(header));
+  readonly client: Unconfirmed = new PageConnection((header) => this.#seen(header));
 
   #latest: Header | null = null;
 

@@ -61,9 +61,12 @@ class Health {
       ]);
       const isLeaderless = wrong.findings.some(({ kind }) => kind === "no_leader");
       // The `no_leader` finding already names the missing members.
-      this.findings = wrong.findings.filter(({ kind }) => !(isLeaderless && kind === "member_lost"));
+      this.findings = wrong.findings
+        .filter(({ kind }) => !(isLeaderless && kind === "member_lost"))
+        .map(escalated)
+        .sort((a, b) => Number(b.level === "bad") - Number(a.level === "bad"));
       this.sinceMs = Math.max(happened.since_ms, happened.time_ms - HOUR_MS);
-      this.#mergeEvents(isSameConnection ? this.events : [], happened.events);
+      this.#mergeEvents(isSameConnection ? this.events : [], happened.events.map(escalated));
       this.#epoch = epoch;
     } catch {
       // Without permission or connection, keep the previous data.
@@ -79,6 +82,12 @@ class Health {
     );
     if (newer.length || kept.length !== known.length) this.events = [...newer.reverse(), ...kept];
   }
+}
+
+/** Show a service that nobody can call as critical. The member only warns, because the cluster itself works. */
+function escalated<T extends ClusterFinding | ClusterEvent>(report: T): T {
+  const isDown = report.kind === "service_unavailable" || report.kind === "service_vanished";
+  return isDown && report.level === "warning" ? { ...report, level: "bad" } : report;
 }
 
 function isOutage({ level, domain }: ClusterFinding): boolean {

@@ -6,11 +6,12 @@
  */
 
 import { CoordinatorError } from "coordinator-sdk/connection";
-import type { Operation, Params, Result, StreamHandle } from "coordinator-sdk/connection";
+import type { Params, Result, StreamHandle } from "coordinator-sdk/connection";
 import { untrack } from "svelte";
 
 import type { KeyRange } from "../lib/bytes";
 import { hasParam } from "../lib/connection";
+import type { Harmless } from "../lib/destructive";
 import { records } from "../lib/systemkey";
 import { cluster } from "./cluster.svelte";
 import { place } from "./place.svelte";
@@ -50,7 +51,7 @@ export class Resource<T> {
   reload: () => void = () => undefined;
 }
 
-type Request<K extends Operation> = Omit<Params<K>, "namespace" | "revision"> &
+type Request<K extends Harmless> = Omit<Params<K>, "namespace" | "revision"> &
   Partial<Params<K>>;
 
 /**
@@ -58,7 +59,7 @@ type Request<K extends Operation> = Omit<Params<K>, "namespace" | "revision"> &
  *
  * Data with a history is reloaded when a record of its domain changes; other data only with `everyMs`.
  */
-export function read<K extends Operation>(
+export function read<K extends Harmless>(
   operation: K,
   request: () => Request<K> = () => ({}) as Request<K>,
   options: Omit<Partial<Options<Result<K>>>, "ask"> = {},
@@ -80,7 +81,7 @@ export function read<K extends Operation>(
 type Page = Record<string, unknown> & { next: string };
 
 /** Call an operation and join all its pages. Past revisions are not paged. */
-async function callAllPages<K extends Operation>(operation: K, request: Params<K>): Promise<Result<K>> {
+async function callAllPages<K extends Harmless>(operation: K, request: Params<K>): Promise<Result<K>> {
   const { client } = cluster;
   const isPast = "revision" in request && Boolean(request.revision);
   if (isPast || !hasParam(operation, "page")) return client.call(operation, request);

@@ -4,6 +4,7 @@ import { CoordinatorError } from "coordinator-sdk/connection";
 import type { Action, DomainPermission, KeyPermission } from "coordinator-sdk/protocol";
 
 import { base64Of, bytesOf, compareBytes, fromBase64, UNBOUNDED, type Bytes } from "../lib/bytes";
+import type { Confirmed } from "../lib/destructive";
 import { CSRF_HEADER, logIn, logOut } from "../lib/login";
 import { cluster } from "./cluster.svelte";
 import { DEFAULT_NAMESPACE, place } from "./place.svelte";
@@ -113,9 +114,9 @@ class Session {
   }
 
   /** Change the user's own password. That ends this login, so log in again with the new one. */
-  async changePassword(current: string, password: string): Promise<void> {
+  async changePassword(client: Confirmed, current: string, password: string): Promise<void> {
     const user = this.user;
-    await cluster.client.call("users.change_password", { user, password, current_password: current });
+    await client.call("users.change_password", { user, password, current_password: current });
     await this.login(user, password);
   }
 

@@ -9,7 +9,7 @@
 
 {#each new Map(findings.map((finding) => [finding.kind, finding])) as [kind, finding] (kind)}
   <span class="badge" class:severe={finding.level === "bad"} data-badge={kind} title={finding.found}>
-    <span aria-hidden="true">▲</span>
+    <span aria-hidden="true">{finding.level === "bad" ? "✕" : "▲"}</span>
     {labelOf(finding)}
   </span>
 {/each}

@@ -1,10 +1,11 @@
-<!-- Lines over time. Painted on a canvas, so it is recreated when the theme changes. -->
+<!-- Lines over time. Painted on a canvas, so it is recreated when the theme or time zone changes. -->
 <script lang="ts">
   import { untrack } from "svelte";
   import uPlot from "uplot";
   import "uplot/dist/uPlot.min.css";
 
   import { look } from "../state/theme.svelte";
+  import { bareClock, zone } from "../state/times.svelte";
 
   interface Props {
     /** A description for screen readers. */
@@ -84,7 +85,7 @@
   }
 
   function time(seconds: number): string {
-    return new Date(seconds * 1000).toLocaleTimeString([], { hourCycle: "h23" });
+    return bareClock(seconds * 1000);
   }
 
   $effect(() => {
@@ -103,7 +104,7 @@
       <span><i class="line-{at + 1}" aria-hidden="true"></i>{name}</span>
     {/each}
   </figcaption>
-  {#key look.version}
+  {#key `${look.version} ${zone.isUtc}`}
     <div class="plot" role="img" aria-label={label} data-points={data[0]?.length ?? 0} bind:clientWidth={width} {@attach paint}></div>
   {/key}
 </figure>

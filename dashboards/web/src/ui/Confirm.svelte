@@ -2,8 +2,10 @@
 <script lang="ts">
   import type { Snippet } from "svelte";
 
+  import type { Confirmed } from "../lib/destructive";
   import { modal } from "../lib/modal";
   import { Attempt } from "../state/attempt.svelte";
+  import { cluster } from "../state/cluster.svelte";
   import Field from "./Field.svelte";
 
   interface Props {
@@ -15,7 +17,8 @@
     isDanger?: boolean;
     /** Whether the other fields are valid. */
     isReady?: boolean;
-    act: () => Promise<unknown>;
+    /** Gets the only client whose type allows destructive operations. */
+    act: (client: Confirmed) => Promise<unknown>;
     close: () => void;
     children: Snippet;
   }
@@ -38,7 +41,7 @@
 
   function submit(event: SubmitEvent): void {
     event.preventDefault();
-    if (isAllowed) void attempt.run(() => act().then(close));
+    if (isAllowed) void attempt.run(() => act(cluster.client as Confirmed).then(close));
   }
 </script>
 

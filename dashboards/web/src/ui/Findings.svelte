@@ -3,9 +3,10 @@
   import type { ClusterFinding } from "coordinator-sdk/protocol";
   import { SvelteSet } from "svelte/reactivity";
 
-  import { clock, count } from "../lib/format";
+  import { count } from "../lib/format";
   import { subjectOf } from "../state/health.svelte";
   import { href, place } from "../state/place.svelte";
+  import { clock } from "../state/times.svelte";
   import Sentence from "./Sentence.svelte";
 
   let { findings }: { findings: readonly ClusterFinding[] } = $props();

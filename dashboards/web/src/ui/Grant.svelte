@@ -138,7 +138,7 @@
     verb={kind.verb}
     name={grant.name}
     isReady={!kind.hasReason || reason.trim() !== ""}
-    act={() => kind.end(grant.name, holder, reason.trim(), !!grant.shared)}
+    act={(client) => kind.end(client, grant.name, holder, reason.trim(), !!grant.shared)}
     close={() => (losing = null)}
   >
     <p>

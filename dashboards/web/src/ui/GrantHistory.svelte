@@ -2,10 +2,11 @@
 <script lang="ts">
   import type { GrantDomain, PastGrant } from "coordinator-sdk/protocol";
 
-  import { day, moment, process, span } from "../lib/format";
+  import { process, span } from "../lib/format";
   import { place } from "../state/place.svelte";
   import { read } from "../state/resource.svelte";
   import { ticking } from "../state/ticking.svelte";
+  import { day, moment } from "../state/times.svelte";
   import List from "./List.svelte";
   import type { Column } from "./table";
 

@@ -18,8 +18,8 @@
   const waiting = $derived(held.reduce((sum, grant) => sum + grant.waiting, 0));
 
   function wordsOf(info: Info): string[] {
-    const { name, holder, shared } = kind.grantOf(info);
-    return [name, holder?.owner ?? "", ...(shared?.holders ?? []).map(({ owner }) => owner)];
+    const { holder, shared } = kind.grantOf(info);
+    return [holder?.owner ?? "", ...(shared?.holders ?? []).map(({ owner }) => owner)];
   }
 </script>
 

@@ -1,8 +1,8 @@
 <!-- Asks a holder to hand over to the first waiter. -->
 <script lang="ts" generics="H extends Holder">
+  import type { Confirmed } from "../lib/destructive";
   import type { Holder, Waiter } from "../lib/grants";
   import { process } from "../lib/format";
-  import { cluster } from "../state/cluster.svelte";
   import { place } from "../state/place.svelte";
   import Confirm from "./Confirm.svelte";
   import Field from "./Field.svelte";
@@ -22,9 +22,9 @@
   let leaving = $state.raw<H | null>(null);
   let reason = $state("");
 
-  function ask(token: number): Promise<unknown> {
+  function ask(client: Confirmed, token: number): Promise<unknown> {
     const request = { namespace: place.namespace, name, token, within_ms: WITHIN_MS, reason: reason.trim() };
-    return cluster.client.call(`${domain}.hand_over`, request);
+    return client.call(`${domain}.hand_over`, request);
   }
 </script>
 
@@ -35,7 +35,7 @@
     title="Hand over {name}?"
     verb="Request hand-over"
     isDanger={false}
-    act={() => ask(token)}
+    act={(client) => ask(client, token)}
     close={() => (leaving = null)}
   >
     <p>

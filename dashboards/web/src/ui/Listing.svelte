@@ -12,7 +12,8 @@
   import Head from "./Head.svelte";
   import List from "./List.svelte";
   import Loaded from "./Loaded.svelte";
-  import { problemsOf } from "./problems";
+  import { matching } from "./matching";
+  import { badgesOf, problemsOf } from "./problems";
   import type { Column } from "./table";
 
   interface Props {
@@ -26,8 +27,7 @@
     noun: string;
     /** A one-line summary of all items. */
     about: string;
-    /** Names the fields that the filter matches, for its label. */
-    filter?: string;
+    /** Texts that the filter matches in addition to those in the table. */
     wordsOf?: (item: T) => string[];
     /** The text for an empty list, and the command that creates an item. */
     none: string;
@@ -45,8 +45,7 @@
     columns,
     noun,
     about,
-    filter = "name",
-    wordsOf = ({ name }) => [name],
+    wordsOf = () => [],
     none,
     command = "",
     isOfCluster = false,
@@ -74,13 +73,13 @@
 {:else}
   <Head {title}>
     {#snippet summary()}{#if of.value}{about}{/if}{/snippet}
-    {#snippet actions()}<Filter label="Filter {title.toLowerCase()} by {filter}" />{/snippet}
+    {#snippet actions()}<Filter label="Filter {title.toLowerCase()}" />{/snippet}
   </Head>
   <Card>
     <List
       {of}
       total={items.length}
-      items={items.filter((item) => wordsOf(item).some((word) => word.includes(place.wanted)))}
+      items={matching(items, [NAME, ...columns], (item) => [...badgesOf(domain, item.name), ...wordsOf(item)])}
       columns={[NAME, ...columns]}
       keyOf={({ name }) => name}
       href={({ name }) => href(domain, [name])}

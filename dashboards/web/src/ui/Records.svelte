@@ -1,7 +1,6 @@
 <!-- The default page of a domain: the result of its `list` operation. -->
 <script lang="ts">
-  import type { Operation } from "coordinator-sdk/connection";
-
+  import type { Harmless } from "../lib/destructive";
   import { plural } from "../lib/format";
   import { panelOf } from "../state/panels";
   import { read } from "../state/resource.svelte";
@@ -17,7 +16,7 @@
   let { name: domain }: { name: string } = $props();
 
   // svelte-ignore state_referenced_locally -- another domain is another component
-  const answer = read(`${domain}.list` as Operation);
+  const answer = read(`${domain}.list` as Harmless);
   const nouns = $derived(panelOf(domain)!.title.toLowerCase());
   const noun = $derived(nouns.replace(/s$/, ""));
   const items = $derived<Item[]>(Object.values(answer.value ?? {}).find(Array.isArray) ?? []);

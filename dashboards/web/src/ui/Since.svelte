@@ -1,7 +1,8 @@
 <!-- The age of a timestamp of the cluster's clock. -->
 <script lang="ts">
-  import { moment, span } from "../lib/format";
+  import { span } from "../lib/format";
   import { ticking } from "../state/ticking.svelte";
+  import { moment } from "../state/times.svelte";
 
   let { ms }: { ms: number } = $props();
 </script>

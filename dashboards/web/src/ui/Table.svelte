@@ -7,7 +7,7 @@
   import Badges from "./Badges.svelte";
   import { severityOf } from "./problems";
   import Since from "./Since.svelte";
-  import { fitted, nextOrder, parseOrder, sorted, valueOf, widthOf, type Column } from "./table";
+  import { fitted, nextOrder, parseOrder, sorted, textOf, valueOf, widthOf, type Column } from "./table";
 
   interface Props {
     /** In the default order. */
@@ -71,7 +71,7 @@
   {:else if column.kind === "age"}<Since ms={Number(value)} />
   {:else}
     <span class:name={column.kind === "name"} class:clamped={href}>
-      {column.text?.(item) ?? (typeof value === "number" ? count(value) : value)}
+      {textOf(column, item)}
     </span>
   {/if}
 {/snippet}

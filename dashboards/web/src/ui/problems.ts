@@ -34,6 +34,11 @@ export function severityOf(findings: readonly ClusterFinding[]): number {
   return findings.some(({ level }) => level === "bad") ? 2 : Math.min(1, findings.length);
 }
 
+/** The texts of an object's badges. */
+export function badgesOf(domain: string, name: string): string[] {
+  return problemsOf(domain, name).map(labelOf);
+}
+
 export function labelOf({ kind }: ClusterFinding): string {
   return LABELS[kind] ?? "Needs attention";
 }

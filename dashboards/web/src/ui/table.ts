@@ -2,6 +2,8 @@
 
 import type { Snippet } from "svelte";
 
+import { count } from "../lib/format";
+
 type Value = string | number | undefined;
 
 export interface Column<T> {
@@ -10,7 +12,7 @@ export interface Column<T> {
   value?: (item: T) => Value;
   /** A `name` is monospaced, a `number` is right-aligned, and an `age` is the time since a timestamp. */
   kind?: "name" | "number" | "age";
-  /** Replaces the default content with a text, or with markup. */
+  /** Replaces the default content with a text, or with markup. A filter matches `text` in place of the markup. */
   text?: (item: T) => string;
   cell?: Snippet<[T]>;
   /** A second, dimmed line. */
@@ -66,6 +68,12 @@ export function sorted<T>(items: readonly T[], { column, isDescending }: Order<T
 export function valueOf<T>(column: Column<T>, item: T): Value {
   const value = column.value?.(item);
   return value === "" || (column.kind === "age" && !value) ? undefined : value;
+}
+
+/** The text of a cell that is not an age. */
+export function textOf<T>(column: Column<T>, item: T): string {
+  const value = valueOf(column, item);
+  return column.text?.(item) ?? (typeof value === "number" ? count(value) : (value ?? ""));
 }
 
 /** Drop optional columns from the right until the rest fit a width. The sorted column always stays. */

@@ -1,12 +1,11 @@
 <script lang="ts">
   import type { ApiKeyInfo } from "coordinator-sdk/protocol";
 
-  import { moment } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
   import { ticking } from "../../state/ticking.svelte";
+  import { moment } from "../../state/times.svelte";
   import Card from "../../ui/Card.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Empty from "../../ui/Empty.svelte";
@@ -75,8 +74,8 @@
     title="Revoke this API key?"
     verb="Revoke key"
     name={revoked.key}
-    act={async () => {
-      await cluster.client.call("api_keys.revoke", { key: revoked!.key });
+    act={async (client) => {
+      await client.call("api_keys.revoke", { key: revoked!.key });
       answer.reload();
     }}
     close={() => (revoked = null)}

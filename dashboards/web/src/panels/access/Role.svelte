@@ -1,8 +1,6 @@
 <script lang="ts">
   import type { DomainPermission, KeyPermission } from "coordinator-sdk/protocol";
 
-  import { Attempt } from "../../state/attempt.svelte";
-  import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
@@ -27,7 +25,7 @@
 
   const role = read("roles.get", () => ({ role: name }), { everyMs: 3_000 });
   let dialog = $state<"" | "delete" | "grant">("");
-  const attempt = new Attempt();
+  let revoked = $state.raw<Permission>();
   const isRoot = $derived(name === "root");
   const may = $derived(!isRoot && session.mayChange("auth:admin"));
 
@@ -50,17 +48,12 @@
     { title: "Permission", kind: "name", value: ({ action }) => action },
     { title: "Namespace", kind: "name", value: ({ namespace }) => namespace },
     { title: "Applies to", kind: "name", value: ({ target }) => target },
-    { title: "Actions", width: 90, cell: revocation, isTitleHidden: true },
+    { title: "Actions", width: 100, cell: revocation, isTitleHidden: true },
   ];
-
-  async function revoke({ right }: Permission): Promise<void> {
-    await attempt.run(() => cluster.client.call("roles.revoke", { role: name, ...right }));
-    role.reload();
-  }
 </script>
 
 {#snippet revocation(permission: Permission)}
-  {#if may}<button type="button" class="small" onclick={() => revoke(permission)}>Revoke</button>{/if}
+  {#if may}<button type="button" class="small" onclick={() => (revoked = permission)}>Revoke…</button>{/if}
 {/snippet}
 
 <p><a href={href("access")}>← Access</a></p>
@@ -74,7 +67,6 @@
   {/snippet}
 </Head>
 <Card title="Permissions">
-  {#if attempt.problem}<p class="bad" role="alert">{attempt.problem}</p>{/if}
   <Loaded of={role}>
     {#snippet children()}
       {#if permissions.length}
@@ -92,12 +84,25 @@
     title="Delete the role {name}?"
     verb="Delete role"
     {name}
-    act={async () => {
-      await cluster.client.call("roles.delete", { role: name });
+    act={async (client) => {
+      await client.call("roles.delete", { role: name });
       place.go("access");
     }}
     close={() => (dialog = "")}
   >
     <p>All users will lose this role immediately. Streams that depend on its permissions will be closed.</p>
+  </Confirm>
+{:else if revoked}
+  {@const { action, target, right } = revoked}
+  <Confirm
+    title="Revoke a permission from {name}?"
+    verb="Revoke permission"
+    act={(client) => client.call("roles.revoke", { role: name, ...right }).then(() => role.reload())}
+    close={() => (revoked = undefined)}
+  >
+    <p>
+      The role will lose <code>{action}</code> on <code>{target}</code> immediately. Streams that depend on this
+      permission will be closed.
+    </p>
   </Confirm>
 {/if}

@@ -1,6 +1,6 @@
 <!-- Turns authentication on and off. -->
 <script lang="ts">
-  import { cluster } from "../../state/cluster.svelte";
+  import type { Confirmed } from "../../lib/destructive";
   import { session } from "../../state/session.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -11,10 +11,10 @@
   let password = $state("");
   const may = $derived(session.canChange && (!session.isOn || session.isRoot));
 
-  async function act(): Promise<void> {
-    if (isOn) await cluster.client.call("auth.disable", {});
+  async function act(client: Confirmed): Promise<void> {
+    if (isOn) await client.call("auth.disable", {});
     else {
-      await cluster.client.call("auth.init", { password });
+      await client.call("auth.init", { password });
       await session.login("root", password);
     }
     password = "";

@@ -18,6 +18,7 @@
   const roles = read("roles.list", undefined, { everyMs: 10_000 });
   let dialog = $state<"" | "delete" | "password">("");
   let password = $state("");
+  let revoked = $state("");
   let granted = $state("");
   const attempt = new Attempt();
   const may = $derived(session.mayChange("auth:admin"));
@@ -52,12 +53,8 @@
           <li class="row between">
             <a class="name" href={href("access", ["role", role])}>{role}</a>
             {#if may}
-              <button
-                type="button"
-                class="small"
-                onclick={() => change(cluster.client.call("users.revoke_role", { user: name, role }))}
-              >
-                Revoke<span class="visually-hidden"> {role}</span>
+              <button type="button" class="small" onclick={() => (revoked = role)}>
+                Revoke…<span class="visually-hidden"> {role}</span>
               </button>
             {/if}
           </li>
@@ -92,8 +89,8 @@
     title="Delete the user {name}?"
     verb="Delete user"
     {name}
-    act={async () => {
-      await cluster.client.call("users.delete", { user: name });
+    act={async (client) => {
+      await client.call("users.delete", { user: name });
       place.go("access");
     }}
     close={() => (dialog = "")}
@@ -109,14 +106,23 @@
     verb="Change password"
     isDanger={false}
     isReady={password !== ""}
-    act={async () => {
-      await cluster.client.call("users.change_password", { user: name, password });
+    act={async (client) => {
+      await client.call("users.change_password", { user: name, password });
       password = "";
     }}
     close={() => (dialog = "")}
   >
     <p>The user's existing tokens will stop working.</p>
     <Field type="password" autocomplete="new-password" bind:value={password}>New password</Field>
+  </Confirm>
+{:else if revoked}
+  <Confirm
+    title="Revoke the role {revoked} from {name}?"
+    verb="Revoke role"
+    act={(client) => client.call("users.revoke_role", { user: name, role: revoked }).then(() => user.reload())}
+    close={() => (revoked = "")}
+  >
+    <p>The user will lose this role immediately. Streams that depend on its permissions will be closed.</p>
   </Confirm>
 {/if}
 

@@ -43,8 +43,8 @@
     title="Clear the {ended.alarm} alarm?"
     verb="Clear alarm"
     name={ended.alarm}
-    act={async () => {
-      await cluster.client.call("alarms.disarm", { member: ended!.member, alarm: ended!.alarm });
+    act={async (client) => {
+      await client.call("alarms.disarm", { member: ended!.member, alarm: ended!.alarm });
       alarms.reload();
     }}
     close={() => (ended = null)}

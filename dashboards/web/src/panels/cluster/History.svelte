@@ -39,7 +39,7 @@
     verb="Compact"
     name="compact"
     isReady={isWell}
-    act={() => cluster.client.call("kv.compact", { revision: wanted })}
+    act={(client) => client.call("kv.compact", { revision: wanted })}
     close={() => (isAsking = false)}
   >
     <p>

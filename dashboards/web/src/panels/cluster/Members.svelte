@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { MemberInfo } from "coordinator-sdk/protocol";
 
+  import type { Confirmed } from "../../lib/destructive";
   import { isReached, logSystem } from "../../lib/standing";
   import { count, inOrder, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
@@ -37,20 +38,20 @@
     return Math.floor(number / 2) + 1;
   }
 
-  const ACTS: Record<Act, { verb: string; call: (member: string) => Promise<unknown> }> = {
+  const ACTS: Record<Act, { verb: string; call: (client: Confirmed, member: string) => Promise<unknown> }> = {
     promote: {
       verb: "Promote",
-      call: (member) => cluster.client.call("members.promote", { member }),
+      call: (client, member) => client.call("members.promote", { member }),
     },
-    remove: { verb: "Remove", call: (member) => cluster.client.call("members.remove", { member }) },
+    remove: { verb: "Remove", call: (client, member) => client.call("members.remove", { member }) },
     lead: {
       verb: "Transfer leadership",
-      call: (member) => cluster.client.call("cluster.move_leader", { member }),
+      call: (client, member) => client.call("cluster.move_leader", { member }),
     },
   };
 
-  async function act(): Promise<void> {
-    await ACTS[chosen!.act].call(chosen!.member.member);
+  async function act(client: Confirmed): Promise<void> {
+    await ACTS[chosen!.act].call(client, chosen!.member.member);
     members.reload();
   }
 </script>

@@ -1,10 +1,11 @@
 <!-- Who changed a document, or its trial version, newest first. -->
 <script lang="ts">
   import { encoded, type Bytes } from "../../lib/bytes";
-  import { count, moment } from "../../lib/format";
+  import { count } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
+  import { moment } from "../../state/times.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Since from "../../ui/Since.svelte";
 

@@ -15,6 +15,7 @@
   import { problemsOf } from "../../ui/problems";
   import Since from "../../ui/Since.svelte";
   import { backlogOf, describeBacklog, POLL_MS, trendOf, type Sample } from "./backlog";
+  import Connected from "./Connected.svelte";
   import InFlight from "./InFlight.svelte";
   import Letters from "./Letters.svelte";
   import Positions from "./Positions.svelte";
@@ -52,7 +53,7 @@
   {#snippet summary()}
     Consumes <span class="name">{group.patterns.join(", ") || group.pattern}</span>{#if headers}
       {" "}with the headers <span class="name">{headers}</span>{/if}.
-    {#if group.is_stopped}<strong class="warn">Delivery is stopped until dead letters are retried or deleted.</strong>{/if}
+    {#if group.is_stopped}<strong class="warn">Delivery is stopped until dead letters are replayed or deleted.</strong>{/if}
   {/snippet}
   {#snippet actions()}
     {#if session.mayChange("topic:operate", group.pattern)}
@@ -111,6 +112,7 @@
     </p>
   </Card>
   {#if !place.isPast}
+    <Connected {group} />
     <Card title="Messages in flight"><InFlight {group} /></Card>
     {#if group.dead}<Letters {group} />{/if}
     <div class="columns">
@@ -135,7 +137,7 @@
     title="Delete {name}?"
     verb="Delete consumer group"
     {name}
-    act={() => cluster.client.call("consumers.remove", { namespace: place.namespace, name })}
+    act={(client) => client.call("consumers.remove", { namespace: place.namespace, name })}
     close={() => (dialog = "")}
   >
     <p>

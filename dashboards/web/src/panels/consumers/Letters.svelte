@@ -1,4 +1,4 @@
-<!-- The oldest dead letters of a group, which can be retried or deleted. -->
+<!-- The oldest dead letters of a group, which can be replayed or deleted. -->
 <script lang="ts">
   import type { ConsumerGroupInfo, DeadLetter } from "coordinator-sdk/protocol";
 
@@ -21,23 +21,20 @@
   const attempt = new Attempt();
 
   let isDeleting = $state(false);
+  let deleted = $state.raw<DeadLetter>();
 
-  type Change = "consumers.replay" | "consumers.drop";
+  const request = $derived({ namespace: place.namespace, name: group.name });
 
-  function change(operation: Change, ids: string[]): void {
-    void attempt.run(async () => {
-      const { namespace } = place;
-      await cluster.client.call(operation, { namespace, name: group.name, ids });
-      answer.reload();
-    });
+  function replay(id: string): void {
+    void attempt.run(() => cluster.client.call("consumers.replay", { ...request, ids: [id] }).then(() => answer.reload()));
   }
 
   /** Change all current dead letters, a hundred at a time; newer ones sort after them. */
-  async function changeAll(operation: Change): Promise<void> {
-    const request = { namespace: place.namespace, name: group.name };
+  async function changeAll(change: (target: typeof request) => Promise<{ count: number }>): Promise<void> {
+    const target = request;
     let left = group.dead;
     while (left > 0) {
-      const { count } = await cluster.client.call(operation, request);
+      const { count } = await change(target);
       left = count ? left - count : 0;
     }
     answer.reload();
@@ -50,20 +47,21 @@
     { title: "Last error", value: ({ reason }) => reason, tone: () => "bad" },
     { title: "Attempts", kind: "number", width: 90, value: ({ tries }) => tries },
     { title: "Since failure", kind: "age", width: 115, value: ({ died_ms }) => died_ms },
-    { title: "Actions", width: 155, cell: actions, isTitleHidden: true },
+    { title: "Actions", width: 170, cell: actions, isTitleHidden: true },
   ];
 </script>
 
 {#snippet payload(letter: DeadLetter)}
   <span class="lines"><span class="name">{shown(bytesOf(letter, "payload").subarray(0, 900))}</span></span>
 {/snippet}
-{#snippet actions({ id, topic, sequence }: DeadLetter)}
+{#snippet actions(letter: DeadLetter)}
+  {@const { id, topic, sequence } = letter}
   {#if session.mayChange("topic:operate", topic)}
-    <button type="button" class="small" disabled={attempt.isBusy} onclick={() => change("consumers.replay", [id])}>
-      Retry<span class="visually-hidden"> {topic} #{count(sequence)}</span>
+    <button type="button" class="small" disabled={attempt.isBusy} onclick={() => replay(id)}>
+      Replay<span class="visually-hidden"> {topic} #{count(sequence)}</span>
     </button>
-    <button type="button" class="small danger" disabled={attempt.isBusy} onclick={() => change("consumers.drop", [id])}>
-      Delete<span class="visually-hidden"> {topic} #{count(sequence)}</span>
+    <button type="button" class="small danger" disabled={attempt.isBusy} onclick={() => (deleted = letter)}>
+      Delete…<span class="visually-hidden"> {topic} #{count(sequence)}</span>
     </button>
   {/if}
 {/snippet}
@@ -75,7 +73,8 @@
         type="button"
         class="small"
         disabled={attempt.isBusy}
-        onclick={() => void attempt.run(() => changeAll("consumers.replay"))}>Retry all</button
+        onclick={() => void attempt.run(() => changeAll((target) => cluster.client.call("consumers.replay", target)))}
+        >Replay all</button
       >
       <button type="button" class="small danger" onclick={() => (isDeleting = true)}>Delete all…</button>
     {/if}
@@ -98,9 +97,19 @@
     title="Delete all dead letters in {group.name}?"
     verb="Delete all"
     name={group.name}
-    act={() => changeAll("consumers.drop")}
+    act={(client) => changeAll((target) => client.call("consumers.drop", target))}
     close={() => (isDeleting = false)}
   >
     <p>If a topic no longer retains one of these messages, the message will be lost permanently.</p>
+  </Confirm>
+{:else if deleted}
+  {@const { id, topic, sequence } = deleted}
+  <Confirm
+    title="Delete the dead letter {topic} #{count(sequence)}?"
+    verb="Delete dead letter"
+    act={(client) => client.call("consumers.drop", { ...request, ids: [id] }).then(() => answer.reload())}
+    close={() => (deleted = undefined)}
+  >
+    <p>If the topic no longer retains this message, the message will be lost permanently.</p>
   </Confirm>
 {/if}

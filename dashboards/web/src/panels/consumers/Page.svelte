@@ -7,6 +7,8 @@
   import { place } from "../../state/place.svelte";
   import { read, resource } from "../../state/resource.svelte";
   import Listing from "../../ui/Listing.svelte";
+  import { matching } from "../../ui/matching";
+  import { badgesOf } from "../../ui/problems";
   import type { Column } from "../../ui/table";
   import { backlogOf, describeBacklog } from "./backlog";
   import Group from "./Group.svelte";
@@ -21,13 +23,15 @@
   });
   const groups = $derived(answer.value?.groups ?? []);
   const dead = $derived(groups.reduce((sum, group) => sum + group.dead, 0));
-  const matching = $derived(
-    place.name || place.isPast
-      ? []
-      : groups.filter((group) => wordsOf(group).some((word) => word.includes(place.wanted))),
+  const listed = $derived(place.name || place.isPast ? [] : groups);
+  /** These get their backlogs first. The choice must not depend on the backlogs themselves. */
+  const preferred = $derived.by((): readonly ConsumerGroupInfo[] =>
+    matching(listed, COLUMNS.filter(({ title }) => title !== "Backlog"), ({ name }) => [name, ...badgesOf("consumers", name)]),
   );
   /** A text, so that a reloaded list with the same names does not reload the backlogs. */
-  const counted = $derived(JSON.stringify(matching.slice(0, GROUPS_COUNTED).map(({ name }) => name)));
+  const counted = $derived(
+    JSON.stringify([...new Set([...preferred, ...listed])].slice(0, GROUPS_COUNTED).map(({ name }) => name).sort()),
+  );
   const backlogs = resource({
     key: () => counted,
     ask: async () => {
@@ -63,10 +67,6 @@
     },
   ];
 
-  function wordsOf({ name, pattern }: ConsumerGroupInfo): string[] {
-    return [name, pattern];
-  }
-
   function withBacklog<T>(group: ConsumerGroupInfo, use: (...args: Parameters<typeof backlogOf>) => T): T | undefined {
     const positions = backlogs.value?.get(group.name);
     return positions && use(group, positions);
@@ -80,14 +80,12 @@
   columns={COLUMNS}
   noun="consumer group"
   about="{plural(groups.length, 'consumer group')}{dead ? `, ${plural(dead, 'dead letter')}` : ''}."
-  filter="name or topic"
-  {wordsOf}
   none="There are no consumer groups"
   command="coordctl consumer run billing 'orders.>' -- ./bill.sh"
 >
   {#snippet detail(group)}<Group {group} />{/snippet}
 </Listing>
-{#if matching.length > GROUPS_COUNTED}
+{#if preferred.length > GROUPS_COUNTED}
   <p class="small dim">
     The backlog is shown and sorted only for the first {GROUPS_COUNTED} groups by name. Use the filter to see other groups.
   </p>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { ConsumerGroupInfo } from "coordinator-sdk/protocol";
 
-  import { cluster } from "../../state/cluster.svelte";
+  import type { Confirmed } from "../../lib/destructive";
   import { place } from "../../state/place.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -16,8 +16,8 @@
   let hold = $state(now.hold);
   const isWell = $derived([seconds, tries].every((least) => Number.isFinite(least) && least >= 1));
 
-  function act(): Promise<unknown> {
-    return cluster.client.call("consumers.set", {
+  function act(client: Confirmed): Promise<unknown> {
+    return client.call("consumers.set", {
       ...{ namespace: place.namespace, name: group.name },
       ...{ ack_within_ms: Math.round(seconds * 1_000), tries: Math.round(tries) },
       // Send `hold` only if it changed: setting it needs an extra permission.

@@ -4,7 +4,6 @@
   import { bytesOf, shown } from "../../lib/bytes";
   import type { Kind } from "../../lib/grants";
   import { plural, process } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -17,7 +16,6 @@
     noun: "election",
     about: (led, standing) =>
       `${plural(led, "election")} with a leader, ${plural(standing, "candidate")} waiting.`,
-    filter: "name or leader",
     none: "No elections have a leader",
     free: "has no leader",
     command: "coordctl elect scheduler host-1",
@@ -33,8 +31,8 @@
     verb: "Remove leader",
     question: "Remove the leader of",
     hasReason: false,
-    end: (name, { ticket }) =>
-      cluster.client.call("elections.cancel", { namespace: place.namespace, name, ticket }),
+    end: (client, name, { ticket }) =>
+      client.call("elections.cancel", { namespace: place.namespace, name, ticket }),
   };
 
   const COLUMNS: Column<ElectionInfo>[] = [

@@ -3,7 +3,6 @@
 
   import type { Grant, Kind } from "../../lib/grants";
   import { count, plural, process } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -32,7 +31,6 @@
     grantOf,
     noun: "group",
     about: (groups) => `${plural(groups, "group")}.`,
-    filter: "name",
     none: "No groups have participants",
     free: "has no participants",
     command: 'async with client.groups.join("training") as participant: ...',
@@ -47,8 +45,8 @@
     verb: "Remove participant",
     question: "Remove a participant from",
     hasReason: true,
-    end: (name, { ticket }, reason) =>
-      cluster.client.call("groups.remove", { namespace: place.namespace, name, ticket, reason }),
+    end: (client, name, { ticket }, reason) =>
+      client.call("groups.remove", { namespace: place.namespace, name, ticket, reason }),
   };
 
   const COLUMNS: Column<GroupInfo>[] = [

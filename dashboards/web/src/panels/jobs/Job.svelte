@@ -2,8 +2,8 @@
 <script lang="ts">
   import type { JobInfo, JobRun } from "coordinator-sdk/protocol";
 
+  import type { Confirmed } from "../../lib/destructive";
   import { count, process } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -23,9 +23,9 @@
   const last = $derived(job.last);
   const mayDelete = $derived(last && !runner && session.mayChange("job:operate", job.name));
 
-  function remove(): Promise<unknown> {
+  function remove(client: Confirmed): Promise<unknown> {
     const { token } = deleted!;
-    return cluster.client.call("jobs.forget", { namespace: place.namespace, name: job.name, token });
+    return client.call("jobs.forget", { namespace: place.namespace, name: job.name, token });
   }
 </script>
 

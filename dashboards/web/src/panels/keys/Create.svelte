@@ -1,5 +1,6 @@
 <script lang="ts">
   import { encodeText } from "../../lib/bytes";
+  import type { Confirmed } from "../../lib/destructive";
   import { place } from "../../state/place.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -12,8 +13,8 @@
   let name = $state(begin);
   let value = $state("");
 
-  async function act(): Promise<void> {
-    await write(encodeText(name), encodeText(value), 0);
+  async function act(client: Confirmed): Promise<void> {
+    await write(client, encodeText(name), encodeText(value), 0);
     place.go("keys", ["key", name], place.filters);
   }
 </script>

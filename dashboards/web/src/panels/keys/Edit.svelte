@@ -40,7 +40,7 @@
   verb="Save"
   isDanger={false}
   isReady={isWell}
-  act={() => write(key, toBase64(bytes()), base?.mod_revision ?? 0)}
+  act={(client) => write(client, key, toBase64(bytes()), base?.mod_revision ?? 0)}
   {close}
 >
   <p class="small dim">

@@ -1,11 +1,12 @@
 <!-- Every retained change of a key, deletions too, with who made it and when. -->
 <script lang="ts">
   import { base64Of, encoded, type Bytes } from "../../lib/bytes";
-  import { count, moment } from "../../lib/format";
+  import { count } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
+  import { moment } from "../../state/times.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Since from "../../ui/Since.svelte";
 

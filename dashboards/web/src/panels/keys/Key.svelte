@@ -107,7 +107,7 @@
     title="Delete {name}?"
     verb="Delete key"
     {name}
-    act={() => remove(key, deleted!.mod_revision)}
+    act={(client) => remove(client, key, deleted!.mod_revision)}
     close={() => (deleted = null)}
   >
     <p>

@@ -4,12 +4,12 @@ import { CoordinatorError } from "coordinator-sdk/connection";
 import type { Txn } from "coordinator-sdk/protocol";
 
 import { encoded, type Bytes } from "../../lib/bytes";
-import { cluster } from "../../state/cluster.svelte";
+import type { Confirmed } from "../../lib/destructive";
 
 type Change = NonNullable<Txn["success"]>[number];
 
-async function unless(key: Bytes, modRevision: number, change: Change): Promise<void> {
-  const answer = await cluster.client.call("kv.txn", {
+async function unless(client: Confirmed, key: Bytes, modRevision: number, change: Change): Promise<void> {
+  const answer = await client.call("kv.txn", {
     compare: [{ target: "mod", result: "equal", ...encoded({ key }), number: modRevision }],
     success: [change],
     failure: [],
@@ -23,11 +23,11 @@ async function unless(key: Bytes, modRevision: number, change: Change): Promise<
 }
 
 /** Write a key if its mod revision matches; 0 means that it must not exist. */
-export function write(key: Bytes, value: Bytes, modRevision: number): Promise<void> {
-  return unless(key, modRevision, { type: "put", ...encoded({ key, value }), ignore_lease: modRevision > 0 });
+export function write(client: Confirmed, key: Bytes, value: Bytes, modRevision: number): Promise<void> {
+  return unless(client, key, modRevision, { type: "put", ...encoded({ key, value }), ignore_lease: modRevision > 0 });
 }
 
 /** Delete a key if its mod revision matches. */
-export function remove(key: Bytes, modRevision: number): Promise<void> {
-  return unless(key, modRevision, { type: "delete", ...encoded({ key }) });
+export function remove(client: Confirmed, key: Bytes, modRevision: number): Promise<void> {
+  return unless(client, key, modRevision, { type: "delete", ...encoded({ key }) });
 }

@@ -2,8 +2,8 @@
 <script lang="ts">
   import type { LatchInfo } from "coordinator-sdk/protocol";
 
+  import type { Confirmed } from "../../lib/destructive";
   import { count } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
   import Card from "../../ui/Card.svelte";
@@ -17,8 +17,8 @@
   let isAsking = $state(false);
   const name = $derived(latch.name);
 
-  function reset(): Promise<unknown> {
-    return cluster.client.call("latches.reset", { namespace: place.namespace, name });
+  function reset(client: Confirmed): Promise<unknown> {
+    return client.call("latches.reset", { namespace: place.namespace, name });
   }
 </script>
 

@@ -3,7 +3,6 @@
 
   import type { Grant, Kind } from "../../lib/grants";
   import { plural, process } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -28,7 +27,6 @@
     grantOf,
     noun: "lock",
     about: (held, waiting) => `${plural(held, "lock")} held, ${plural(waiting, "client")} waiting.`,
-    filter: "name or owner",
     none: "No locks are held",
     free: "is not held",
     command: "coordctl lock nightly-report -- ./report.sh",
@@ -37,8 +35,8 @@
     verb: "Release lock",
     question: "Release",
     hasReason: true,
-    end: (name, { token, ticket }, reason, isShared) =>
-      cluster.client.call("locks.force_release", {
+    end: (client, name, { token, ticket }, reason, isShared) =>
+      client.call("locks.force_release", {
         namespace: place.namespace,
         name,
         reason,

@@ -3,19 +3,19 @@
   import { refusalOf } from "../../lib/login";
   import { TRAFFIC } from "../../lib/series";
   import { cluster } from "../../state/cluster.svelte";
-  import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Charts from "../../ui/Charts.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
+  import { isMatch } from "../../ui/matching";
   import Rows from "../../ui/Rows.svelte";
   import { DRAWINGS } from "./charts";
   import { parse, type Exposition } from "./exposition";
 
   const scraped = resource({ ask: scrape, everyMs: 5_000, isLiveOnly: true });
-  const samples = $derived((scraped.value?.samples ?? []).filter(({ name }) => name.includes(place.wanted)));
+  const samples = $derived((scraped.value?.samples ?? []).filter(({ name, value }) => isMatch(`${name} ${value}`)));
 
   async function scrape(): Promise<Exposition> {
     const answer = await fetch("/metrics");
@@ -35,7 +35,7 @@
 <Card title="All metrics for {location.host}">
   {#snippet aside()}
     {plural(samples.length, "sample")}
-    <Filter label="Filter metrics by name or label" />
+    <Filter label="Filter metrics" />
   {/snippet}
   {#if scraped.error}
     <p class="bad" role="alert">The metrics could not be loaded: {scraped.error.message}</p>

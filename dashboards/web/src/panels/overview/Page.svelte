@@ -1,11 +1,12 @@
 <script lang="ts">
-  import { clock, count, plural } from "../../lib/format";
+  import { count, plural } from "../../lib/format";
   import { TRAFFIC } from "../../lib/series";
   import { verdict } from "../../lib/verdict";
   import { cluster } from "../../state/cluster.svelte";
   import { health, toneOf } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
   import { session } from "../../state/session.svelte";
+  import { clock } from "../../state/times.svelte";
   import Card from "../../ui/Card.svelte";
   import Charts from "../../ui/Charts.svelte";
   import Findings from "../../ui/Findings.svelte";

@@ -2,9 +2,10 @@
 <script lang="ts">
   import type { ClusterEvent } from "coordinator-sdk/protocol";
 
-  import { clock, count } from "../../lib/format";
+  import { count } from "../../lib/format";
   import { health } from "../../state/health.svelte";
   import { place } from "../../state/place.svelte";
+  import { clock } from "../../state/times.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Sentence from "../../ui/Sentence.svelte";
 
@@ -60,7 +61,7 @@
 
   li {
     display: grid;
-    grid-template-columns: 62px 14px minmax(0, 1fr);
+    grid-template-columns: max-content 14px minmax(0, 1fr);
     gap: 6px;
     align-items: baseline;
     padding: 4px 0;

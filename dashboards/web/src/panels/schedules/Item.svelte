@@ -3,7 +3,6 @@
   import type { ScheduledRunInfo, ScheduleWorker } from "coordinator-sdk/protocol";
 
   import { count, process, span } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
@@ -53,7 +52,7 @@
   let change = $state<Change | null>(null);
 
   const RUN_COLUMNS: Column<ScheduledRunInfo>[] = [
-    { title: "Scheduled time", kind: "name", width: 170, value: ({ planned_ms }) => planned_ms, text: planned },
+    { title: "Scheduled time", kind: "name", width: 200, value: ({ planned_ms }) => planned_ms, text: planned },
     {
       title: "State",
       width: 140,
@@ -136,7 +135,7 @@
     {verb}
     name={change === "remove" ? name : ""}
     {isDanger}
-    act={() => cluster.client.call(`schedules.${change!}`, { namespace: place.namespace, name })}
+    act={(client) => client.call(`schedules.${change!}`, { namespace: place.namespace, name })}
     close={() => (change = null)}
   >
     <p>{words}</p>

@@ -3,14 +3,15 @@
   import type { ScheduleInfo } from "coordinator-sdk/protocol";
 
   import { count, plural } from "../../lib/format";
-  import { href, place } from "../../state/place.svelte";
+  import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
-  import { problemsOf } from "../../ui/problems";
+  import { matching } from "../../ui/matching";
+  import { badgesOf, problemsOf } from "../../ui/problems";
   import type { Column } from "../../ui/table";
   import { next, tone } from "./schedules";
 
@@ -45,14 +46,14 @@
       {plural(schedules.length, "schedule")}{#if idle}, {count(idle)} without a worker{/if}.
     {/if}
   {/snippet}
-  {#snippet actions()}<Filter label="Filter schedules by name" />{/snippet}
+  {#snippet actions()}<Filter label="Filter schedules" />{/snippet}
 </Head>
 
 <Card>
   <List
     of={answer}
     total={schedules.length}
-    items={schedules.filter(({ name }) => name.includes(place.wanted))}
+    items={matching(schedules, COLUMNS, ({ name }) => badgesOf("schedules", name))}
     keyOf={({ name }) => name}
     href={({ name }) => href("schedules", [name])}
     problems={({ name }) => problemsOf("schedules", name)}

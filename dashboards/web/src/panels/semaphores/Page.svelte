@@ -3,7 +3,6 @@
 
   import type { Grant, Kind } from "../../lib/grants";
   import { count, plural, process } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import Grants from "../../ui/Grants.svelte";
   import type { Column } from "../../ui/table";
@@ -21,7 +20,6 @@
     grantOf,
     noun: "semaphore",
     about: (used, waiting) => `${plural(used, "semaphore")} in use, ${plural(waiting, "client")} waiting.`,
-    filter: "name",
     none: "No semaphores are in use",
     free: "is not in use",
     command: "coordctl lock gpu --permits 4 -- ./train.sh",
@@ -31,8 +29,8 @@
     verb: "Release permits",
     question: "Release permits for",
     hasReason: true,
-    end: (name, { ticket }, reason) =>
-      cluster.client.call("semaphores.cancel", { namespace: place.namespace, name, ticket, reason }),
+    end: (client, name, { ticket }, reason) =>
+      client.call("semaphores.cancel", { namespace: place.namespace, name, ticket, reason }),
   };
 
   const COLUMNS: Column<SemaphoreInfo>[] = [

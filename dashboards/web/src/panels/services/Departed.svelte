@@ -3,10 +3,11 @@
   import type { Result } from "coordinator-sdk/connection";
   import { untrack } from "svelte";
 
-  import { href, place } from "../../state/place.svelte";
+  import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
-  import { problemsOf } from "../../ui/problems";
+  import { matching } from "../../ui/matching";
+  import { badgesOf, problemsOf } from "../../ui/problems";
   import Table from "../../ui/Table.svelte";
   import type { Column } from "../../ui/table";
 
@@ -14,9 +15,7 @@
   let { present }: { present: Set<string> } = $props();
 
   const answer = read("services.departed", undefined, { everyMs: 10_000 });
-  const services = $derived(
-    (answer.value?.services ?? []).filter(({ service }) => !present.has(service) && service.includes(place.wanted)),
-  );
+  const departed = $derived((answer.value?.services ?? []).filter(({ service }) => !present.has(service)));
   const size = $derived(present.size);
   $effect(() => {
     void size;
@@ -35,6 +34,7 @@
     },
     { title: "Empty for", kind: "age", width: 120, value: ({ left_ms }) => left_ms },
   ];
+  const services = $derived(matching(departed, COLUMNS, ({ service }) => badgesOf("services", service)));
 </script>
 
 {#if services.length}

@@ -3,10 +3,13 @@
   import type { Instance } from "coordinator-sdk/protocol";
   import { onDestroy, untrack } from "svelte";
 
+  import { span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { href, place } from "../../state/place.svelte";
   import { resource, type Resource } from "../../state/resource.svelte";
+  import { ticking } from "../../state/ticking.svelte";
   import List from "../../ui/List.svelte";
+  import { matching } from "../../ui/matching";
   import Since from "../../ui/Since.svelte";
   import { SIGNS, STATUSES } from "../../ui/statuses";
   import type { Column } from "../../ui/table";
@@ -25,15 +28,16 @@
   /** The most instances whose history one request returns. */
   const HISTORIES_MAX = 100;
   const status = $derived(place.filters.get("status") ?? "");
-  const shown = $derived(
+  const ordered = $derived(
     (of.value ?? [])
-      .filter((instance) => (!status || instance.status === status) && matches(instance))
+      .filter((instance) => !status || instance.status === status)
       .toSorted((a, b) => rank(a) - rank(b) || (a.instance < b.instance ? -1 : 1)),
   );
 
   const ages = resource({
     ask: async () => {
-      const instances = shown.slice(0, HISTORIES_MAX).map(({ instance }) => instance);
+      // Rows that do not match yet may match by their age.
+      const instances: string[] = [...new Set([...shown, ...ordered])].slice(0, HISTORIES_MAX).map(({ instance }) => instance);
       if (!instances.length || place.isPast) return undefined;
       const answer = await cluster.client.call("services.history", { namespace: place.namespace, service, instances });
       return new Map(answer.instances.map((history) => [history.instance, history]));
@@ -44,7 +48,7 @@
   // A status change reloads the ages, at most once a second.
   let reloadTimer = 0;
   $effect(() => {
-    void shown;
+    void [ordered, place.wanted];
     reloadTimer ||= window.setTimeout(
       () => {
         reloadTimer = 0;
@@ -57,13 +61,14 @@
 
   const COLUMNS: Column<Instance>[] = [
     { title: "Instance", kind: "name", value: ({ instance }) => instance, note: addressOf },
-    { title: "Status", value: rank, cell: state },
-    { title: "Time in status", kind: "age", width: 115, value: (instance) => ageOf(instance)?.since_ms, cell: age, isOptional: true },
+    { title: "Status", value: rank, text: ({ status, status_reason }) => `${status} ${status_reason}`, cell: state },
+    { title: "Time in status", kind: "age", width: 115, value: (instance) => ageOf(instance)?.since_ms, text: ageText, cell: age, isOptional: true },
     { title: "Zone", width: 110, value: ({ zone }) => zone, isOptional: true },
     { title: "Version", width: 90, value: ({ version }) => version, isOptional: true },
-    { title: "Tags", cell: tags, isOptional: true },
+    { title: "Tags", text: (instance) => tagsOf(instance).join(" "), cell: tags, isOptional: true },
   ];
   const ACTIONS: Column<Instance> = { title: "Actions", width: 225, cell: actions, isTitleHidden: true, isOptional: true };
+  const shown: readonly Instance[] = $derived(matching(ordered, COLUMNS));
 
   /** Sort key: unknown statuses first, then from worst to best. */
   function rank({ status }: Instance): number {
@@ -76,9 +81,9 @@
     return history?.status === status ? history : undefined;
   }
 
-  function matches({ instance, address, zone, version, status_reason, tags }: Instance): boolean {
-    const words = [instance, address, zone, version, status_reason, ...tags];
-    return words.some((word) => word.includes(place.wanted));
+  function ageText(instance: Instance): string {
+    const history = ageOf(instance);
+    return history?.since_ms ? `${history.is_since_exact ? "" : "at least "}${span(ticking.now - history.since_ms)}` : "";
   }
 
   function addressOf({ address, port }: Instance): string {

@@ -2,10 +2,11 @@
 <script lang="ts">
   import type { Instance } from "coordinator-sdk/protocol";
 
-  import { count, moment, plural } from "../../lib/format";
+  import { count, plural } from "../../lib/format";
   import { href, place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
+  import { moment } from "../../state/times.svelte";
   import Card from "../../ui/Card.svelte";
   import Detail from "../../ui/Detail.svelte";
   import Fields from "../../ui/Fields.svelte";
@@ -76,7 +77,7 @@
   {/snippet}
   {#snippet actions()}
     <StatusFilter />
-    <Filter label="Filter instances by ID, address, zone, version or tag" />
+    <Filter label="Filter instances" />
   {/snippet}
   {#if reasons.length}
     <Card title="Status reasons">

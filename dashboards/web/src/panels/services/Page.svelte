@@ -8,9 +8,10 @@
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
-  import { problemsOf } from "../../ui/problems";
+  import { matching } from "../../ui/matching";
+  import { badgesOf, problemsOf } from "../../ui/problems";
   import Statuses from "../../ui/Statuses.svelte";
-  import { trouble } from "../../ui/statuses";
+  import { STATUSES, trouble } from "../../ui/statuses";
   import type { Column } from "../../ui/table";
   import Departed from "./Departed.svelte";
   import StatusFilter from "./StatusFilter.svelte";
@@ -20,14 +21,14 @@
   const services = $derived(answer.value?.services ?? []);
   const shown = $derived(
     services
-      .filter(({ service, statuses }) => service.includes(place.wanted) && (!status || statuses[status]))
+      .filter(({ statuses }) => !status || statuses[status])
       .toSorted((a, b) => trouble(b) - trouble(a) || (a.service < b.service ? -1 : 1)),
   );
   const instances = $derived(services.reduce((sum, service) => sum + service.instances, 0));
 
   const COLUMNS: Column<ServiceSummary>[] = [
     { title: "Name", kind: "name", value: ({ service }) => service },
-    { title: "Status", value: (service) => -trouble(service), cell: health, isOptional: true },
+    { title: "Status", value: (service) => -trouble(service), text: statusText, cell: health, isOptional: true },
     {
       title: "Healthy",
       kind: "number",
@@ -37,6 +38,10 @@
       tone: (service) => (!healthy(service) ? "bad" : trouble(service) ? "warn" : ""),
     },
   ];
+
+  function statusText({ statuses }: ServiceSummary): string {
+    return STATUSES.flatMap((name) => (statuses[name] ? `${count(statuses[name])} ${name}` : [])).join(" ");
+  }
 
   /** The number of instances that discovery returns. */
   function healthy({ statuses }: ServiceSummary): number {
@@ -54,7 +59,7 @@
   {/snippet}
   {#snippet actions()}
     <StatusFilter />
-    <Filter label="Filter services by name" />
+    <Filter label="Filter services" />
   {/snippet}
 </Head>
 
@@ -62,7 +67,7 @@
   <List
     of={answer}
     total={services.length}
-    items={shown}
+    items={matching(shown, COLUMNS, ({ service }) => badgesOf("services", service))}
     keyOf={({ service }) => service}
     href={({ service }) => href("services", [service])}
     problems={({ service }) => problemsOf("services", service)}

@@ -1,7 +1,7 @@
 <script lang="ts">
   import type { Instance } from "coordinator-sdk/protocol";
 
-  import { cluster } from "../../state/cluster.svelte";
+  import type { Confirmed } from "../../lib/destructive";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
 
@@ -19,9 +19,9 @@
   });
   let reason = $state("");
 
-  function act(): Promise<unknown> {
+  function act(client: Confirmed): Promise<unknown> {
     const { namespace, service, instance: id } = instance;
-    return cluster.client.call("services.set_status", {
+    return client.call("services.set_status", {
       ...{ namespace, service, instance: id, status },
       reason: reason.trim(),
     });

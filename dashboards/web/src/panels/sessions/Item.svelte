@@ -4,6 +4,7 @@
   import type { LeaseInfo, SessionInfo } from "coordinator-sdk/protocol";
 
   import { decoded, shown, toBase64 } from "../../lib/bytes";
+  import type { Confirmed } from "../../lib/destructive";
   import { partsOf } from "../../lib/keynames";
   import { count, plural, process, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
@@ -60,10 +61,10 @@
     return isLinked ? href(domain, [parts.join("/")]) : undefined;
   }
 
-  function end(): Promise<unknown> {
+  function end(client: Confirmed): Promise<unknown> {
     return info
-      ? cluster.client.call("sessions.close", { session: id })
-      : cluster.client.call("leases.revoke", { lease: id });
+      ? client.call("sessions.close", { session: id })
+      : client.call("leases.revoke", { lease: id });
   }
 </script>
 

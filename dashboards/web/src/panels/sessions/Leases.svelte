@@ -5,8 +5,9 @@
   import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import List from "../../ui/List.svelte";
+  import { matching } from "../../ui/matching";
   import type { Column } from "../../ui/table";
-  import Time from "./Time.svelte";
+  import Time, { timeLeft } from "./Time.svelte";
 
   const answer = read("leases.list", undefined, { everyMs: 3_000 });
   const leases = $derived(
@@ -15,7 +16,7 @@
 
   const COLUMNS: Column<LeaseInfo>[] = [
     { title: "Lease", kind: "name", value: ({ lease }) => lease },
-    { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, cell: remaining },
+    { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, text: ({ remaining_ms }) => timeLeft(remaining_ms), cell: remaining },
     { title: "TTL", kind: "number", width: 90, value: ({ ttl_ms }) => ttl_ms, text: ({ ttl_ms }) => span(ttl_ms), isOptional: true },
   ];
 </script>
@@ -24,7 +25,8 @@
 
 <List
   of={answer}
-  items={leases}
+  total={leases.length}
+  items={matching(leases, COLUMNS)}
   columns={COLUMNS}
   keyOf={({ lease }) => lease}
   href={({ lease }) => href("sessions", [lease])}

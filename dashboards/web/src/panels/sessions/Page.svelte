@@ -2,31 +2,31 @@
   import type { SessionInfo } from "coordinator-sdk/protocol";
 
   import { count, plural, process, span } from "../../lib/format";
-  import { href, place } from "../../state/place.svelte";
+  import { href } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
+  import { matching } from "../../ui/matching";
   import type { Column } from "../../ui/table";
   import Leases from "./Leases.svelte";
-  import Time from "./Time.svelte";
+  import Time, { timeLeft } from "./Time.svelte";
 
   const HOLDS_SHOWN = 3;
   const answer = read("sessions.list", undefined, { everyMs: 2_000 });
   const sessions = $derived(answer.value?.sessions ?? []);
   // Sessions closest to expiry come first.
-  const shown = $derived(sessions.filter(fits).toSorted((a, b) => a.remaining_ms - b.remaining_ms));
+  const shown = $derived(sessions.toSorted((a, b) => a.remaining_ms - b.remaining_ms));
 
-  function fits({ session, application, host, actor, pid, holds }: SessionInfo): boolean {
-    const words = [session, application, host, actor, String(pid), ...holds];
-    return words.some((word) => word.includes(place.wanted));
+  function moreOf(holds: string[]): string {
+    return holds.length > HOLDS_SHOWN ? `and ${count(holds.length - HOLDS_SHOWN)} more` : "";
   }
 
   const COLUMNS: Column<SessionInfo>[] = [
     { title: "Process", kind: "name", value: process, note: ({ session, actor }) => (actor ? `${session} · ${actor}` : session) },
-    { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, cell: remaining },
-    { title: "Holds", value: ({ holds }) => holds.length, cell: held, isOptional: true },
+    { title: "Remaining", width: 130, value: ({ remaining_ms }) => remaining_ms, text: ({ remaining_ms }) => timeLeft(remaining_ms), cell: remaining },
+    { title: "Holds", value: ({ holds }) => holds.length, text: ({ holds }) => [...holds.slice(0, HOLDS_SHOWN), moreOf(holds)].join(" "), cell: held, isOptional: true },
     { title: "TTL", kind: "number", width: 90, value: ({ ttl_ms }) => ttl_ms, text: ({ ttl_ms }) => span(ttl_ms), isOptional: true },
     { title: "Age", kind: "age", width: 100, value: ({ opened_ms }) => opened_ms, isOptional: true },
   ];
@@ -35,7 +35,7 @@
 {#snippet remaining({ remaining_ms, ttl_ms }: SessionInfo)}<Time leftMs={remaining_ms} ttlMs={ttl_ms} />{/snippet}
 {#snippet held({ holds }: SessionInfo)}
   {#each holds.slice(0, HOLDS_SHOWN) as name (name)}<span class="tag cut">{name}</span>{" "}{/each}
-  {#if holds.length > HOLDS_SHOWN}<span class="small dim">and {count(holds.length - HOLDS_SHOWN)} more</span>{/if}
+  <span class="small dim">{moreOf(holds)}</span>
 {/snippet}
 
 <Head title="Sessions and leases">
@@ -44,13 +44,13 @@
       {plural(sessions.length, "session")}. When a session expires, everything that it holds is released.
     {/if}
   {/snippet}
-  {#snippet actions()}<Filter label="Filter sessions by process, user or held object" />{/snippet}
+  {#snippet actions()}<Filter label="Filter sessions and leases" />{/snippet}
 </Head>
 <Card title="Sessions">
   <List
     of={answer}
     total={sessions.length}
-    items={shown}
+    items={matching(shown, COLUMNS, ({ holds }) => holds)}
     columns={COLUMNS}
     keyOf={({ session }) => session}
     href={({ session }) => href("sessions", [session])}

@@ -7,6 +7,7 @@
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
+  import { parseMoment, zoneHint } from "../../state/times.svelte";
   import Card from "../../ui/Card.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Loaded from "../../ui/Loaded.svelte";
@@ -35,7 +36,7 @@
   }
 
   function goToTime(text: string): void {
-    const ms = new Date(text).getTime();
+    const ms = parseMoment(text);
     if (!Number.isFinite(ms)) return;
     void search.run(async () => {
       const request = { namespace: place.namespace, topic: topic.topic, since_ms: ms, limit: 1 };
@@ -62,7 +63,7 @@
       value={from || ""}
       onchange={(event) => go(Number(event.currentTarget.value))}
     />
-    <label for="{uid}-time">or time</label>
+    <label for="{uid}-time">or time{zoneHint()}</label>
     <input
       id="{uid}-time"
       type="datetime-local"

@@ -2,7 +2,6 @@
 <script lang="ts">
   import { records } from "../../lib/systemkey";
   import { count, plural, size } from "../../lib/format";
-  import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import { session } from "../../state/session.svelte";
@@ -77,7 +76,7 @@
     title="Delete {name}?"
     verb="Delete topic"
     {name}
-    act={() => cluster.client.call("topics.delete", { namespace: place.namespace, topic: name })}
+    act={(client) => client.call("topics.delete", { namespace: place.namespace, topic: name })}
     close={() => (dialog = "")}
   >
     <p>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { TopicInfo } from "coordinator-sdk/protocol";
 
-  import { cluster } from "../../state/cluster.svelte";
+  import type { Confirmed } from "../../lib/destructive";
   import { place } from "../../state/place.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import Field from "../../ui/Field.svelte";
@@ -19,8 +19,8 @@
   let mebibytes = $state(now.max_bytes / MIB);
   const isWell = $derived([hours, messages, mebibytes].every((limit) => Number.isFinite(limit) && limit >= 0));
 
-  function act(): Promise<unknown> {
-    return cluster.client.call("topics.create", {
+  function act(client: Confirmed): Promise<unknown> {
+    return client.call("topics.create", {
       namespace: place.namespace,
       topic: topic?.topic ?? name,
       retention: {

@@ -2,7 +2,8 @@
   import type { TopicMessage } from "coordinator-sdk/protocol";
 
   import { bytesOf, shown } from "../../lib/bytes";
-  import { clock, count, size } from "../../lib/format";
+  import { count, size } from "../../lib/format";
+  import { clock } from "../../state/times.svelte";
 
   let { message }: { message: TopicMessage } = $props();
 
@@ -36,7 +37,7 @@
 <style>
   li {
     display: grid;
-    grid-template-columns: 80px 70px minmax(0, 1fr);
+    grid-template-columns: 80px max-content minmax(0, 1fr);
     gap: 8px;
     padding: 4px 0;
     font-size: 13px;

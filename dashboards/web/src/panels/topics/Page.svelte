@@ -10,7 +10,8 @@
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
-  import { problemsOf } from "../../ui/problems";
+  import { matching } from "../../ui/matching";
+  import { badgesOf, problemsOf } from "../../ui/problems";
   import Subscriptions from "../../ui/Subscriptions.svelte";
   import type { Column } from "../../ui/table";
   import Keep from "./Keep.svelte";
@@ -49,7 +50,7 @@
     {/if}
   {/snippet}
   {#snippet actions()}
-    <Filter label="Filter topics by name" />
+    <Filter label="Filter topics" />
     {#if session.mayChange("topic:operate", "")}
       <button type="button" onclick={() => (isCreating = true)}>New topic…</button>
     {/if}
@@ -60,7 +61,7 @@
   <List
     of={answer}
     total={topics.length}
-    items={topics.filter(({ topic }) => topic.includes(place.wanted))}
+    items={matching(topics, COLUMNS, ({ topic }) => badgesOf("topics", topic))}
     keyOf={({ topic }) => topic}
     href={({ topic }) => href("topics", [topic])}
     problems={({ topic }) => problemsOf("topics", topic)}

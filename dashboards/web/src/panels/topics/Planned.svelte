@@ -4,11 +4,12 @@
 
   import { bytesOf, shown } from "../../lib/bytes";
   import { records } from "../../lib/systemkey";
-  import { moment, plural, size, span } from "../../lib/format";
+  import { plural, size, span } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
   import { resource } from "../../state/resource.svelte";
   import { ticking } from "../../state/ticking.svelte";
+  import { moment } from "../../state/times.svelte";
   import Card from "../../ui/Card.svelte";
   import Confirm from "../../ui/Confirm.svelte";
   import List from "../../ui/List.svelte";
@@ -120,8 +121,8 @@
     title="Cancel message {id}?"
     verb="Cancel message"
     name={id}
-    act={async () => {
-      await cluster.client.call("topics.cancel", { namespace: place.namespace, topic, id });
+    act={async (client) => {
+      await client.call("topics.cancel", { namespace: place.namespace, topic, id });
       answer.reload();
     }}
     close={() => (canceled = null)}

@@ -1,8 +1,9 @@
 <script lang="ts">
-  import { count, moment } from "../../lib/format";
+  import { count } from "../../lib/format";
   import { Attempt } from "../../state/attempt.svelte";
   import { cluster } from "../../state/cluster.svelte";
   import { place } from "../../state/place.svelte";
+  import { moment, parseMoment, zoneHint } from "../../state/times.svelte";
 
   let { name }: { name: string } = $props();
   const uid = $props.id();
@@ -20,7 +21,7 @@
       const answer = await cluster.client.call("topics.publish", {
         ...{ namespace: place.namespace, topic: name },
         ...{ payload, headers: parsed(headers) },
-        at_ms: at ? new Date(at).getTime() : 0,
+        at_ms: at ? parseMoment(at) : 0,
       });
       published = answer.sequence ? `Published as #${count(answer.sequence)}.` : `Scheduled for ${moment(answer.at_ms)}.`;
     });
@@ -38,7 +39,7 @@
   <textarea id="{uid}-payload" class="mono" rows="3" spellcheck="false" bind:value={payload}></textarea>
   <label for="{uid}-headers">Headers (one <code>name: value</code> per line)</label>
   <textarea id="{uid}-headers" class="mono" rows="2" spellcheck="false" bind:value={headers}></textarea>
-  <label for="{uid}-at">Delay until (optional)</label>
+  <label for="{uid}-at">Delay until{zoneHint()} (optional)</label>
   <input id="{uid}-at" type="datetime-local" step="1" bind:value={at} />
   <div class="row">
     <button type="submit" class="primary" disabled={attempt.isBusy}>Publish to {name}</button>

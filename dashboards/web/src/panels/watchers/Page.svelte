@@ -1,12 +1,12 @@
 <script lang="ts">
   import { count, plural } from "../../lib/format";
   import { cluster } from "../../state/cluster.svelte";
-  import { place } from "../../state/place.svelte";
   import { read } from "../../state/resource.svelte";
   import Card from "../../ui/Card.svelte";
   import Filter from "../../ui/Filter.svelte";
   import Head from "../../ui/Head.svelte";
   import List from "../../ui/List.svelte";
+  import { matching } from "../../ui/matching";
   import Subscriptions from "../../ui/Subscriptions.svelte";
   import type { Column } from "../../ui/table";
   import { rangeOf } from "./ranges";
@@ -24,11 +24,6 @@
   const answer = read("cluster.streams", undefined, { everyMs: 2_000 });
   const streams = $derived(
     (answer.value?.streams ?? []).map((stream, at) => ({ ...stream, at, range: rangeOf(stream) })),
-  );
-  const shown = $derived(
-    streams.filter(({ peer, user, operation, range }) =>
-      [peer, user, operation, range].some((word) => word.includes(place.wanted)),
-    ),
   );
 
   const COLUMNS: Column<(typeof streams)[number]>[] = [
@@ -55,13 +50,13 @@
       {/if}
     {/if}
   {/snippet}
-  {#snippet actions()}<Filter label="Filter streams by client, user or target" />{/snippet}
+  {#snippet actions()}<Filter label="Filter streams" />{/snippet}
 </Head>
 <Card title="WebSocket streams">
   <List
     of={answer}
     total={streams.length}
-    items={shown}
+    items={matching(streams, COLUMNS)}
     columns={COLUMNS}
     keyOf={({ at }) => at}
     label="Streams"

@@ -1,7 +1,8 @@
 <!-- This member's slowest requests, and their callers. -->
 <script lang="ts">
-  import { day, millis, span } from "../../lib/format";
+  import { millis, span } from "../../lib/format";
   import { read } from "../../state/resource.svelte";
+  import { day } from "../../state/times.svelte";
   import Empty from "../../ui/Empty.svelte";
   import Loaded from "../../ui/Loaded.svelte";
   import Since from "../../ui/Since.svelte";
