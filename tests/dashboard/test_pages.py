@@ -436,6 +436,6 @@ def test_a_group_lists_idle_consumers_of_all_members(
             tab.open("consumers", "idle")
             expect(rows).to_have_count(2)
             expect(rows.filter(has_text="till")).to_have_count(1)
-            tab.lacks("More consumers")
+            tab.lacks("More consumers", "unnamed")
         tab.page.reload()
         expect(rows).to_have_count(1)

@@ -20,6 +20,7 @@ from .._connection.calls import LEAVE_SECONDS, note_failure
 from .._connection.client_stream import ClientStream
 from .._connection.connection import now
 from .._connection.failures import TRANSIENT_ERRORS
+from .._connection.process import process_facts
 from .._parts.backoff import Backoff
 from .._parts.timeouts import NO_TIMEOUT
 from .._workers.reads import current_taker, record_read
@@ -84,7 +85,9 @@ class _ReadyStream(ClientStream[MessagesReady]):
 
     def request(self) -> BaseRequest[Any]:
         group = self._consumer._settings
-        return ConsumerGroupFollow(group.namespace, group.name, int(self.is_armed), group.pattern)
+        application, host, pid = process_facts()
+        credit, process = int(self.is_armed), f"{application[:100]}@{host[:100]}/{pid}"
+        return ConsumerGroupFollow(group.namespace, group.name, credit, group.pattern, process)
 
     def deliver(self, raw: Raw) -> None:
         self.is_armed = False
