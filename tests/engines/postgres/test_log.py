@@ -108,7 +108,8 @@ async def test_acknowledged_batches_survive_a_crash(
         await log.open()
         for position in range(1, 4):
             await log.append(f"{position}", 0, b"x")
-        postgres.stop(signal.SIGQUIT)
+        # PostgreSQL waits for a login in progress, so the event loop has to keep running.
+        await asyncio.to_thread(postgres.stop, signal.SIGQUIT)
         postgres.start()
         batches = await reached(lambda: read(log, 0, 9))
         assert [batch.name for batch in batches] == ["1", "2", "3"]
