@@ -81,7 +81,7 @@ def _decode(path: Path) -> object:
         raise Refusal(f"expected a regular file of at most {FILE_BYTES_MAX >> 20} MiB")
     try:
         # Unlike msgspec, this accepts byte order marks and UTF-16, and names the line of an error.
-        document = json.loads(path.read_bytes(), object_pairs_hook=_without_duplicates)
+        document = json.loads(path.read_bytes() or "{}", object_pairs_hook=_without_duplicates)
         json.dumps(document, ensure_ascii=False).encode()  # Lone surrogates cannot be stored.
     except UnicodeError as error:
         raise Refusal(f"the text is not valid UTF-8: {error}") from None

@@ -89,9 +89,10 @@ def parse_service(value: object, *, is_file: bool = False) -> ServiceDefinition:
     if any(key.startswith(RESERVED_META) for key in meta):
         raise Refusal(f"Meta: keys that begin with {RESERVED_META!r} are reserved")
     weights = Fields(fields.take("Weights", dict[str, Any], {}), "the weights")
-    given = [fields.take("Check", dict[str, Any], {}), *fields.take("Checks", list[Any], [])]
-    if is_file:  # In a file, Consul numbers the single check last.
-        given.append(given.pop(0))
+    single, listed = fields.take("Check", object, {}), fields.take("Checks", list[Any], [])
+    given = [single, *listed]
+    if is_file:  # Consul numbers this check last, and converters from HCL put it in a list.
+        given = [*listed, *(single if isinstance(single, list) else [single])]
     given = [check for check in given if not is_blank(check)]
     checks = [
         _parse_check(

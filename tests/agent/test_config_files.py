@@ -78,6 +78,12 @@ async def test_a_refused_file_changes_nothing(
     assert (registry.services, store.read_services()) == before
 
 
+async def test_an_empty_file_and_a_check_in_a_list_are_accepted(tmp_path, registry, load):
+    (tmp_path / "empty.json").touch()
+    await load(service={**WEB, "check": [WEB["check"]]})
+    assert registry.services["web"].definition == parse_service(WEB)
+
+
 async def test_a_disk_that_fails_halfway_changes_nothing(store, registry, load, monkeypatch):
     async def write_or_fail(id, service) -> None:
         if id == "second":
