@@ -112,14 +112,15 @@ def test_any_name_is_locked_as_it_is(server: CoordinatorProcess, script: Script)
 
 
 def test_a_wait_outlasts_a_proxy(server: CoordinatorProcess, page: Path, script: Script) -> None:
-    """The script keeps asking, however often a proxy ends its wait."""
-    timeouts = iter(range(6))
+    """The script keeps asking, however often a proxy ends its wait or fails a confirmation."""
+    wait_timeouts, read_timeouts = iter(range(6)), iter(range(1))
 
     class Proxy(BaseHTTPRequestHandler):
         def forward(self) -> None:
             body = self.rfile.read(int(self.headers.get("content-length", 0)))
             answer = httpx.Response(504)
-            if not self.path.endswith("/wait") or next(timeouts, None) is None:
+            timeouts = read_timeouts if self.command == "GET" else wait_timeouts
+            if "/locks/" not in self.path or next(timeouts, None) is None:
                 url, headers = server.url + self.path, {"content-type": "application/json"}
                 answer = httpx.request(
                     self.command, url, content=body, headers=headers, trust_env=False
