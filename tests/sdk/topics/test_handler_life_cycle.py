@@ -61,12 +61,10 @@ def handle(message):
 reading, writing = os.pipe()
 if not (child := os.fork()):
     os.close(writing)
-    if how in ("child", "both"):
+    if how != "neither":
         client.connect()
     with client:
         client.topics.publish(how + "-done", "ready")
-    if how == "helper":
-        client.close()
         os.read(reading, 1)
     os._exit(0)
 with client.topics.subscribe(how + "-done", start="earliest") as done:
