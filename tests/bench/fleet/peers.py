@@ -108,7 +108,10 @@ def start_etcd(program: Program, directory: Path) -> PeerProcesses:
             *("--advertise-client-urls", f"https://127.0.0.1:{port}"),
             *("--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer),
             *("--cert-file", certificate("server"), "--key-file", certificate("server-key")),
-            *("--peer-auto-tls", "--initial-cluster", together, "--log-level", "error"),
+            # With --peer-auto-tls, forwarded renewals would need slow P-521 handshakes.
+            *("--peer-cert-file", certificate("peer"), "--peer-key-file", certificate("peer-key")),
+            *("--peer-trusted-ca-file", certificate("peer-ca")),
+            *("--initial-cluster", together, "--log-level", "error"),
         )
         for number, (port, peer) in enumerate(zip(ports, peers, strict=True))
     ]
