@@ -1,7 +1,7 @@
 """``python -m tests.bench.fleet [PART...] [--check]``: measure fleets of thousands of clients.
 
 Each part writes bench-results/fleet-PART.json and, unless ``--divide`` is given, its figures in
-docs/howto/sizing.md and tests/bench/README.md.
+docs/howto/sizing.md and docs/performance.md.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from tests.bench.fleet.discovery import CALLERS, ROUNDS
 from tests.bench.report import ROOT, number
 
 SIZING = ROOT / "docs" / "howto" / "sizing.md"
-BENCHMARKS = ROOT / "tests" / "bench" / "README.md"
+PERFORMANCE = ROOT / "docs" / "performance.md"
 BUSY_MAX = 0.5
 """The share of a core that a member may use in ordinary times."""
 GROWTH = 10
@@ -151,8 +151,8 @@ def failure(result: Result) -> str:
 def parts_of(name: str, result: Result) -> list[tuple[Path, str]]:
     """Return what one part of the benchmark writes, and into which page."""
     writers = {
-        "scale": [(SIZING, sizing), (BENCHMARKS, delivery)],
-        "consul": [(BENCHMARKS, consul)],
-        "etcd": [(SIZING, failure), (BENCHMARKS, etcd)],
+        "scale": [(SIZING, sizing), (PERFORMANCE, delivery)],
+        "consul": [(PERFORMANCE, consul)],
+        "etcd": [(SIZING, failure), (PERFORMANCE, etcd)],
     }
     return [(page, write(result)) for page, write in writers[name]]

@@ -55,6 +55,11 @@ def ratio(run: Run, name: str, contestant: str) -> str:
     return number(run.ratio(name, contestant)) if run.has(name, contestant) else ABSENT
 
 
+def speedup(run: Run, name: str, contestant: str) -> str:
+    """Format how many times as fast ours is."""
+    return number(run.speedup(name, contestant)) if run.has(name, contestant) else ABSENT
+
+
 def goal_text(run: Run, goals: Goals, name: str, contestant: str) -> str:
     """Format a goal, and mark it unless it is met."""
     goal = goals.get(name, {}).get(contestant)
@@ -84,47 +89,33 @@ def failover(run: Run) -> str:
     return table(["Failure", "Coordinator", "etcd"], rows)
 
 
-def fairness(run: Run, goals: Goals) -> str:
+def fairness(run: Run) -> str:
     """The slowest call during another client's burst."""
-    rows = (
-        [row.title, figure(run, name), goal_text(run, goals, name, OURS)]
-        for name, row in FAIRNESS.items()
-    )
-    return table(["Workload", "Time", "Goal"], rows)
+    rows = ([row.title, figure(run, name)] for name, row in FAIRNESS.items())
+    return table(["Workload", "Time"], rows)
 
 
-def servers(run: Run, goals: Goals) -> str:
+def servers(run: Run) -> str:
     """The rows with the same native load on both systems."""
     rows = []
     for name, row in NATIVE.items():
         (peer,) = row.against
         costs = f"{cpu(run, name, OURS)} / {cpu(run, name, peer)}"
-        goal = goal_text(run, goals, name, peer)
-        rows.append(
-            [row.title, TITLES[peer], figure(run, name), ratio(run, name, peer), goal, costs]
-        )
-    head = ["Workload", "Peer", "Coordinator", "Ratio", "Goal", "Server CPU (µs), ours / peer"]
-    return table(head, rows)
+        rows.append([row.title, TITLES[peer], figure(run, name), speedup(run, name, peer), costs])
+    return table(["Workload", "Peer", "Coordinator", "Ratio", "Server CPU (µs), ours / peer"], rows)
 
 
-def clients(run: Run, goals: Goals) -> str:
+def clients(run: Run) -> str:
     """The ratios through Python clients, divided into wins and losses."""
     rows = []
     for name, row in (ON_ONE | ON_THREE).items():
         ahead: list[str] = []
         behind: list[str] = []
         for peer in row.against:
-            text, goal = (
-                f"{TITLES[peer]} {ratio(run, name, peer)}",
-                goal_text(run, goals, name, peer),
-            )
-            if "missed" in goal:
-                text += f" (goal {goal})"
-            is_ahead = run.has(name, peer) and (run.ratio(name, peer) < 1) == row.is_time
-            (ahead if is_ahead else behind).append(text)
-        kind = "time" if row.is_time else "rate"
-        rows.append([row.title, kind, "; ".join(ahead) or "–", "; ".join(behind) or "–"])
-    return table(["Workload", "Measure", "Faster than", "Slower than"], rows)
+            is_ahead = run.has(name, peer) and run.speedup(name, peer) >= 1
+            (ahead if is_ahead else behind).append(f"{TITLES[peer]} {speedup(run, name, peer)}")
+        rows.append([row.title, "; ".join(ahead) or "–", "; ".join(behind) or "–"])
+    return table(["Workload", "Faster than", "Slower than"], rows)
 
 
 def conditions(run: Run) -> str:
@@ -177,9 +168,9 @@ def parts(run: Run, goals: Goals) -> dict[Path, dict[str, str]]:
         PAGE: {
             "headline figures": headline(run),
             "failover": failover(run),
-            "fairness": fairness(run, goals),
-            "servers": servers(run, goals),
-            "clients": clients(run, goals),
+            "fairness": fairness(run),
+            "servers": servers(run),
+            "clients": clients(run),
             "conditions": conditions(run),
         },
         README: {"headline figures": f"{headline(run)}\n\n{disk}"},

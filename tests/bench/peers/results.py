@@ -71,6 +71,11 @@ class Run(Struct):
         """Return our median divided by a contestant's."""
         return self.median(name, OURS) / self.median(name, contestant)
 
+    def speedup(self, name: str, contestant: str) -> float:
+        """Return how many times as fast ours is, whether the row has rates or times."""
+        ratio = self.ratio(name, contestant)
+        return 1 / ratio if COMPARED[name].is_time else ratio
+
     def round_ratios(self, name: str, contestant: str) -> list[float]:
         """Return the ratio of each round."""
         figure, row = COMPARED[name].figure, self.rows[name]

@@ -138,16 +138,17 @@ def test_cpu_time_is_divided_among_the_operations_of_all_loops(monkeypatch) -> N
 
 
 def test_the_pages_show_wins_losses_and_missed_goals() -> None:
-    """A lower rate and a longer time are losses; the details have both CPU times."""
+    """Higher is faster on the page; the details have the goals and both CPU times."""
     run = run_of(
         put_c64_on_three={OURS: 200, "etcd": 400, "zookeeper": 100},
         put_c1_on_three={OURS: 2, "etcd": 4, "zookeeper": 1},
     )
     parts = report.parts(run, {"put_c64_on_three": {"etcd": {"min": 1}}})
     lines = parts[report.PAGE]["clients"].splitlines()
-    assert "| put, one caller; three members | time | etcd 0.50 | ZooKeeper 2.00 |" in lines
-    behind = "etcd 0.50 (goal ≥ 1, **missed**)"
-    assert f"| put, 64 callers; three members | rate | ZooKeeper 2.00 | {behind} |" in lines
+    assert "| put, one caller; three members | etcd 2.00 | ZooKeeper 0.50 |" in lines
+    assert "| put, 64 callers; three members | ZooKeeper 2.00 | etcd 0.50 |" in lines
+    assert "≥ 1, **missed**" in parts[report.DETAILS]["results"]
+    assert "goal" not in "".join(parts[report.PAGE].values()).lower()
     assert "| etcd | 400 /s | 11.0 | 22.0 | 0.50 |" in parts[report.DETAILS]["results"]
     for path, named in parts.items():
         text = path.read_text(encoding="utf-8")
