@@ -198,7 +198,7 @@ class Node:
         """Describe what a starting member waits for; empty if unknown."""
         return self.cluster.awaited() if self._booted is not None else ""
 
-    async def _unless_failed(self, joining: Coroutine[None, None, None]) -> None:
+    async def _unless_failed(self, joining: Coroutine[None, None, object]) -> None:
         """Await ``joining``, but raise at once if the member fails meanwhile."""
         joined = asyncio.ensure_future(joining)
         ended = asyncio.ensure_future(self.stopped.wait())

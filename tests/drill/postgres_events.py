@@ -24,7 +24,7 @@ CRASH_BACKOFF_SECONDS = 10.0
 
 
 class Deployment:
-    """Replicas that are restarted as by Kubernetes: at once, then with a backoff, on the same volume.
+    """Replicas that restart as in Kubernetes: at once, then with a backoff, on the same volume.
 
     Attributes:
         tokens: The fencing tokens that were granted, in order.

@@ -37,8 +37,8 @@ def test_revocation_covers_earlier_certificates_and_survives_renewal() -> None:
         certs(*words)
         issued.append(current("alice"))
     assert not any(map(is_revoked, issued))
-    for words in ("revoke alice", "renew", "new-ca", "renew", "revoke alice"):
-        certs(*words.split())
+    for command in ("revoke alice", "renew", "new-ca", "renew", "revoke alice"):
+        certs(*command.split())
         assert all(map(is_revoked, issued))
         assert not is_revoked(current("bob"))
         assert list(Path().glob("alice*")) == []
