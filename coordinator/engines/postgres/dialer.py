@@ -10,7 +10,7 @@ import asyncio
 from typing import Final
 
 from coordinator.engines.postgres.errors import log_error
-from coordinator.engines.postgres.server import Host, PostgresServer, Session, name_of
+from coordinator.engines.postgres.server import Host, IsStandby, PostgresServer, Session, name_of
 from coordinator.engines.shared.core.ports import LogError, LogRefused, LogUnreachable
 
 WAIT_SECONDS: Final = 1.5
@@ -30,7 +30,7 @@ class Dialer:
         self._is_closed = False
 
     async def connect(self) -> Session:
-        """Try each server once, and return a session on a writable primary, or else on any primary.
+        """Try each server once, and return a session on the current primary.
 
         Attempts that have no answer yet continue, and a later call gets their result.
 
@@ -46,7 +46,8 @@ class Dialer:
             self._begin(host)
             attempts = [task for (to, _), task in self._attempts.items() if to == host]
             await asyncio.wait(attempts, timeout=WAIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
-        session = min(self._sessions(), key=lambda each: each.is_read_only, default=None)
+        current = filter(self._is_current, self._sessions())
+        session = min(current, key=lambda each: each.is_read_only, default=None)
         errors = self._collect(session)
         if session is not None:
             server.use(session)
@@ -82,6 +83,22 @@ class Dialer:
         results = [task.result() for task in self._attempts.values() if task.done()]
         return [result for result in results if isinstance(result, Session)]
 
+    def _is_current(self, session: Session) -> bool:
+        """Return False for what may be a former primary, which would serve stale data.
+
+        A read-only server is trusted if it is the one in use, or if no other can be the primary.
+        """
+        server = self._server
+        if not session.is_read_only or (server.start_time and session.host == server.hosts[0]):
+            return True
+        same = {each.host for each in self._sessions() if each.start_time == session.start_time}
+        standbys = {
+            host
+            for (host, _), task in self._attempts.items()
+            if task.done() and isinstance(task.result(), IsStandby)
+        }
+        return same | standbys == set(server.hosts)
+
     def _collect(self, kept: Session | None) -> list[LogError]:
         """Remove the finished attempts and close their sessions; return an error per server."""
         errors = {host: log_error(TimeoutError(), name_of(host)) for host in self._server.hosts}
@@ -91,6 +108,7 @@ class Dialer:
                 errors[host] = result
             elif result is not kept:
                 result.connection.terminate()
+                errors[host] = LogUnreachable(f"{name_of(host)} is read-only, and may be outdated")
         return list(errors.values())
 
     def _cancel(self) -> None:

@@ -30,6 +30,10 @@ SELECT pg_backend_pid() AS process, pg_is_in_recovery() AS is_standby, {START_TI
 """
 
 
+class IsStandby(LogUnreachable):
+    """A server has answered that it is not the primary."""
+
+
 class Session(NamedTuple):
     """A new asyncpg connection to a primary, and what its server said about itself."""
 
@@ -89,7 +93,7 @@ class PostgresServer:
         """Connect to one server, without a timeout.
 
         Raises:
-            LogUnreachable: It is a standby.
+            IsStandby: It is not the primary.
         """
         try:
             connection = await asyncpg.connect(
@@ -108,7 +112,7 @@ class PostgresServer:
         try:
             greeting = await connection.fetchrow(_GREETING)
             if greeting["is_standby"]:
-                raise LogUnreachable(f"{name_of((host, port))} is a standby")
+                raise IsStandby(f"{name_of((host, port))} is a standby")
         except BaseException:
             connection.terminate()
             raise

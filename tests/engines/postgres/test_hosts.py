@@ -1,5 +1,6 @@
 """A log on hosts that refuse functions, do not sync, turn read-only, or are behind a bad link."""
 
+import asyncio
 import signal
 from contextlib import aclosing, suppress
 
@@ -80,6 +81,10 @@ async def test_all_connections_leave_a_read_only_former_primary(folder, make_log
             pass
         assert (await append_when_allowed(log, "b")).timeline == 2
         assert await reached(log.end) == 2
+        await asyncio.to_thread(pair.primary.stop)
+        for call in (log.end, log.end, make_log(pair.url).open):  # None returns to the former one.
+            with pytest.raises(LogUnreachable):
+                await call()
     finally:
         pair.stop()
 
