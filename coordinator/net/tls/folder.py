@@ -181,6 +181,11 @@ class CertificateFolder:
                 key is gone, has issued one of the certificates; all others are revoked.
             OSError: The files can't be written.
         """
+        if reserved := set(names) & {*AUTHORITIES, *MEMBER_CERTIFICATES}:
+            raise CannotMake(
+                f"the name {min(reserved)} is reserved, and only clients can be revoked: "
+                "rotate the CAs with `certs new-ca` instead"
+            )
         CertificateRequest(clients=names).check()
         certificates = [each for name in names for each in self._issued_to(name)]
         self._write_lists(self._lists(), certificates)

@@ -229,6 +229,7 @@ def test_authorities_are_rotated_in_steps(tmp_path: Path) -> None:
         (["renew", "--host", "http://db1"], "must be a host name"),
         (["revoke"], "needs the name"),
         (["revoke", "ca"], "is reserved"),
+        (["revoke", "peer"], "rotate the CAs"),
         (["revoke", "alice"], "no certificate for the client alice"),
         (["new-ca"], "no such file"),
     ],
