@@ -14,6 +14,7 @@ from tests.shape.source import ROOT, Source, sources
 
 CONTRACT = (
     "coordinator_sdk.protocol",
+    "coordinator_sdk.credentials",  # A member is a client of its discovery server.
     "coordinator_sdk.errors",
     "coordinator_sdk.files",
     "coordinator_sdk.reaching",
