@@ -86,10 +86,11 @@ class Dialer:
     def _is_current(self, session: Session) -> bool:
         """Return False for what may be a former primary, which would serve stale data.
 
-        A read-only server is trusted if it is the one in use, or if no other can be the primary.
+        A read-only server is trusted if it is in use and has not restarted, or if no other server
+        can be the primary.
         """
         server = self._server
-        if not session.is_read_only or (server.start_time and session.host == server.hosts[0]):
+        if not session.is_read_only or session.start_time == server.start_time:
             return True
         same = {each.host for each in self._sessions() if each.start_time == session.start_time}
         standbys = {

@@ -89,6 +89,24 @@ async def test_all_connections_leave_a_read_only_former_primary(folder, make_log
         pair.stop()
 
 
+async def test_a_server_that_restarts_read_only_needs_an_answer_from_its_standby(folder, make_log):
+    """A replica may have missed the promotion of a standby that it cannot reach."""
+    pair = Pair(folder, is_synchronous=False)
+    try:
+        await pair.start()
+        log = make_log(pair.url)
+        await reached(log.open)
+        await administer(pair.primary, "ALTER SYSTEM SET default_transaction_read_only = on")
+        for step in (pair.standby.stop, pair.primary.stop, pair.primary.start):
+            await asyncio.to_thread(step)
+        with pytest.raises(LogUnreachable, match="may be outdated"):
+            await log.end()
+        await asyncio.to_thread(pair.standby.start)
+        assert await reached(log.end) == 0
+    finally:
+        await asyncio.to_thread(pair.stop)
+
+
 async def test_attempts_that_a_proxy_swallows_delay_no_later_one(postgres, make_log):
     async with Proxy(lambda: postgres.port) as proxy:
         log = make_log(proxy.url_for(postgres) + "?connect_timeout=3600")
