@@ -104,7 +104,8 @@ class Parser(HelpfulParser):
         parsed.given_flags = {word.partition("=")[0] for word in flags if word.startswith("--")}
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
-                self.error(f"unknown flag: {word.split('=')[0]}")
+                hint = "put `--` before a command to run, or an argument that starts with a dash"
+                self.error(f"unknown flag: {word.split('=')[0]} ({hint})")
         parsed.args = rest + after
         parsed.dashed = len(rest) if dashed else None
         return parsed, []

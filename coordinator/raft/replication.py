@@ -71,7 +71,7 @@ def _maybe_send_snapshot(raft: Raft, to: int, progress: FollowerProgress) -> boo
         return False
     index = snapshot.metadata.index
     if index == 0:
-        raise InvariantBroken("need non-empty snapshot")
+        raise InvariantBroken("an empty snapshot cannot be sent")
     progress.become_snapshot(index)
     raft.logger.debug("%x sent snapshot at %d to %x [%s]", raft.id, index, to, progress)
     raft.send(Message(MessageType.MSG_SNAP, to, snapshot=snapshot))

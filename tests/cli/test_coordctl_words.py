@@ -129,7 +129,7 @@ def test_negative_numbers_are_arguments() -> None:
 @pytest.mark.slow
 def test_unknown_flags_are_named() -> None:
     """An unknown flag or command is refused by its name."""
-    with pytest.raises(CommandError, match="unknown flag: --bogus"):
+    with pytest.raises(CommandError, match=r"unknown flag: --bogus .*put `--` before"):
         parse("get", "a", "--bogus=1")
     with pytest.raises(CommandError, match="bogus"):
         parse("bogus")

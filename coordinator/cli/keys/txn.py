@@ -102,7 +102,8 @@ def compare_of(line: str) -> Compare:
         raise CommandError(f"malformed comparison: {line} (unknown target {match[1]})", BAD_INPUT)
     relation = _RELATIONS.get(match[3])
     if relation is None:
-        raise CommandError(f"malformed comparison: {line} (unknown {match[3]})", BAD_INPUT)
+        reason = f"unknown operator {match[3]}; use one of {', '.join(_RELATIONS)}"
+        raise CommandError(f"malformed comparison: {line} ({reason})", BAD_INPUT)
     key, value = kv.encode(unquote(match[2])), unquote(match[4])
     if target == CompareTarget.VALUE:
         return Compare(target, relation, key, value=kv.encode(value))

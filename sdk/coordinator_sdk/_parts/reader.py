@@ -75,7 +75,8 @@ class Reader(WarnsIfUnused, Generic[T]):
             self._stream.wake()
 
     def _unused_warning(self) -> str:
-        return f"{type(self).__name__} was never opened: use it in `async for` or `async with`"
+        name = type(self).__name__
+        return f"{name} was never opened: use it in `async for` or `async with`, without `await`"
 
     def _begin(self) -> None:
         self._creation_site = None
