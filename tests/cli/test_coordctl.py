@@ -249,7 +249,7 @@ def test_semaphore_commands(ctl: Ctl) -> None:
     (holder,) = json.loads(ctl.ok("semaphore", "show", "gpu", "-w", "json"))["holders"]
     ctl.ok("semaphore", "force-release", "gpu", holder["ticket"], "--reason", "maintenance")
     assert first.ends() == 1
-    assert "semaphore 'gpu' was lost, 'sleep' was stopped" in first.stderr
+    assert "semaphore 'gpu' was lost, and 'sleep' was stopped" in first.stderr
     assert ctl.ok("semaphore", "show", "gpu") == "gpu: 0 of 3 permits taken\n"
     assert ctl.ok("semaphore", "show", "other") == "other is not in use\n"
     assert ctl.run("semaphore", "resize", "gpu", "many").returncode == 128
@@ -347,7 +347,7 @@ def test_a_shared_lock_has_several_holders(ctl: Ctl) -> None:
     (holder,) = json.loads(ctl.ok("lock", "show", "catalog", "-w", "json"))["holders"]
     ctl.ok("lock", "release", "catalog", "--ticket", holder["ticket"], "--reason", "maintenance")
     assert first.ends() == 1
-    assert "lock 'catalog' was lost, 'sleep' was stopped" in first.stderr
+    assert "lock 'catalog' was lost, and 'sleep' was stopped" in first.stderr
     assert alone.ends() == 0
     assert alone.stdout == "mine now\n"
     done = ctl.run("lock", "catalog", "--shared", "--permits", "2")
@@ -375,7 +375,7 @@ def test_a_command_is_stopped_when_the_lock_is_lost(ctl: Ctl) -> None:
     assert ctl.ok("lock", "release", "lost", "--reason", "maintenance") == "lock lost released\n"
     assert holding.ends() == 1
     assert "maintenance" in holding.stderr
-    assert "Error: lock 'lost' was lost, 'sleep' was stopped" in holding.stderr
+    assert "Error: lock 'lost' was lost, and 'sleep' was stopped" in holding.stderr
 
 
 def test_a_command_that_ignores_the_loss_is_killed(ctl: Ctl) -> None:
@@ -695,7 +695,7 @@ def test_a_voter_is_added_on_request(ctl: Ctl) -> None:
     done = ctl.run("member", "add", "x", url, "--learner=false", "--promote")
     assert (done.returncode, done.stderr) == (
         128,
-        "Error: --promote: only a learner can be promoted\n",
+        "Error: --promote: only a learner can be promoted; add --learner\n",
     )
 
 

@@ -16,10 +16,11 @@ async def test_a_new_member_is_not_ready_before_it_has_published_its_format(
     """It has a leader by then, but would refuse the newest commands as needing an upgrade."""
     publish, readiness = Node._publish_member, []
 
-    async def watched_publish(node: Node) -> None:
+    async def watched_publish(node: Node) -> bool:
         readiness.append(node.is_ready())
-        await publish(node)
+        is_published = await publish(node)
         readiness.append(node.is_ready())
+        return is_published
 
     monkeypatch.setattr(Node, "_publish_member", watched_publish)
     ports = "--listen-client-urls", ANY_PORT, "--listen-peer-urls", ANY_PORT

@@ -578,7 +578,7 @@ async def test_declarations_are_checked_and_need_a_running_application() -> None
     app = coordinated(service="declared", port=free_port(), drain=0)
     settings = app.config("declared", dict)
     with pytest.raises(TypeError, match="wokers"):
-        app.handler("orders", group="g", wokers=2)
+        app.handler("orders", group="g", wokers=2)  # type: ignore[call-arg]
     with pytest.raises(InvalidRequest, match="not asynchronous"):
         app.schedule("1h", "report")(print)
     for _ in range(2):
