@@ -15,7 +15,7 @@ import asyncpg
 
 from coordinator.engines.postgres.log import SESSIONS_MAX
 from tests.drill.postgres_events import postgres_events
-from tests.drill.shared_engine import engine_drill, how_they_ended, replicas, write
+from tests.drill.shared_engine import engine_drill, how_they_ended, replicas, write_to_all
 from tests.engines.postgres.servers import (
     Pair,
     administer,
@@ -148,8 +148,7 @@ async def postgres_faults(scratch: Path, seconds: float, seed: int = 1) -> dict[
                     with suppress(asyncio.CancelledError):
                         await counting
                 async with put_back(pair.primary):
-                    for process in processes:
-                        await write(process.url, "lost")
+                    await write_to_all(processes, "lost")
                 report["after_it_was_put_back"] = await how_they_ended(processes)
         finally:
             pair.stop()

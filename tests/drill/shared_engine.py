@@ -11,6 +11,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import httpx
+
 from coordinator_sdk import Client
 from coordinator_sdk.errors import NoSpace
 from coordinator_sdk.testing import CoordinatorProcess
@@ -151,6 +153,17 @@ async def write(url: str, key: str) -> None:
                 await asyncio.sleep(0.1)
             else:
                 return
+
+
+async def write_to_all(processes: Sequence[CoordinatorProcess], key: str) -> None:
+    """Write a key, and wait until every replica has read it from the log."""
+    await write(processes[0].url, key)
+    # An SDK client would leave a lagging replica for another one.
+    http = httpx.AsyncClient(trust_env=False, timeout=START_SECONDS)
+    async with http, asyncio.timeout(START_SECONDS):
+        for process in processes:
+            while (await http.get(f"{process.url}/v1/kv/{key}")).is_error:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
 
 
 async def _harm(fault: str, process: CoordinatorProcess, chance: random.Random, load: Load) -> None:
