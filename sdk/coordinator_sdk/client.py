@@ -160,8 +160,8 @@ class Client(AsyncOnly):
         """Create a client without connecting.
 
         Args:
-            endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or ``https://db1:2379``,
-                tried in this order. Defaults to the comma-separated ``COORDINATOR_ENDPOINTS``, then
+            endpoints: URLs of members, such as ``http://127.0.0.1:2379`` or ``https://db1:2379``;
+                see ``spread``. Defaults to the comma-separated ``COORDINATOR_ENDPOINTS``, then
                 to ``http://127.0.0.1:2379``.
             tls: Trusted authorities and client certificate for ``https`` endpoints. Defaults to the
                 files named by ``COORDINATOR_CACERT``, ``COORDINATOR_CERT`` and ``COORDINATOR_KEY``,
