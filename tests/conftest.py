@@ -43,10 +43,12 @@ FIRST = {"contract": -2.0, "simulation": -1.0}
 NIGHTLY_VARIANTS = re.compile(
     r"test_install_from_the_repository\[(pipx|uv)\]"
     r"|test_the_client_alone_is_small\[git\]"
-    r"|test_the_release_runs_on_every_supported_python\[3\.1[12]\]"
+    r"|test_the_release_runs_on_every_supported_python\[3\.1[123]\]"
+    r"|test_install_from_a_source_archive|test_a_watch_sees_its_history_once_and_in_order\[250\]"
+    r"|test_a_later_command_waits_for_the_last_upgrade\[format[234]\]"
     r"|(releases/test_programs\.py::\w+|test_a_rolling_upgrade_loses_nothing)\[format[234]\]"
 )
-"""Expensive repetitions of tests that CI runs with another installer, Python or release."""
+"""Expensive repetitions of tests that CI runs with another installer, Python, release or size."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
