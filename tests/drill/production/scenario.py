@@ -61,7 +61,7 @@ class Rehearsal:
         self.is_short = seconds < FULL_SECONDS_MIN
         self.logs, self.ledger = Logs(site.logs), Ledger(site.logs / "checkout.log")
         # Some bounded records, such as the message IDs of a topic, take over an hour to fill.
-        self.growth = Growth(step_kib=4096 if self.is_short else 2048)
+        self.growth = Growth(step_kib=4096 if self.is_short else 1024)
         self.faults = {"kills": 0, "freezes": 0}
         self.new_wheel = site.wheel
         site.wheel = build_wheel(site.folder / "old-wheel", FORMATS[OLD_FORMAT])
