@@ -29,8 +29,9 @@ def test_calls_and_streams(member: CoordinatorProcess) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(150)
 def test_what_sessions_hold(member: CoordinatorProcess) -> None:
-    run_client_tests(SLOW, [member])
+    run_client_tests(SLOW, [member], run_seconds=120)
 
 
 @pytest.mark.slow
