@@ -80,7 +80,8 @@ def _has_ipv4(port: int, addresses: Sequence[Address]) -> bool:
 
 
 def _bound(family: int, socket_address: Any) -> socket.socket:
-    listener = socket.socket(family, socket.SOCK_STREAM)
+    # Without the protocol, asyncio leaves Nagle's algorithm on, which delays replies by 40 ms.
+    listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
         listener.setblocking(False)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
