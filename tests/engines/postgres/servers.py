@@ -185,7 +185,10 @@ class Pair:
     async def promote(self) -> None:
         """Have the standby take the place of the primary, which has ended."""
         self.primary, self.standby = self.standby, self.primary
-        await administer(self.primary, "SELECT pg_promote()")
+        # A statement that waits for the promotion can block the replay that has to precede it.
+        await administer(self.primary, "SELECT pg_promote(wait => false)")
+        while await administer(self.primary, "SELECT pg_is_in_recovery()"):  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
 
     async def fail_over(self) -> None:
         """Cut the primary's power, and put the standby into its place, with a new standby."""
