@@ -264,7 +264,7 @@ def test_an_empty_snapshot_is_never_sent() -> None:
     storage = storage_of(entries=[entry(1, 1), entry(1, 2)])
     member = lead(RaftMember(1, storage))
     storage.compact(2)
-    with pytest.raises(InvariantBroken, match="non-empty"):
+    with pytest.raises(InvariantBroken, match="empty snapshot"):
         member.step(Message(APP_RESP, 1, 2, 1, index=2, reject=True, log_term=0))
 
 

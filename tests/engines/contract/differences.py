@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 NO_MEMBERS: Final = "replicas come and go by themselves: nobody adds, removes or promotes them"
+NOT_HEARD: Final = "a replica is advertised only after it has written to the log"
 NO_LEADER: Final = "every replica takes changes: there is no leader to lose, to find or to move"
 NO_PEERS: Final = "replicas have no links that could be cut"
 NO_LOG: Final = "a data directory made of a backup is for a member that keeps a log of its own"
@@ -28,6 +29,7 @@ DIFFERENCES: Final[dict[str, str]] = {
     "tests/operations/test_cluster.py::"
     "test_a_retried_member_removal_cannot_break_quorum": NO_MEMBERS,
     "tests/operations/test_cluster.py::test_frames_signal_a_membership_change": NO_MEMBERS,
+    "tests/operations/test_cluster.py::test_the_greeting_lists_the_urls": NOT_HEARD,
     "tests/operations/test_cluster.py::test_members": NO_MEMBERS,
     "tests/operations/test_cluster.py::test_the_last_voter_cannot_be_removed": NO_MEMBERS,
     "tests/operations/test_defragment.py::test_defragmenting_releases_disk_space": SIZE,

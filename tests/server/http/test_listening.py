@@ -43,10 +43,10 @@ def test_the_ipv6_wildcard_falls_back_to_ipv4(monkeypatch: pytest.MonkeyPatch) -
     """On a machine without IPv6, [::] listens on every IPv4 address."""
     real = socket.socket
 
-    def ipv4_alone(family: int, kind: int) -> socket.socket:
+    def ipv4_alone(family: int, kind: int, protocol: int) -> socket.socket:
         if family == socket.AF_INET6:
             raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
-        return real(family, kind)
+        return real(family, kind, protocol)
 
     port = free_port()
     monkeypatch.setattr("coordinator.net.peers.listening.socket.socket", ipv4_alone)
