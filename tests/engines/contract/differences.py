@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 NO_MEMBERS: Final = "replicas come and go by themselves: nobody adds, removes or promotes them"
-NOT_HEARD: Final = "a replica is advertised only after it has written to the log"
+NOT_HEARD: Final = "replicas are advertised only after they have written to the log"
 NO_LEADER: Final = "every replica takes changes: there is no leader to lose, to find or to move"
 NO_PEERS: Final = "replicas have no links that could be cut"
 NO_LOG: Final = "a data directory made of a backup is for a member that keeps a log of its own"
