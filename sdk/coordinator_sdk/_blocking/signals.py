@@ -83,6 +83,10 @@ class Questions(SyncStream[Question]):
                     question.reply(b"" if answer is None else answer)
         except Exception as error:
             self._inner._log(question._inner, error)
+        except SystemExit as exited:
+            self.close()  # Otherwise only this thread would end, and nobody would notice.
+            if exited.code not in (None, 0):
+                raise
 
     @documented_like(_signals.Questions.close)
     def close(self, *, grace: Duration | None = None) -> None:
@@ -110,12 +114,12 @@ class Questions(SyncStream[Question]):
 
 def _run_workers(work: Callable[[], None], workers: int) -> None:
     """Run a function in several threads, wait for all, and raise the first error."""
-    errors: list[Exception] = []
+    errors: list[BaseException] = []
 
     def run() -> None:
         try:
             work()
-        except Exception as error:  # All workers fail for the same reason.
+        except (Exception, SystemExit) as error:  # All workers end for the same reason.
             errors.append(error)
 
     threads = [Thread(target=copy_context().run, args=(run,), daemon=True) for _ in range(workers)]

@@ -6,6 +6,7 @@ import asyncio
 import gc
 import logging
 import signal
+import sys
 import threading
 import time
 from collections.abc import AsyncIterator, Callable
@@ -184,6 +185,27 @@ async def test_a_thread_that_closes_its_client_does_not_wait_for_itself(
     questions = client.topics.serve("work").open()
     await asyncio.gather(asyncio.to_thread(work), ask(caller), return_exceptions=True)
     await asyncio.to_thread(closed.wait)
+
+
+@pytest.mark.parametrize("status", [0, 2])
+async def test_an_exit_in_one_thread_stops_the_request_server(
+    member: CoordinatorProcess, namespace: str, caller: Client, status: int
+) -> None:
+    """The server does not continue with fewer threads, and a failure's status is not lost."""
+
+    def serve() -> object:
+        try:
+            questions.handle(lambda _: sys.exit(status), workers=3)
+        except SystemExit as exited:
+            return exited.code
+        return None
+
+    with sync.Client(member.url, namespace=namespace, grace=NEVER) as client:
+        questions = client.topics.serve("work").open()
+        serving = asyncio.ensure_future(asyncio.to_thread(serve))
+        with pytest.raises(AnswerFailed):
+            await ask(caller)
+        assert await serving == (status or None)
 
 
 async def test_a_thread_that_overruns_keeps_its_slot(
