@@ -198,6 +198,7 @@ def _show(config: Config, with_origin: bool) -> int:
 
 
 def _run_agent(arguments: argparse.Namespace) -> int:
+    signal.signal(signal.SIGHUP, lambda *_: None)  # There is nothing to reload yet.
     settings = agent.settings_of(arguments)
 
     async def run() -> int:

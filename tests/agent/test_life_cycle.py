@@ -170,6 +170,19 @@ async def test_the_session_is_renewed_at_shutdown(member, tmp_path):
             assert left[web.session] > left[younger.id]
 
 
+def test_a_reload_during_startup_does_not_end_the_agent(member, tmp_path):
+    program = """
+import signal, socket
+from coordinator.cli.serve import main
+socket.gethostname = lambda: signal.raise_signal(signal.SIGHUP) or "host1"
+main()
+"""
+    agent = AgentProcess(tmp_path / "agent", member.url, node="")
+    agent.command[1:3] = ["-c", program]
+    with agent:
+        assert agent.get("agent/self")["Config"]["NodeName"] == "host1"
+
+
 def test_files_are_loaded_reloaded_and_served_over_dns(member, tmp_path):
     def ports(ask=dns.query.udp) -> list[int]:
         query = dns.message.make_query("web.service.consul", "SRV")
