@@ -14,6 +14,7 @@ from coordinator.operations import maintenance
 from coordinator.storage.backup import verify_backup
 from coordinator.storage.errors import DiskFull
 from coordinator_sdk import Client
+from coordinator_sdk.cluster import _backup_download
 from coordinator_sdk.cluster._backup_target import GivenUp, opened
 from coordinator_sdk.errors import (
     ClientError,
@@ -99,6 +100,23 @@ async def test_former_file_is_replaced_or_kept(
             await client.cluster.snapshot(path)
         assert path.read_bytes() == after
     assert names(tmp_path) == ["b.db", "member"]
+
+
+async def test_a_stalled_download_fails(client: Client, monkeypatch: pytest.MonkeyPatch):
+    """The long wait for the first byte does not apply to a member that freezes afterward."""
+    resumed = asyncio.Event()
+
+    async def stalled(file: Any) -> AsyncIterator[bytes]:
+        file.close()
+        yield b"SQLite"
+        await resumed.wait()
+        raise ConnectionResetError
+
+    monkeypatch.setattr(maintenance, "_chunks", stalled)
+    monkeypatch.setattr(_backup_download, "STALL_SECONDS", 0.05)
+    with pytest.raises(ConnectFailed, match="timed out"):
+        await client.cluster.snapshot(io.BytesIO())
+    resumed.set()
 
 
 async def test_a_pipe_gets_the_backup(client: Client, tmp_path: Path) -> None:

@@ -32,6 +32,8 @@ DIGEST_BYTES = 32
 CONNECT_SECONDS = 30.0
 READ_TIMEOUT_SECONDS = 600.0
 """Generous, because the member makes the whole backup before it sends the first byte."""
+STALL_SECONDS = 30.0
+"""The longest silence during the TLS handshake and after the first byte."""
 
 Progress = Callable[[int, int], None]
 """Called with the bytes received and the total."""
@@ -96,9 +98,11 @@ class Download:
     def _transfer(self, file: BackupSink) -> SnapshotInfo:
         try:
             with self._network_errors():
-                self._connection.sock = self._connect()
+                self._connection.sock = sock = self._connect()
+                sock.settimeout(READ_TIMEOUT_SECONDS)
                 self._connection.request("GET", PATH, headers=self._headers)
                 response = self._connection.getresponse()
+                sock.settimeout(STALL_SECONDS)
                 self._check(response)
             size = int(response.headers["content-length"])
             digest = self._receive(response, file, size)
@@ -116,7 +120,7 @@ class Download:
                 return await connect(self._endpoint.host, self._endpoint.port)
 
         connection = asyncio.run(connected())
-        connection.settimeout(READ_TIMEOUT_SECONDS)
+        connection.settimeout(STALL_SECONDS)
         if self._context is None:
             return connection
         return self._context.wrap_socket(connection, server_hostname=self._name)
