@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterator
 
 import pytest
 
+from coordinator.cli.cluster.doctor import MemberReport, confirm_slow_commit
+from coordinator.cli.coordctl import build_parser
+from coordinator.cli.global_flags import context_of
 from coordinator_sdk import NoSpace, Password
 from coordinator_sdk.sync import Client
 from coordinator_sdk.testing import running
@@ -93,3 +97,22 @@ def test_health_warns_of_a_member_that_refuses_writes(ctl: Ctl) -> None:
         root.kv.delete("large")
     [result] = json.loads(done.stdout)
     assert (done.returncode, result["health"], "NOSPACE" in done.stderr) == (0, True, True)
+
+
+def test_disarm_warns_of_an_alarm_that_stays(ctl: Ctl) -> None:
+    """A full quota cannot be disarmed."""
+    disarm = ("--user", "root:secret", "alarm", "disarm")
+    with Client(ctl.endpoint, auth=Password("root", "secret")) as root:
+        root.kv.put("large", bytes(1 << 20))
+        done = ctl.run(*disarm)
+        root.kv.delete("large")
+    assert (done.returncode, "NOSPACE is still raised" in done.stderr) == (0, True)
+    assert "still raised" not in ctl.run(*disarm).stderr
+
+
+async def test_doctor_does_not_take_one_slow_login_for_a_slow_commit(ctl: Ctl) -> None:
+    """A second, faster sample replaces the first."""
+    flags, _ = build_parser().parse_known_args(["doctor", *ADMIN])
+    report = MemberReport(ctl.endpoint, commit_seconds=math.inf)
+    await confirm_slow_commit(context_of(flags), report)
+    assert report.commit_seconds not in (None, math.inf)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from coordinator.cli import fields, output
@@ -67,6 +68,12 @@ async def disarm(context: Context) -> None:
     context.arguments(0, 0, "alarm disarm command accepts no arguments")
     async with context.client() as client:
         _print_alarms(context, client, await client.cluster.disarm())
+        with suppress(CoordinatorError):  # Listing alarms requires another permission.
+            for name in sorted({each.alarm for each in await client.cluster.alarms()}):
+                output.notify(
+                    f"Warning: {name} is still raised because its cause persists; "
+                    "`coordctl doctor` shows how to fix it"
+                )
 
 
 def _print_alarms(context: Context, client: Client, alarms: Sequence[Alarm]) -> None:
