@@ -192,8 +192,19 @@ class ReceivedBatch:
         except ClientClosed as error:  # The client was closed in this turn of the loop.
             call = self.loop.create_future()
             call.set_exception(error)
+        if not self.is_lost:
+            settled = body.done + [each.number for each in body.back]
+            call.add_done_callback(partial(self._return_after_outage, settled))
         renewed = body.begun + body.extend
         call.add_done_callback(partial(self._on_answer, answer, renewed, unawaited))
+
+    def _return_after_outage(self, numbers: list[int], call: asyncio.Future[Any]) -> None:
+        """Return messages whose outcomes timed out, or the session's end would count as a crash."""
+        error = None if call.cancelled() else call.exception()
+        is_held = error is not None and not isinstance(error, ClientClosed | NotHeld | NotFound)
+        if is_held and numbers and self.session.lost.is_set():
+            self.lose(str(error))
+            self.report(back=[GivenBack(number, is_unused=True) for number in numbers])
 
     def _on_answer(
         self,
@@ -233,6 +244,7 @@ class ReceivedBatch:
     def complete(self, body: MessageComplete) -> asyncio.Future[Any]:
         """Acknowledge a message together with writes."""
         answer = self.consumer._link.call_uncancellable(body, self.ack_within)
+        answer.add_done_callback(partial(self._return_after_outage, [body.number]))
         self._forget(body.number)
         if self.messages:
             answer.add_done_callback(self._on_completed)

@@ -11,12 +11,19 @@ import threading
 
 import pytest
 
-from coordinator_sdk import Client, InvalidRequest, MessageLost, ReceivedMessage, sync
+from coordinator_sdk import (
+    Client,
+    CoordinatorError,
+    InvalidRequest,
+    MessageLost,
+    ReceivedMessage,
+    sync,
+)
 from coordinator_sdk.consumers import _consumer
 from coordinator_sdk.protocol.topics import TopicSubscribe
 from coordinator_sdk.testing import running
 from coordinator_sdk.topics import Subscription
-from tests.support.waiting import block_until
+from tests.support.waiting import block_until, until
 
 pytestmark = pytest.mark.process
 
@@ -242,3 +249,23 @@ async def test_the_size_of_an_outcome_is_measured_in_utf_8(client):
 
     for _ in range(2):
         assert await client.jobs.once("translate", translate) == await translate()
+
+
+@pytest.mark.slow
+async def test_an_acknowledgment_that_times_out_in_an_outage_uses_no_try():
+    """The work ends after the cluster has gone down, and the outage outlasts ``ack_within``."""
+    with running() as member:
+        async with Client(member.url) as client, contextlib.AsyncExitStack() as stack:
+            consumers = []
+            for name in ("plain", "writes"):
+                consumer = client.topics.consume(name, group=name, ttl=3, ack_within=5)
+                consumers.append(await stack.enter_async_context(consumer))
+                await client.topics.publish(name, "")
+            messages = [await anext(consumer) for consumer in consumers]
+            messages[1].put("effect", "1")
+            member.kill()
+            await until(lambda: not client.connected)
+            errors = await asyncio.gather(*(m.ack() for m in messages), return_exceptions=True)
+            assert all(isinstance(error, CoordinatorError) for error in errors)
+            await asyncio.to_thread(member.start)
+            assert [(await anext(consumer)).tries for consumer in consumers] == [0, 0]
