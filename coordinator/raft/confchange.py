@@ -155,23 +155,23 @@ def check_invariants(membership: ChangedMembership) -> ChangedMembership:
     config, progress = membership
     for member in config.voter_ids() + config.learners + config.learners_next:
         if member not in progress:
-            raise ConfChangeRefused(f"no progress for {member}")
+            raise ConfChangeRefused(f"member {member} has no replication progress record")
     for member in config.learners_next:
         if member not in config.outgoing:
-            raise ConfChangeRefused(f"{member} is in LearnersNext, but not Voters[1]")
-        if progress[member].is_learner:
             raise ConfChangeRefused(
-                f"{member} is in LearnersNext, but is already marked as learner"
+                f"member {member} is being demoted, but is not an outgoing voter"
             )
+        if progress[member].is_learner:
+            raise ConfChangeRefused(f"member {member} is being demoted, but is already a learner")
     for member in config.learners:
         if member in config.outgoing:
-            raise ConfChangeRefused(f"{member} is in Learners and Voters[1]")
+            raise ConfChangeRefused(f"member {member} is both a learner and an outgoing voter")
         if member in config.voters:
-            raise ConfChangeRefused(f"{member} is in Learners and Voters[0]")
+            raise ConfChangeRefused(f"member {member} is both a learner and an incoming voter")
         if not progress[member].is_learner:
-            raise ConfChangeRefused(f"{member} is in Learners, but is not marked as learner")
+            raise ConfChangeRefused(f"learner {member} is not marked as a learner in its progress")
     if config.auto_leave and not config.is_joint:
-        raise ConfChangeRefused("AutoLeave must be false when not joint")
+        raise ConfChangeRefused("auto_leave requires a joint configuration")
     return membership
 
 

@@ -303,7 +303,7 @@ class Raft:
     def become_candidate(self) -> None:
         """Stand for election in the next term, with one's own vote."""
         if self.state == LEADER:
-            raise InvariantBroken("invalid transition [leader -> candidate]")
+            raise InvariantBroken("a leader cannot become a candidate")
         self.reset(self.term + 1)
         self.vote = self.id
         self._enter(CANDIDATE)
@@ -312,7 +312,7 @@ class Raft:
     def become_pre_candidate(self) -> None:
         """Ask whether an election could be won. Term and vote stay as they are."""
         if self.state == LEADER:
-            raise InvariantBroken("invalid transition [leader -> pre-candidate]")
+            raise InvariantBroken("a leader cannot become a pre-candidate")
         self.tracker.reset_votes()
         self.lead = NO_ONE
         self._enter(PRE_CANDIDATE)
@@ -326,7 +326,7 @@ class Raft:
         thesis §6.4).
         """
         if self.state == FOLLOWER:
-            raise InvariantBroken("invalid transition [follower -> leader]")
+            raise InvariantBroken("a follower cannot become the leader without an election")
         self.reset(self.term)
         self.lead = self.id
         self._enter(LEADER)

@@ -138,7 +138,9 @@ class RaftLog:
         """
         offset = self.unstable.offset
         if not lo <= hi <= self.last_index + 1:
-            raise InvariantBroken(f"slice [{lo},{hi}) out of bound {self.last_index}")
+            raise InvariantBroken(
+                f"entries [{lo},{hi}) extend past the last index {self.last_index}"
+            )
         if lo >= offset:
             entries = self.unstable.entries[lo - offset : hi - offset]
             return limit_size(entries, size_max) if hi - lo > 1 else entries
@@ -181,7 +183,7 @@ class RaftLog:
             return self.last_index
         if entries[0].index <= self.committed:
             raise InvariantBroken(
-                f"append at {entries[0].index} is out of range [committed({self.committed})]"
+                f"cannot append at {entries[0].index}: the log is committed up to {self.committed}"
             )
         self.unstable.truncate_and_append(entries)
         last = entries[-1]
@@ -262,7 +264,7 @@ class RaftLog:
         if index > self.committed:
             if index > self.last_index:
                 raise InvariantBroken(
-                    f"tocommit({index}) is out of range [lastIndex({self.last_index})]. "
+                    f"cannot commit index {index}: the log ends at {self.last_index}. "
                     "Was the raft log corrupted, truncated, or lost?"
                 )
             self.committed = index
@@ -297,7 +299,9 @@ class RaftLog:
             end = min(end, self.unstable.offset - 1)
         left = self.applying_size_max - self.applying_size
         if left <= 0:
-            raise InvariantBroken(f"applying entry size {left} not positive")
+            raise InvariantBroken(
+                f"the size limit for applying entries must be positive, not {left}"
+            )
         try:
             entries = self.slice(self.applying + 1, end + 1, left)
         except RaftStorageError as error:
@@ -326,8 +330,8 @@ class RaftLog:
         """
         if not self.applied <= index <= self.committed:
             raise InvariantBroken(
-                f"applied({index}) is out of range "
-                f"[prevApplied({self.applied}), committed({self.committed})]"
+                f"cannot mark index {index} as applied: it must be "
+                f"from {self.applied} (last applied) to {self.committed} (last committed)"
             )
         self.applied = index
         if self.applying < index:

@@ -32,7 +32,7 @@ def apply_conf_change(raft: Raft, change: AnyConfChange) -> ConfState:
         else:
             membership = changer.simple(change.changes)
     except ConfChangeRefused as error:
-        raise InvariantBroken(f"committed configuration change does not fit: {error}") from error
+        raise InvariantBroken(f"a committed configuration change is invalid: {error}") from error
     return switch_to(raft, membership)
 
 
@@ -49,7 +49,7 @@ def restore(raft: Raft, state: ConfState) -> None:
     except ConfChangeRefused as error:
         raise InvariantBroken(f"unable to restore configuration: {error}") from error
     if _normalized(switch_to(raft, membership)) != _normalized(state):
-        raise InvariantBroken("configuration restored differs from the one stored")
+        raise InvariantBroken("the restored configuration differs from the stored one")
 
 
 def _normalized(state: ConfState) -> ConfState:

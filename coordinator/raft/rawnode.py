@@ -315,7 +315,7 @@ class RawNode:
     def _collect_steps_on_advance(self, rd: Ready) -> None:
         """Add the messages that wait for storage to ``rd``; keep our own for `advance`."""
         if self._steps_on_advance:
-            raise InvariantBroken("two Readys without a call to advance in between")
+            raise InvariantBroken("advance() must be called before the next Ready is accepted")
         raft = self.raft
         steps = self._steps_on_advance
         for message in raft.msgs_after_append:

@@ -155,7 +155,7 @@ class MemoryStorage:
                 return
         if start > len(self._entries):
             raise InvariantBroken(
-                f"missing log entry [last: {self.last_index()}, append at: {entries[0].index}]"
+                f"cannot append at {entries[0].index}: the log ends at {self.last_index()}"
             )
         del self._entries[start:]
         self._entries.extend(entries)
@@ -171,7 +171,7 @@ class MemoryStorage:
             raise EntriesCompacted
         if index > self.last_index():
             raise InvariantBroken(
-                f"compact {index} is out of bound last index ({self.last_index()})"
+                f"cannot compact up to {index}: the log ends at {self.last_index()}"
             )
         self._base_term = self.term(index)
         del self._entries[: index - self._base_index]
@@ -196,7 +196,7 @@ class MemoryStorage:
             raise SnapshotOutOfDate
         if index > self.last_index():
             raise InvariantBroken(
-                f"snapshot {index} is out of bound last index ({self.last_index()})"
+                f"cannot take a snapshot at {index}: the log ends at {self.last_index()}"
             )
         metadata = SnapshotMetadata(
             conf_state=conf_state or self._snapshot.metadata.conf_state,

@@ -131,4 +131,6 @@ class Unstable:
         """Raise unless offset <= lo <= hi <= index after the last entry."""
         end = self.offset + len(self.entries)
         if not self.offset <= lo <= hi <= end:
-            raise InvariantBroken(f"unstable slice [{lo},{hi}) out of bound [{self.offset},{end}]")
+            raise InvariantBroken(
+                f"entries [{lo},{hi}) are outside the unstable log [{self.offset},{end})"
+            )

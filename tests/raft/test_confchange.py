@@ -129,16 +129,19 @@ def broken(config: TrackerConfig, learners: tuple[int, ...] = ()) -> ChangedMemb
 @pytest.mark.parametrize(
     ("membership", "message"),
     [
-        (broken(TrackerConfig(voters=(9,))), "no progress for 9"),
-        (broken(TrackerConfig(voters=(1,), outgoing=(2,), learners_next=(3,))), "not Voters"),
+        (broken(TrackerConfig(voters=(9,))), "9 has no replication progress"),
+        (
+            broken(TrackerConfig(voters=(1,), outgoing=(2,), learners_next=(3,))),
+            "not an outgoing voter",
+        ),
         (
             broken(TrackerConfig(voters=(1,), outgoing=(2,), learners_next=(2,)), (2,)),
-            "already marked",
+            "already a learner",
         ),
-        (broken(TrackerConfig(voters=(1,), outgoing=(2,), learners=(2,)), (2,)), r"Voters\[1\]"),
-        (broken(TrackerConfig(voters=(1,), learners=(1,)), (1,)), r"Voters\[0\]"),
+        (broken(TrackerConfig(voters=(1,), outgoing=(2,), learners=(2,)), (2,)), "and an outgoing"),
+        (broken(TrackerConfig(voters=(1,), learners=(1,)), (1,)), "and an incoming"),
         (broken(TrackerConfig(voters=(1,), learners=(2,))), "not marked"),
-        (broken(TrackerConfig(voters=(1,), auto_leave=True)), "AutoLeave"),
+        (broken(TrackerConfig(voters=(1,), auto_leave=True)), "auto_leave"),
     ],
 )
 def test_broken_memberships_are_found(membership: ChangedMembership, message: str) -> None:

@@ -120,11 +120,11 @@ def test_storage_replaces_what_follows(
 def test_storage_refuses_gaps() -> None:
     """Entries that would leave a gap, or cut off more than there is, stop the member."""
     storage = stored(1, 1)
-    with pytest.raises(InvariantBroken, match="missing log entry"):
+    with pytest.raises(InvariantBroken, match="cannot append at .* the log ends"):
         storage.append(entries_of(1, first=4))
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="cannot compact"):
         storage.compact(3)
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="cannot take a snapshot"):
         storage.create_snapshot(3)
 
 
@@ -168,7 +168,7 @@ def test_reads_span_storage_and_memory() -> None:
     with pytest.raises(EntriesUnavailable):
         log.term(6)
     assert log.term_or_zero(6) == 0
-    with pytest.raises(InvariantBroken, match="out of bound"):
+    with pytest.raises(InvariantBroken, match="past the last index"):
         log.slice(3, 9)
 
 
@@ -267,7 +267,7 @@ def test_stable_entries_leave_memory() -> None:
         assert unstable.offset == 2
     unstable.stable_to(3, 2)
     assert (unstable.offset, unstable.entries) == (4, entries_of(3, first=4))
-    with pytest.raises(InvariantBroken, match="unstable slice"):
+    with pytest.raises(InvariantBroken, match="outside the unstable log"):
         unstable.slice(3, 4)
 
 
@@ -289,7 +289,7 @@ def test_committed_entries_cannot_be_overwritten() -> None:
     log.commit_to(2)
     log.commit_to(1)
     assert log.committed == 2
-    with pytest.raises(InvariantBroken, match="out of range"):
+    with pytest.raises(InvariantBroken, match="the log is committed up to"):
         log.append(entries_of(2, first=2))
     with pytest.raises(InvariantBroken, match="lost"):
         log.commit_to(3)

@@ -91,7 +91,7 @@ def test_a_ready_must_be_followed_by_advance() -> None:
     node = RawNode(config_of(1, storage_of((1,))))
     node.campaign()
     node.ready()
-    with pytest.raises(InvariantBroken, match="two Readys"):
+    with pytest.raises(InvariantBroken, match="before the next Ready"):
         node.ready()
     other = RawNode(config_of(1, storage_of((1,)), async_storage_writes=True))
     with pytest.raises(InvariantBroken, match="asynchronous"):
