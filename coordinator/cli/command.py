@@ -105,7 +105,7 @@ class Parser(HelpfulParser):
         for word in rest:
             if word.startswith("-") and word != "-" and not re.fullmatch(r"-\d+(\.\d+)?", word):
                 hint = "put `--` before a command to run, or an argument that starts with a dash"
-                self.error(f"unknown flag: {word.split('=')[0]} ({hint})")
+                self.error(f"unknown flag: {word.split('=')[0]} ({self.flag_hint(word) or hint})")
         parsed.args = rest + after
         parsed.dashed = len(rest) if dashed else None
         return parsed, []
@@ -126,7 +126,8 @@ class Parser(HelpfulParser):
             name, equals, _ = words[at].partition("=")
             action = self._option_string_actions.get(name)
             if action is None and name[:2] not in self._option_string_actions:
-                self.error(f"unknown flag: {name}")
+                hint = self.flag_hint(name)
+                self.error(f"unknown flag: {name}" + (hint and f" ({hint})"))
             takes_next = action is not None and action.nargs != 0 and not equals
             at += 2 if takes_next else 1
         return at

@@ -18,6 +18,29 @@ LISTED_COMMANDS_MAX: Final = 15
 """Most commands that an error message lists."""
 KINDS: Final = {"seconds": "DURATION", "integer": "N", "int": "N"}
 """The metavar of a flag, by the name of the function that parses it."""
+INTENDED_COMMANDS: Final = {
+    "coordctl set": "coordctl put",
+    "coordctl delete": "coordctl del",
+    "coordctl rm": "coordctl del",
+    "coordctl ls": "coordctl get --prefix --keys-only ''",
+    "coordctl list": "coordctl get --prefix --keys-only ''",
+    "coordctl status": "coordctl endpoint status",
+    "coordctl health": "coordctl endpoint health",
+    "coordctl publish": "coordctl topic publish",
+    "coordctl subscribe": "coordctl topic subscribe",
+    "coordctl register": "coordctl service register",
+    "coordctl unlock": "coordctl lock release",
+    "coordctl serve": "coordinator serve",
+}
+"""Likely guesses for which a similar spelling does not find the right command."""
+FLAG_ADVICE: Final = {
+    "coordctl put --ttl": "create a lease with `coordctl lease grant`, and pass its ID as --lease",
+    **dict.fromkeys(
+        (f"coordinator serve {flag}" for flag in ("--port", "-p", "--host", "--bind", "--listen")),
+        "set the address and port with --listen-client-urls http://127.0.0.1:PORT",
+    ),
+}
+"""What to use instead of flags that other programs have."""
 
 
 class Formatter(argparse.HelpFormatter):
@@ -89,12 +112,33 @@ class HelpfulParser(argparse.ArgumentParser):
             from difflib import get_close_matches
 
             hint = ""
-            if closest := get_close_matches(value, self.commands, n=1, cutoff=0.7):
+            if intended := INTENDED_COMMANDS.get(f"{self.prog} {value}"):
+                hint = f" (did you mean `{intended}`?)"
+            elif closest := get_close_matches(value, self.commands, n=1, cutoff=0.7):
                 hint = f" (did you mean `{self.prog} {closest[0]}`?)"
             elif len(self.commands) <= LISTED_COMMANDS_MAX:
                 hint = f" (choose from {', '.join(self.commands)})"
             self.error(f"unknown command {value!r}{hint}")
         super()._check_value(action, value)
+
+    def flag_hint(self, word: str) -> str:
+        """Return what to use instead of an unknown flag; empty if nothing is similar."""
+        from difflib import get_close_matches
+
+        flag = word.partition("=")[0]
+        closest = get_close_matches(flag, self._option_string_actions, n=1, cutoff=0.8)
+        hint = f"did you mean {closest[0]}?" if closest and flag not in closest else ""
+        return FLAG_ADVICE.get(f"{self.prog} {flag}", hint)
+
+    def parse_command(self, words: Sequence[str] | None) -> argparse.Namespace:
+        """Parse like `parse_args`, but let the subcommand explain an unknown argument."""
+        parsed, unknown = self.parse_known_args(words)
+        if unknown:
+            group = next(a for a in self._actions if isinstance(a, argparse._SubParsersAction))
+            command = group.choices[getattr(parsed, group.dest)]
+            hint = command.flag_hint(unknown[0]) or f"see `{command.prog} --help`"
+            self.error(f"unrecognized arguments: {' '.join(unknown)} ({hint})")
+        return parsed
 
     def complete(self) -> Self:
         """Add the flags that are built lazily, and return the parser."""

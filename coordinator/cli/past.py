@@ -45,8 +45,8 @@ async def at(context: Context, parser: Parser) -> int | None:
     parsed, _ = parser.parse_known_args(words[1:], _globals(context.flags))
     if not getattr(parsed, "reads_past", False):
         raise UsageError(
-            "at: only get and the ls and show commands, such as lock ls or service show, can read "
-            "past state"
+            "at: this command cannot read past state; use `get`, or an `ls` or `show` command "
+            "such as `lock ls`"
         )
     inner = context_of(parsed)
     inner.signals, inner.credential = context.signals, context.credential

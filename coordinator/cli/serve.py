@@ -159,7 +159,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     Returns:
         The exit status.
     """
-    arguments = build_parser().parse_args(argv)
+    arguments = build_parser().parse_command(argv)
     try:
         if arguments.command == "migrate":
             return _migrate(arguments.data_dir)

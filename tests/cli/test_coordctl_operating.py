@@ -80,7 +80,7 @@ def test_at_lists_as_of_a_revision(ctl: Ctl) -> None:
     ]
     done = ctl.run("at", str(revision), "put", "then", "2")
     assert (done.returncode, done.stdout) == (128, "")
-    assert "at: only get" in done.stderr
+    assert "at: this command cannot read past state" in done.stderr
 
 
 @pytest.mark.slow

@@ -385,6 +385,10 @@ def test_ls_and_list_are_synonyms() -> None:
     [
         ("services", "'services' (did you mean `coordctl service`?); see `coordctl --help`"),
         ("service shwo", "(did you mean `coordctl service show`?)"),
+        ("set a b", "(did you mean `coordctl put`?)"),
+        ("get a --prefx", "(did you mean --prefix?)"),
+        ("--endpoint x get a", "(did you mean --endpoints?)"),
+        ("put a b --ttl=5", "`coordctl lease grant`"),
         ("session xyz", "(choose from ls, end)"),
         ("xyz", "unknown command 'xyz'; see `coordctl --help`"),
     ],

@@ -74,3 +74,16 @@ def test_a_shell_completes_coordinator(shell: str, capsys: pytest.CaptureFixture
     assert "import-etcd" in script
     assert "listen-client-urls" in script
     assert "coordctl" not in script.replace("coordctl snapshot", "")
+
+
+@pytest.mark.parametrize(
+    ("flag", "hint"),
+    [("--port", "--listen-client-urls"), ("--datadir", "--data-dir?"), ("--xyz", "serve --help")],
+)
+def test_an_unknown_server_flag_gets_a_hint(
+    flag: str, hint: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The error names the flag to use, or where to find it."""
+    with pytest.raises(SystemExit, match="2"):
+        serve.main(["serve", flag, "1"])
+    assert hint in capsys.readouterr().err
