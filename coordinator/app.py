@@ -223,7 +223,12 @@ async def _on_validation_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, RequestValidationError)
     problem = error.errors()[0]
     location = [part for part in problem["loc"] if part not in ("body", "query", "path", "header")]
-    return answer_error(invalid_field(location, problem["msg"], "body"))
+    message = problem["msg"]
+    if problem["type"] == "missing" and location == ["session"]:
+        message = "is required; open a session with POST /v1/sessions, and pass its ID"
+    elif problem["type"] == "missing" and not location:
+        message = "is required; send a JSON object with the fields that /docs lists for this route"
+    return answer_error(invalid_field(location, message, "body"))
 
 
 async def _on_http_error(request: Request, error: Exception) -> Response:
@@ -235,10 +240,15 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
         page = page or await state.pages.answer(request)
         if page is not None:
             return page
-        reply_error = NotFound("no such route; see /openapi.json for the available routes")
+        reply_error = NotFound(
+            "no such route; API paths look like /v1/kv/KEY, /v1/locks or /v1/services; "
+            "see /docs or /openapi.json for the available routes"
+        )
     elif error.status_code == 405:
         reply_error = InvalidRequest(
-            f"method: {request.method[:20]} is not allowed for this route", field="method"
+            f"method: {request.method[:20]} is not allowed for this route, which accepts "
+            f"{_allowed_methods(request)}; see /docs for the available routes",
+            field="method",
         )
     else:
         reply_error = InvalidRequest(str(error.detail), field="body")

@@ -2,6 +2,9 @@
 
 REWORDED = {
     "; /openapi.json describes them": "; see /openapi.json for the available routes",
+    "no such route; see": (
+        "no such route; API paths look like /v1/kv/KEY, /v1/locks or /v1/services; see /docs or"
+    ),
     "no topic 'none'": "topic 'none' does not exist",
     "it does not run, and no run has ended": "it is not running and has no recorded outcome",
     "a cron expression has 5,": "expected a cron expression with 5 fields",

@@ -308,6 +308,8 @@ async def test_unknown_paths_and_methods_get_an_error(member: Running) -> None:
     wrong = await member.ask("PATCH", "/v1/leases")
     assert (wrong.status, wrong.error["details"]) == (405, {"field": "method"})
     assert "POST" in wrong.headers["allow"]
+    assert wrong.headers["allow"] in wrong.error["message"]
+    assert "/v1/locks" in (await member.ask("GET", "/v1/lock")).error["message"]
     assert (await member.ask("PATCH", "/v1/kv/a")).headers["allow"] == "DELETE, GET, HEAD, PUT"
 
 
