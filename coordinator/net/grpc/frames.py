@@ -98,7 +98,7 @@ def read_settings(payload: bytes) -> dict[int, int]:
         ConnectionBroken: A value is not allowed.
     """
     if len(payload) % 6:
-        raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS has a wrong size")
+        raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "SETTINGS has an invalid length")
     settings: dict[int, int] = {}
     for key, value in struct.iter_unpack(">HL", payload):
         if key == ENABLE_PUSH and value > 1:
@@ -133,7 +133,9 @@ def header_block(flags: int, stream: int, payload: bytes) -> bytes:
     payload = without_padding(flags, payload)
     if flags & HAS_PRIORITY:
         if len(payload) < 5:
-            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "HEADERS without its priority")
+            raise ConnectionBroken(
+                H2Error.FRAME_SIZE_ERROR, "HEADERS is too short for its priority"
+            )
         if int.from_bytes(payload[:4], "big") & WINDOW_MAX == stream:
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a stream depends on itself")
         payload = payload[5:]

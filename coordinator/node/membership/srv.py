@@ -59,7 +59,7 @@ async def discover_srv(
                 _log.warning("%s; retrying", error)
             logged = str(error)
             await asyncio.sleep(retry_s)
-    raise AssertionError("the loop never ends")
+    raise AssertionError("unreachable: the retry loop ended without a result")
 
 
 async def _member_urls(config: Config, resolver: Resolver, *, accepts_partial: bool) -> list[str]:

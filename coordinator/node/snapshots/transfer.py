@@ -241,13 +241,13 @@ class SnapshotReceiver:
         try:
             message = decode_message(head)
         except msgspec.DecodeError as error:
-            raise ArchiveDamaged(f"the snapshot has an unreadable head: {error}") from None
+            raise ArchiveDamaged(f"the snapshot has an unreadable header: {error}") from None
         if (
             message.type != MessageType.MSG_SNAP
             or message.from_ != member
             or message.snapshot is None
         ):
-            raise ArchiveDamaged("the snapshot's head is not a MSG_SNAP from its sender")
+            raise ArchiveDamaged("the snapshot's header is not a MSG_SNAP from its sender")
         previous = self._current
         if previous is not None and previous.is_complete:
             raise StorageError("another snapshot is being installed")

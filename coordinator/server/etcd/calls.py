@@ -138,7 +138,7 @@ OpenHandler = Callable[[Call], CallHandler]
 
 
 def _no_encoder(revision: int, result: Any) -> bytes:
-    raise NotImplementedError("the service encodes its answers itself")
+    raise NotImplementedError("the service must encode its own responses")
 
 
 @dataclass(frozen=True, slots=True)

@@ -199,7 +199,7 @@ def _check_claims(claims: dict[str, Any], issuer: Issuer, now_seconds: float) ->
         raise CredentialRefused("not valid yet")
     subject, revision = claims.get(issuer.subject), claims.get("revision", 0)
     if not isinstance(subject, str) or not 0 < len(subject.encode()) <= USER_BYTES_MAX:
-        raise CredentialRefused(f"without the claim {issuer.subject!r}")
+        raise CredentialRefused(f"it lacks the claim {issuer.subject!r}")
     if type(revision) is not int or not 0 <= revision < 1 << 63:
         raise CredentialRefused("its revision is invalid")
     began = min(issued, _time(claims, "began")) if "began" in claims else issued
@@ -225,7 +225,7 @@ def _time(claims: dict[str, Any], name: str) -> float:
         or not isinstance(seconds, int | float)
         or not 0 <= seconds < 1 << 40
     ):
-        raise CredentialRefused(f"without the time {name!r}")
+        raise CredentialRefused(f"it lacks a valid time claim {name!r}")
     return float(seconds)
 
 

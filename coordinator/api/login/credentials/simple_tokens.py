@@ -109,7 +109,7 @@ class SimpleTokens:
                 self._seal(secret, sealed[:-SEAL_BYTES]), sealed[-SEAL_BYTES:]
             )
         ):
-            raise CredentialRefused("its seal is wrong")
+            raise CredentialRefused("its signature is wrong")
         _, used_revision = self._last_uses.get(token, (0, 0))
         return Proof(
             payload.user,

@@ -275,7 +275,9 @@ class Http2Connection(asyncio.Protocol):
         """
         self._frame_budget -= 1
         if self._frame_budget < 0:
-            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many useless frames")
+            raise ConnectionBroken(
+                H2Error.ENHANCE_YOUR_CALM, "too many frames that carry no request"
+            )
 
     # ------------------------------------------------------------- reading
 
@@ -439,7 +441,7 @@ class Http2Connection(asyncio.Protocol):
             if stream == 0:
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PRIORITY on stream 0")
             if len(payload) != 5:
-                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PRIORITY has a wrong size")
+                raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PRIORITY has an invalid length")
             self._charge_useless_frame()
         elif kind == frames.PUSH_PROMISE:
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a client must not push")
@@ -552,7 +554,7 @@ class Http2Connection(asyncio.Protocol):
 
     def _reset(self, stream: int, payload: bytes) -> None:
         if len(payload) != 4:
-            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "RST_STREAM has a wrong size")
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "RST_STREAM has an invalid length")
         if stream == 0 or stream > self._last_stream:
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "RST_STREAM on an unopened stream")
         open_stream = self._streams.pop(stream, None)
@@ -561,7 +563,7 @@ class Http2Connection(asyncio.Protocol):
             return
         self._reset_budget -= 1
         if self._reset_budget < 0:
-            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "too many calls are reset")
+            raise ConnectionBroken(H2Error.ENHANCE_YOUR_CALM, "the client reset too many calls")
         if open_stream.is_in_flight:
             self._orphaned_calls += 1
         open_stream.release()
@@ -597,14 +599,14 @@ class Http2Connection(asyncio.Protocol):
         if stream:
             raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "PING must be on stream 0")
         if len(payload) != 8:
-            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PING has a wrong size")
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "PING has an invalid length")
         self._charge_useless_frame()
         if not flags & frames.ACK:
             self.write(frames.frame(frames.PING, frames.ACK, 0, payload))
 
     def _window_update(self, stream: int, payload: bytes) -> None:
         if len(payload) != 4:
-            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "WINDOW_UPDATE has a wrong size")
+            raise ConnectionBroken(H2Error.FRAME_SIZE_ERROR, "WINDOW_UPDATE has an invalid length")
         amount = int.from_bytes(payload, "big") & frames.WINDOW_MAX
         self._charge_useless_frame()
         if stream == 0:

@@ -290,7 +290,7 @@ class GrpcStream(Call):
         if self._handler is not None:
             self._handler.half_closed()
         elif not self.is_in_flight:
-            raise StatusError(Code.INTERNAL, "grpc: a unary call without a message")
+            raise StatusError(Code.INTERNAL, "grpc: the unary call has no request message")
 
     # ------------------------------------------------------------- sending
 

@@ -143,7 +143,7 @@ def request_head(headers: list[HeaderField]) -> RequestHead:
     for name, value, kind in headers:
         if kind == PSEUDO:
             if has_seen_regular or name in pseudo or name not in _PSEUDO:
-                raise StreamBroken(H2Error.PROTOCOL_ERROR, "pseudo-headers are wrong")
+                raise StreamBroken(H2Error.PROTOCOL_ERROR, "the pseudo-headers are invalid")
             pseudo[name] = value
             continue
         has_seen_regular = True

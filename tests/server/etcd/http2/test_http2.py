@@ -304,7 +304,7 @@ async def test_a_call_after_the_clients_goaway_is_answered(grpc: Grpc) -> None:
 @pytest.mark.parametrize(
     ("body", "text"),
     [
-        (b"", "a unary call without a message"),
+        (b"", "the unary call has no request message"),
         (b"\0\0\0", "the last message is incomplete"),
         (b"\0\0\0\0\5abc", "the last message is incomplete"),
         (b"\0\0\0\0\0\0\0\0\0\0", "key is not provided"),
