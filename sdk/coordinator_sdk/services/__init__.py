@@ -26,7 +26,7 @@ from ..protocol.services import (
     ServiceSummary,
 )
 from ..sessions import DEFAULT_TTL
-from ._registration import Registration, register_request, warn_of_missing_address, warn_of_wildcard
+from ._registration import Registration, register_request, warn_of_bad_address, warn_of_wildcard
 from ._watch_stream import InstancesStream
 
 if TYPE_CHECKING:
@@ -140,7 +140,7 @@ class Services(Listing[ServiceSummary]):
         )
         _set_health(body, status, probe)
         health = health_check(check, every, failures, successes)
-        warn_of_missing_address(service, address, port)
+        warn_of_bad_address(service, address, port)
         return warn_if_unused(Registration(self._link, self._sessions, body, ttl, health))
 
     async def register_permanent(
@@ -183,7 +183,7 @@ class Services(Listing[ServiceSummary]):
         _set_health(body, status, probe)
         body.permanent = True
         warn_of_wildcard(service, address)
-        warn_of_missing_address(service, address, port)
+        warn_of_bad_address(service, address, port)
         try:
             return await self._link.call(body)
         except InvalidRequest as error:

@@ -90,14 +90,20 @@ def warn_of_wildcard(service: str, address: str) -> None:
             )
 
 
-def warn_of_missing_address(service: str, address: str, port: int) -> None:
-    """Log a warning for a port without an address; an instance with neither expects no calls."""
+def warn_of_bad_address(service: str, address: str, port: int) -> None:
+    """Log a warning for a port without a host; an instance without a port may have any address."""
     if port and not address:
         _log.warning(
             "service %s is registered with port %s but no address, so it cannot be called by "
             "name: set the address to the instance's host name or IP address",
             service,
             port,
+        )
+    elif port and ("/" in str(address) or str(address).count(":") == 1):
+        _log.warning(
+            "service %s cannot be called by name, because its address includes a scheme, port or "
+            "path: set the address to only the host name or IP address, such as 10.0.0.5",
+            service,
         )
 
 
