@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Literal, Self, TypeVar
 
 from ._base.arguments import check_seconds, to_seconds
-from ._base.unused_warnings import AsyncOnly, warn_if_unused
+from ._base.unused_warnings import AsyncOnly, ExplainsAttributes, warn_if_unused
 from ._connection.connection import ClusterConnection
 from ._connection.endpoints import DEFAULT_ENDPOINT, Endpoint, RetryPolicy, parse_endpoint
 from ._connection.events import Journal
@@ -88,7 +88,7 @@ def endpoints_of(given: tuple[str, ...]) -> list[Endpoint]:
         raise InvalidRequest(f"endpoint: {error}", field="endpoint") from None
 
 
-class Client(AsyncOnly):
+class Client(AsyncOnly, ExplainsAttributes):
     """A client of the cluster.
 
     Example::

@@ -21,6 +21,7 @@ except ModuleNotFoundError as error:
     raise
 
 from ._base.arguments import to_str_list
+from ._base.unused_warnings import ExplainsAttributes
 from ._connection.clock import now
 from ._connection.process import PROCESS
 from .errors import ClientClosed, CoordinatorError, Exhausted, NoInstance
@@ -266,7 +267,7 @@ def _forget_one(caches: dict[str, Copy], pickers: dict[str, Picker]) -> Copy:
     )
 
 
-class _FollowedServices(Generic[Copy]):
+class _FollowedServices(ExplainsAttributes, Generic[Copy]):
     """The caches and pickers of the services that a transport has called."""
 
     def __init__(
@@ -283,6 +284,19 @@ class _FollowedServices(Generic[Copy]):
         self._pickers: dict[str, Picker] = {}
         self._failures: dict[str, tuple[float, str]] = {}
         """When and why the last lookup of each service failed."""
+
+    def _attribute_hint(self, name: str) -> str:
+        if hasattr(httpx.BaseTransport, name):
+            return (
+                "this transport is asynchronous; pass it to `httpx.AsyncClient`, or create the "
+                "transport with `coordinator_sdk.sync.Client`"
+            )
+        if hasattr(httpx.AsyncBaseTransport, name):
+            return (
+                "this transport is synchronous; pass it to `httpx.Client`, or create the "
+                "transport with `coordinator_sdk.Client`"
+            )
+        return ""
 
     @contextlib.contextmanager
     def _adding(self, service: str, asked_at: float) -> Iterator[Copy]:

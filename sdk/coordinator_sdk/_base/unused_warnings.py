@@ -16,6 +16,31 @@ if TYPE_CHECKING:
 UnusedT = TypeVar("UnusedT", bound="WarnsIfUnused")
 
 
+class ExplainsAttributes:
+    """Base of objects that say what to use instead of an attribute that they lack."""
+
+    def _attribute_hint(self, name: str) -> str:
+        """Return the advice for a missing attribute; empty if there is none."""
+        if name.startswith("_"):
+            return ""
+        # Aliases from earlier releases are left out: their functions have other names.
+        names = [
+            each
+            for each in dir(self)
+            if each[0] != "_" and getattr(getattr(type(self), each, None), "__name__", each) == each
+        ]
+        return f"choose from {', '.join(names)}"
+
+    if not TYPE_CHECKING:  # Type checkers must still reject the name.
+
+        def __getattr__(self, name):
+            if hasattr(type(self), name) or not (hint := self._attribute_hint(name)):
+                return object.__getattribute__(self, name)  # Raises the original error.
+            raise AttributeError(
+                f"{type(self).__name__!r} object has no attribute {name!r}: {hint}"
+            )
+
+
 class AsyncOnly:
     """Base of asynchronous context managers; explains the mistake of using a plain ``with``."""
 

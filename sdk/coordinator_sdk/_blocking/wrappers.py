@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, cast
 
 from .._base.arguments import Duration, check_timeout
-from .._base.unused_warnings import WarnsIfUnused, set_creation_site
+from .._base.unused_warnings import ExplainsAttributes, WarnsIfUnused, set_creation_site
 from .._connection.process import PROCESS
 from ..errors import ClientClosed
 
@@ -30,7 +30,7 @@ WrapperT = TypeVar("WrapperT", bound="SyncWrapper[Any]")
 OpenedT = TypeVar("OpenedT", bound="OpenedWrapper[Any]")
 
 
-class SyncWrapper(Generic[InnerT]):
+class SyncWrapper(ExplainsAttributes, Generic[InnerT]):
     """Makes an asynchronous object usable from ordinary threads.
 
     A subclass that passes the object's class as ``covers`` gets a blocking version of each of its

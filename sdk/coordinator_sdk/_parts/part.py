@@ -7,6 +7,7 @@ from contextvars import copy_context
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from .._base.unused_warnings import ExplainsAttributes
 from .._workers.slot import enclosing_slots, leave_slots
 
 if TYPE_CHECKING:
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from ..sessions import Sessions
 
 
-class ClientPart:
+class ClientPart(ExplainsAttributes):
     """A part of a client; the client replaces its connection after a fork or in a new loop."""
 
     _client: Callable[[], Client]

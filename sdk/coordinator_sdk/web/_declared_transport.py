@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
+from .._base.unused_warnings import ExplainsAttributes
 from ..errors import ClientClosed
 
 if TYPE_CHECKING:
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from ..client import Client
 
 
-class DeclaredTransport(httpx.AsyncBaseTransport):
+class DeclaredTransport(ExplainsAttributes, httpx.AsyncBaseTransport):
     """Delegates to the transport of the running application; see `coordinated.transport`."""
 
     def __init__(self, options: dict[str, Any]) -> None:
@@ -34,6 +35,10 @@ class DeclaredTransport(httpx.AsyncBaseTransport):
                 "`coordinated` object as lifespan=; in tests, use `with TestClient(app):`"
             )
         return await self._current.handle_async_request(request)
+
+    def _attribute_hint(self, name: str) -> str:
+        hint = "this transport is asynchronous; pass it to `httpx.AsyncClient`"
+        return hint if hasattr(httpx.BaseTransport, name) else ""
 
     @asynccontextmanager
     async def _opened(self, client: Client) -> AsyncIterator[None]:
