@@ -155,7 +155,7 @@ def test_interactive_watch_follows_every_typed_watch(ctl: Ctl) -> None:
     assert watching.process.stdin is not None
     watching.process.stdin.write(b"nonsense\nwatch typed/ --prefix\n")
     watching.process.stdin.flush()
-    watching.shows("expected `watch` or `progress`")
+    watching.shows("only support watch")
 
     def seen() -> bool:
         ctl.ok("put", "typed/a", "1")

@@ -198,7 +198,7 @@ def _member(context: Context, complaint: str = "member ID is not provided") -> i
 def _peer_urls(context: Context) -> Sequence[str]:
     urls = list(values.names(context.flags.peer_urls))
     if not urls:
-        raise UsageError("member peer urls not provided: pass --peer-urls")
+        raise UsageError("member peer urls not provided")
     for url in urls:
         if urlsplit(url).scheme not in ("http", "https"):
             raise CommandError(f"URL scheme must be http, https, unix, or unixs: {url}")

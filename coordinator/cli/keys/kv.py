@@ -185,12 +185,9 @@ def _order(order: str, sort_by: str) -> tuple[SortOrder, SortTarget]:
     orders = {"": SortOrder.NONE, "ASCEND": SortOrder.ASCEND, "DESCEND": SortOrder.DESCEND}
     direction = orders.get(order.upper())
     if direction is None:
-        raise CommandError(f"bad sort order {order}: expected ASCEND or DESCEND", UNSUPPORTED)
+        raise CommandError(f"bad sort order {order}", UNSUPPORTED)
     if sort_by.upper() not in ("", *_SORTS):
-        raise CommandError(
-            f"bad sort target {sort_by}: expected CREATE, KEY, MODIFY, VALUE or VERSION",
-            UNSUPPORTED,
-        )
+        raise CommandError(f"bad sort target {sort_by}", UNSUPPORTED)
     target = _SORTS[sort_by.upper() or "KEY"]
     if direction is SortOrder.NONE and target != SortTarget.KEY:
         direction = SortOrder.ASCEND

@@ -45,7 +45,7 @@ async def grant(context: Context) -> None:
     [text] = context.arguments(1, 1, "lease grant command needs TTL argument")
     if not re.fullmatch(r"[+-]?\d+", text):
         parsing = f'strconv.ParseInt: parsing "{text}": invalid syntax'
-        raise UsageError(f"bad TTL ({parsing}): expected whole seconds, such as 60")
+        raise UsageError(f"bad TTL ({parsing})")
     async with context.client() as client:
         try:
             lease = await client.leases.grant(max(int(text), SHORTEST_SECONDS), keepalive=False)

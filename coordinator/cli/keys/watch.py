@@ -68,11 +68,11 @@ def spec_of(flags: Namespace) -> WatchSpec:
     """Parse the arguments of a watch; key and range end may come from the environment."""
     keys, command = split_at_dashes(flags)
     if flags.dashed is not None and not command:
-        raise UsageError("expected a command to run after `--`")
+        raise UsageError("empty command argument given")
     if not keys:
         keys = _environment()
     if not 1 <= len(keys) <= 2:
-        raise UsageError("watch takes a key and an optional range end")
+        raise UsageError("bad number of arguments")
     key, end = kv.bounds(keys, flags.prefix, flags.from_key)
     return WatchSpec(key, end, max(flags.rev, 0), flags.prev_kv, command)
 
@@ -292,7 +292,7 @@ def _parse_line(line: str) -> WatchSpec | str | None:
         if arguments == [PROGRESS]:
             return PROGRESS
         if arguments[0] != "watch":
-            raise CommandError("expected `watch` or `progress`")
+            raise CommandError("only support watch")
         parser = Parser(prog="watch", add_help=False)
         watch_flags(parser)
         return spec_of(parser.parse_known_args(arguments[1:])[0])
