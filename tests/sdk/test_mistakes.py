@@ -8,6 +8,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
+import httpx
 import pytest
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
@@ -119,3 +120,42 @@ def test_typed_options_match_their_methods(options: Any, method: Any) -> None:
         for name, parameter in inspect.signature(method).parameters.items()
         if parameter.kind is parameter.KEYWORD_ONLY and name != "group"
     }
+
+
+async def test_a_transport_names_the_httpx_client_that_it_needs(
+    coordinator_client: Any, coordinator_sync_client: Any
+) -> None:
+    declared: Any = coordinated(service="orders", port=8001).transport()
+    for transport in (coordinator_client.services.transport(), declared):
+        with pytest.raises(AttributeError, match=r"pass it to `httpx\.AsyncClient`"):
+            httpx.Client(transport=transport).get("http://orders/")
+        with pytest.raises(AttributeError, match="asynchronous"), httpx.Client(transport=transport):
+            pass
+    http = httpx.AsyncClient(transport=coordinator_sync_client.services.transport())
+    with pytest.raises(AttributeError, match=r"pass it to `httpx\.Client`"):
+        await http.get("http://orders/")
+
+
+def test_a_guessed_method_lists_the_real_ones(
+    coordinator_client: Any, coordinator_sync_client: Any
+) -> None:
+    for client in (coordinator_client, coordinator_sync_client):
+        with pytest.raises(AttributeError, match="'set': choose from .*put"):
+            client.kv.set("a", "1")
+        with pytest.raises(AttributeError, match="'put': choose from .*kv"):
+            client.put("a", "1")
+
+
+async def test_an_address_that_is_not_a_host_is_reported(
+    coordinator_client: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    for address in ("::1", "localhost", "http://localhost:8001", "localhost:8001"):
+        caplog.clear()
+        async with coordinator_client.services.register("orders", address=address, port=8001):
+            assert ("only the host name" in caplog.text) == address.endswith("8001")
+
+
+def test_an_http_request_without_a_session_is_explained(coordinator_server: Any) -> None:
+    url = f"{coordinator_server.url}/v1/locks/a/acquire"
+    assert "POST /v1/sessions" in httpx.post(url, json={"owner": "a"}, trust_env=False).text
+    assert "send a JSON object" in httpx.post(url, trust_env=False).text
