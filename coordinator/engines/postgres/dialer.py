@@ -27,6 +27,9 @@ class Dialer:
         longest = server.connect_seconds or TIMEOUTS[0]
         self._timeouts = [longest, *(each for each in TIMEOUTS[1:] if each < longest)]
         self._attempts: dict[tuple[Host, float], asyncio.Task[Session | LogError]] = {}
+        self._start_times: set[int] = set()
+        self._outdated: set[asyncio.Task[Session | LogError]] = set()
+        """Attempts from before the last restart of a server; a failover may have followed them."""
         self._is_closed = False
 
     async def connect(self) -> Session:
@@ -39,13 +42,16 @@ class Dialer:
                 before: during a rotation, the two sides may briefly have different ones.
             LogRefused: All servers refuse with a permanent error, and none ever accepted.
         """
-        server = self._server
+        server, earlier = self._server, set(self._attempts.values())
         for host in list(server.hosts):
             if self._is_closed or any(not each.is_read_only for each in self._sessions()):
                 break
             self._begin(host)
             attempts = [task for (to, _), task in self._attempts.items() if to == host]
             await asyncio.wait(attempts, timeout=WAIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        start_times = {each.start_time for each in self._sessions()}
+        if start_times - self._start_times:
+            self._start_times, self._outdated = start_times, earlier
         current = filter(self._is_current, self._sessions())
         session = min(current, key=lambda each: each.is_read_only, default=None)
         errors = self._collect(session)
@@ -96,7 +102,7 @@ class Dialer:
         standbys = {
             host
             for (host, _), task in self._attempts.items()
-            if task.done() and isinstance(task.result(), IsStandby)
+            if task not in self._outdated and task.done() and isinstance(task.result(), IsStandby)
         }
         return same | standbys == set(server.hosts)
 
