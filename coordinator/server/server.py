@@ -246,7 +246,7 @@ class Server(uvicorn.Server):
                 break
             await asyncio.sleep(0.01)
         for task in list(self.server_state.tasks):
-            task.cancel()
+            task.cancel("the member stopped before it could answer")
         transports = [client.transport for client in serving.websockets]
         transports += [client.transport for client in self.server_state.connections]
         for transport in transports:

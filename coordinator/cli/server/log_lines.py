@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 import sys
@@ -25,6 +26,15 @@ def configure(level: str, log_format: str) -> None:
     root.setLevel(level.upper())
     for name in ("uvicorn", "uvicorn.error", "asyncio", "aiosqlite", "alembic"):
         logging.getLogger(name).setLevel(logging.WARNING)
+    logging.getLogger("uvicorn.error").addFilter(_explain_cancellation)
+
+
+def _explain_cancellation(record: logging.LogRecord) -> bool:
+    """Replace the traceback of a request that was canceled on purpose with the reason."""
+    error = record.exc_info[1] if record.exc_info else None
+    if isinstance(error, asyncio.CancelledError) and error.args:
+        record.msg, record.args, record.exc_info = "a request was canceled: %s", (str(error),), None
+    return True
 
 
 def _time_of(record: logging.LogRecord) -> str:
