@@ -6,14 +6,16 @@ import contextlib
 import itertools
 import json
 import ssl
+import uuid
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from websockets.sync.client import connect
 from websockets.typing import Subprotocol
 
+from coordinator.domains.topics.message_ids import IDS_MAX
 from coordinator.state.keyspace.history import EVENT_OVERHEAD_BYTES, TAIL_BYTES_MAX
-from coordinator_sdk import ops
 from coordinator_sdk.sync import Client
 from examples.order_system import common
 from tests.drill.production.machines import Site
@@ -21,15 +23,36 @@ from tests.support.waiting import PATIENCE_SECONDS
 
 CREDITS = 20_000
 BATCH = 100
-EVENTS_PER_REVISION = 8
+THREADS = 32
+ORDER_BYTES_MIN = 4 * (EVENT_OVERHEAD_BYTES + 128)
+"""What the four changes of an imitated order count in the recent history."""
+
+
+def _for_new_names(count: int, function: Callable[[str], object]) -> None:
+    with ThreadPoolExecutor(THREADS) as threads:
+        list(threads.map(function, (str(uuid.uuid4()) for _ in range(count))))
+
+
+def fill_message_ids(root: Client) -> None:
+    """Fill the IDs that the topic of orders remembers; call this before it has consumers."""
+    _for_new_names(IDS_MAX, lambda name: root.topics.publish(common.CREATED, b"", id=name))
+    root.consumers.set(common.WORKERS, common.CREATED, start="latest")
 
 
 def fill_caches(root: Client) -> None:
-    """Fill the recent history, whose bound no setting lowers, with changes of the usual size."""
-    puts = [ops.put(f"ballast/{number}", bytes(64)) for number in range(EVENTS_PER_REVISION)]
-    for _ in range(TAIL_BYTES_MAX // (EVENT_OVERHEAD_BYTES + 64) // len(puts)):
-        root.kv.txn([], puts)
-    root.kv.delete(prefix="ballast/")
+    """Fill the recent history and the caches of names, whose bounds no setting lowers.
+
+    The history's size is an estimate, so its memory is constant only while the changes that enter
+    resemble those that leave. That is why this imitates orders.
+    """
+
+    def order(name: str) -> None:
+        key = f"ballast/{name}"
+        with root.locks.lock(key) as lock:
+            root.kv.put(key, name, guard=lock)
+        root.kv.delete(key)
+
+    _for_new_names(TAIL_BYTES_MAX // ORDER_BYTES_MIN, order)
 
 
 @contextlib.contextmanager

@@ -24,7 +24,7 @@ from coordinator_sdk import Password
 from examples.order_system import common
 from tests.deploy.monitoring import SPEED
 from tests.deploy.programs import program
-from tests.drill.production.aging import busy_subscriber, fill_caches
+from tests.drill.production.aging import busy_subscriber, fill_caches, fill_message_ids
 from tests.drill.production.alerts import DOWN, ELECTIONS, EXPIRES, Alerts
 from tests.drill.production.growth import Growth
 from tests.drill.production.ledger import Ledger
@@ -60,7 +60,6 @@ class Rehearsal:
         self.began, self.random = time.monotonic(), random.Random(seed)
         self.is_short = seconds < FULL_SECONDS_MIN
         self.logs, self.ledger = Logs(site.logs), Ledger(site.logs / "checkout.log")
-        # Some bounded records, such as the message IDs of a topic, take over an hour to fill.
         self.growth = Growth(step_kib=4096 if self.is_short else 1024)
         self.faults = {"kills": 0, "freezes": 0}
         self.new_wheel = site.wheel
@@ -70,6 +69,8 @@ class Rehearsal:
         self.alerts = stack.enter_context(closing(Alerts(site, prometheus, is_short=self.is_short)))
         self.root = stack.enter_context(site.client())
         self.workload = stack.enter_context(closing(Workload(site, self.root)))
+        if not self.is_short:
+            fill_message_ids(self.root)
         self.start_applications()
         self.lock = self.root.locks.lock("held-until-the-restore")
         self.lock.acquire()
