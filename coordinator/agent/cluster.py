@@ -145,7 +145,7 @@ class Cluster:
                 self._report(None)
                 self._catalog.update(current, watch.revision, instances)
                 seen, cluster = watch.revision, current
-        raise ClientClosed("the watch of the services has ended")
+        raise ClientClosed("the agent's service watch has ended")
 
     async def _confirm(self) -> None:
         while True:

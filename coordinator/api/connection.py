@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from msgspec import Raw, Struct
 
+from coordinator.api.error_wording import for_client
 from coordinator.api.field_rules import invalid
 from coordinator.api.limits.settings import Limits
 from coordinator.api.login.authorization import authorize
@@ -287,7 +288,7 @@ class Connection(Responder):
         """Refuse request ``id``, or end stream ``id``; an unexpected exception is logged."""
         failure = error if isinstance(error, CoordinatorError) else internal_error(error)
         self.node.traffic.count_failure(failure)
-        self._fail(id, failure)
+        self._fail(id, for_client(failure))
 
     def break_off(self, ids: Sequence[int], error: Exception) -> None:
         """End streams after an unexpected exception; they end after the loop's current turn."""

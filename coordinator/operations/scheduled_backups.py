@@ -195,7 +195,7 @@ def _require_space(folder: Path, data_dir: Path) -> None:
     free = shutil.disk_usage(folder).free
     if free < size + SPARE_BYTES:
         raise NoSpace(
-            f"{folder} has {free >> 20} MiB free, and a backup may take {size >> 20} MiB; "
+            f"{folder} has {free >> 20} MiB free, but a backup may need {size >> 20} MiB; "
             f"{SPARE_BYTES >> 20} MiB must stay free",
             limit="disk",
         )

@@ -110,7 +110,7 @@ def _load(raft: Raft, state: HardState) -> None:
     log = raft.log
     if not log.committed <= state.commit <= log.last_index:
         raise InvariantBroken(
-            f"{raft.id:x} stored commit {state.commit} is out of range "
+            f"member {raft.id:x}: the stored commit index {state.commit} is out of range "
             f"[{log.committed}, {log.last_index}]"
         )
     log.committed = state.commit

@@ -51,7 +51,7 @@ def on_proposal(raft: Raft, message: Message) -> None:
     """Append entries and send them out."""
     entries = message.entries
     if not entries:
-        raise InvariantBroken(f"{raft.id:x} received an empty proposal")
+        raise InvariantBroken(f"member {raft.id:x} received an empty proposal")
     if raft.id not in raft.tracker.progress:
         # This member has been removed, and only leads on until the removal is known.
         raise ProposalDropped

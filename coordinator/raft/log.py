@@ -218,8 +218,8 @@ class RaftLog:
             if conflict:
                 if conflict <= self.committed:
                     raise InvariantBroken(
-                        f"entry {conflict} conflicts with committed entry "
-                        f"[committed({self.committed})]"
+                        f"entry {conflict} conflicts with the log, "
+                        f"which is committed up to {self.committed}"
                     )
                 self.append(entries[conflict - prev_index - 1 :])
         if committed > self.committed:

@@ -182,7 +182,7 @@ class FollowerProgress:
             if count > 0:
                 self.flow_paused = True
         else:
-            raise InvariantBroken(f"MSG_APP sent in state {self.state.name}")
+            raise InvariantBroken(f"cannot send entries to a follower in state {self.state.name}")
 
     def can_bump_commit(self, commit: int) -> bool:
         """Whether telling it this commit index could let it commit more than it has been told."""

@@ -213,7 +213,7 @@ def _check_digest(source: Path) -> tuple[int, str]:
     if tail != MAGIC:
         raise ArchiveDamaged(f"{source} has no backup trailer: it is truncated, or not a backup")
     if digest.digest() != expected:
-        raise ArchiveDamaged(f"{source} has been altered: its checksum differs")
+        raise ArchiveDamaged(f"{source} is damaged: its checksum does not match")
     return size, expected.hex()
 
 

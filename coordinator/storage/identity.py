@@ -260,7 +260,7 @@ def _refuse_replica(folder: Path) -> None:
     """Refuse a directory that is the cache of a replica on a shared log."""
     if (folder / REPLICA).exists():
         raise DirectoryForeign(
-            f"{folder} is the cache of a replica on a shared log: name that log with --engine, "
+            f"{folder} is the cache of a replica on a shared log: specify that log with --engine, "
             "or choose another data directory. To move the cluster, save a backup with "
             "`coordctl snapshot save`, and restore it"
         )

@@ -184,7 +184,7 @@ class _Scan:
             format = segment.format_of(image)
             if format > segment.FORMAT:
                 raise SchemaTooNew(path, f"log format {format}", f"log format {segment.FORMAT}")
-            raise LogDamaged(path, 0, "the header of the segment is not intact")
+            raise LogDamaged(path, 0, "the segment header is damaged")
         if self.log.spans:
             self._check_succession(path, header)
         else:
@@ -193,7 +193,9 @@ class _Scan:
         self.log.epoch = max(self.log.epoch, header.epoch)
         self.log.spans.append(SegmentSpan(sequence, path, header.base, header.size))
         if header.sequence != sequence:
-            raise LogDamaged(path, 0, f"this is segment {header.sequence} under another name")
+            raise LogDamaged(
+                path, 0, f"the file name does not match segment number {header.sequence}"
+            )
         salt = record.salt_of(self.log.log_id, sequence)
         image = image[: header.size]
         self._read_records(path, image, salt)
@@ -233,7 +235,7 @@ class _Scan:
             if header is None or header.epoch < self.log.epoch:
                 break
             if header.previous_end != self.log.end:
-                raise LogDamaged(path, offset, "the record does not follow the one before it")
+                raise LogDamaged(path, offset, "the record is out of sequence")
             body = record.read_body(image, offset, header, salt)
             if body is None:
                 break
@@ -270,7 +272,7 @@ class _Scan:
             return
         tail = classify_tail(image, offset, used, header)
         if tail is Tail.ALTERED:
-            raise LogDamaged(path, offset, "the last record was complete and has been altered")
+            raise LogDamaged(path, offset, "the last record was fully written, but is damaged")
         if tail is Tail.STRAY:
             self._report_stray(path, used - 1)
 

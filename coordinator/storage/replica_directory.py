@@ -49,7 +49,7 @@ class ReplicaDirectory(DataDirectory):
         folder = Path(path)
         if (folder / "log" / "identity").exists():
             raise DirectoryForeign(
-                f"{folder} holds a member that keeps a log of its own, but this process uses a "
+                f"{folder} contains the data of a Raft member, but this process uses a "
                 "shared log: use another --data-dir. To move the cluster, save a backup with "
                 "`coordctl snapshot save`, and restore it into the shared log"
             )

@@ -203,7 +203,7 @@ class StateStore:
             opened.push_async_callback(store._writer.close)
             index = (await store.load_meta()).get("applied_index", 0)
             if not isinstance(index, int):
-                raise StateDamaged(f"{store.path} has an applied index of {index!r}")
+                raise StateDamaged(f"{store.path} has an invalid applied index: {index!r}")
             store.durable_index = index
             opened.pop_all()
         return store
@@ -524,7 +524,7 @@ def _decode_facts(rows: Iterable[tuple[str, bytes]]) -> dict[str, Any]:
         return {name: decode_meta(value) for name, value in rows if name != tables.DIGESTS_FACT}
     except (msgspec.DecodeError, UnicodeDecodeError, TypeError) as error:
         raise MetadataDamaged(
-            f"the state database is damaged: its metadata: {error}; {REMEDY}"
+            f"the state database is damaged: its metadata is unreadable: {error}; {REMEDY}"
         ) from None
 
 

@@ -153,7 +153,9 @@ class SnapshotReader:
         part = _decode(chunk)
         if isinstance(part, SnapshotEnd):
             if (part.rows_total, part.sha256) != (self._rows_total, self._digest.digest()):
-                raise ArchiveDamaged("the snapshot was altered in transit: its checksum differs")
+                raise ArchiveDamaged(
+                    "the snapshot was damaged in transit: its checksum does not match"
+                )
             self.is_complete = True
             return None
         if not isinstance(part, SnapshotRows):

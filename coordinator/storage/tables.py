@@ -174,7 +174,7 @@ def _decode(fact: bytes) -> Digests:
         return msgspec.msgpack.decode(fact, type=Digests)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise StateDamaged(
-            f"the state database is damaged: the digests of its records: {error}; {REMEDY}"
+            f"the state database is damaged: its digests are unreadable: {error}; {REMEDY}"
         ) from None
 
 

@@ -68,7 +68,7 @@ class TermRanges:
             if span.ranges:
                 if not boundary < span.first_index <= last + 1:
                     raise ValueError(
-                        f"entry {span.first_index} does not continue a log of "
+                        f"cannot append at {span.first_index}: the log has entries "
                         f"{boundary + 1} to {last}"
                     )
                 last = span.last_index

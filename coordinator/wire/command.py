@@ -217,4 +217,4 @@ class CommandCodec:
         try:
             return self._decode(data)
         except (msgspec.ValidationError, msgspec.DecodeError) as error:
-            raise UnknownCommand(f"cannot read a command of the log: {error}") from error
+            raise UnknownCommand(f"cannot decode a command in the log: {error}") from error

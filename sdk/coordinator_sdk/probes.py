@@ -101,7 +101,7 @@ def request_of(probe: Any) -> Probe:
         kind, target = TCP, ""
     else:
         raise InvalidRequest(
-            f"probe: expected Http(...), Tcp() or Grpc(...) of `coordinator_sdk.probes`, got "
+            f"probe: expected Http(...), Tcp() or Grpc(...) from `coordinator_sdk.probes`, got "
             f"{mask_url(repr(probe))}",
             field="probe",
         )

@@ -457,7 +457,8 @@ def interval_of(every: Any) -> str:
     seconds = every.total_seconds() if isinstance(every, timedelta) else every
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or seconds != seconds // 1:
         raise InvalidRequest(
-            f"every: expected a cron expression or whole seconds, got {every!r}", field="every"
+            f"every: expected a cron expression or a whole number of seconds, got {every!r}",
+            field="every",
         )
     return f"{int(seconds)}s"
 

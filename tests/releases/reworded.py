@@ -1,5 +1,7 @@
 """Messages that were reworded on purpose. Any other difference from a release is a failure."""
 
+from coordinator.api.error_wording import current_wording
+
 REWORDED = {
     "; /openapi.json describes them": "; see /openapi.json for the available routes",
     "no such route; see": (
@@ -53,4 +55,4 @@ def reworded(text: str) -> str:
     """Return a released text in its current wording."""
     for old, new in REWORDED.items():
         text = text.replace(old, new)
-    return text
+    return current_wording(text)

@@ -188,7 +188,7 @@ class _Upgrade:
             timeout = SILENT_SECONDS if silent else self._context.flags.within
             if time.monotonic() >= begun + timeout:
                 raise CommandError(
-                    f"{reason}: no member is restarted while another is unhealthy. `coordctl "
+                    f"{reason}: members are restarted only while all are healthy. `coordctl "
                     f"doctor` explains what to do; {AGAIN}"
                 )
             await asyncio.sleep(POLL_SECONDS)

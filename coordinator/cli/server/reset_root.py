@@ -99,7 +99,7 @@ def _ask_member(folder: Path, request: ResetRequest, deadline: float, timeout: f
         is_withdrawn = files.withdraw_request(folder)
     if result is None and is_withdrawn:
         raise CommandError(
-            f"no member took the request within {timeout:g} s, so the password is unchanged: "
+            f"no member accepted the request within {timeout:g} s, so the password is unchanged: "
             f"start the member of {folder}, with release 0.6.0 or later, "
             "and run this command as the member's user"
         )

@@ -496,4 +496,4 @@ def _rewound(reached: int, end: int) -> LogRewound:
 
 def _require_size(what: str, data: bytes, bytes_max: int) -> None:
     if len(data) > bytes_max:
-        raise LogRefused(f"{what} has {len(data)} bytes; the limit is {bytes_max}")
+        raise LogRefused(f"{what} is {len(data)} bytes; the limit is {bytes_max}")

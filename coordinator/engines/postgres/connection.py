@@ -39,7 +39,7 @@ WHERE usename = session_user AND datname = current_database() AND pid <> pg_back
     )
 LIMIT 1
 """
-"""What a statement waits for that would make a new one wait, too; no row if there is none.
+"""What a statement is waiting for that would make a new one wait, too; no row if there is none.
 
 It finds a statement of this connection; an overdue one of any replica with the same purpose, so
 that restarts leave no sessions behind; and the former process if statements are not tracked.
@@ -168,7 +168,9 @@ class PostgresConnection:
         )
         if waits_for is not None:
             reason = _WAITS.get(waits_for, waits_for)
-            raise LogUnreachable(f"{self._server.name}: an earlier statement waits for {reason}")
+            raise LogUnreachable(
+                f"{self._server.name}: an earlier statement is waiting for {reason}"
+            )
         connection.add_log_listener(self._on_notice)
         if self._on_connect is not None:
             await self._on_connect(connection)
@@ -195,7 +197,7 @@ class PostgresConnection:
         if state == READ_ONLY:
             if await connection.fetchval("SELECT pg_is_in_recovery()"):
                 self.disconnect()
-                raise LogUnreachable(f"{self._server.name} is a standby now") from error
+                raise LogUnreachable(f"{self._server.name} has become a standby") from error
             # A session keeps the setting that it began with, even after writes are allowed again.
             if asyncio.get_running_loop().time() - self._connected_at >= READ_ONLY_SECONDS:
                 self.disconnect()

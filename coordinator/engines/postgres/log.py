@@ -339,7 +339,7 @@ class PostgresLog:
         """Return the first row, after checking that it shows a primary with the same log."""
         if rows and rows[0]["is_standby"]:
             connection.disconnect()
-            raise LogUnreachable(f"{self._server.name} is a standby now")
+            raise LogUnreachable(f"{self._server.name} has become a standby")
         if not rows or not rows[0]["is_same"]:
             raise self._rewound(newest.position)
         return rows[0]

@@ -322,7 +322,7 @@ def first_snapshot(members: Sequence[int], contents: LogContents) -> SnapshotMet
         return contents.install
     if contents.last_index:
         raise StateDamaged(
-            f"the state database is empty, but the log reaches up to {contents.last_index}; "
+            f"the state database is empty, but the log has entries up to {contents.last_index}; "
             f"{REMEDY}"
         )
     return SnapshotMetadata(ConfState(voters=tuple(sorted(members))), FIRST_INDEX, FIRST_TERM)

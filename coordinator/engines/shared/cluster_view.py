@@ -134,7 +134,7 @@ class SharedClusterView(ClusterView):
 
     async def install(self, append: Append) -> None:
         """Never called: `SharedOrder` produces no appends."""
-        raise AssertionError("a replica of a shared log has no log of its own")
+        raise AssertionError("a shared-log replica has no local log")
 
     async def _stop_snapshots(self) -> None:
         await self.snapshots.stop()

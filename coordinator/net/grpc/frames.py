@@ -120,7 +120,7 @@ def without_padding(flags: int, payload: bytes) -> bytes:
     if not flags & PADDED:
         return payload
     if not payload or payload[0] >= len(payload):
-        raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "more padding than payload")
+        raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "the padding is longer than the frame")
     return payload[1 : len(payload) - payload[0]]
 
 

@@ -113,7 +113,7 @@ class HpackDecoder:
                 self._insert(header)
             elif lead & 0x20:  # A table size update.
                 if headers:
-                    raise _broken("a table size update must begin its block")
+                    raise _broken("a table size update must come first in a header block")
                 at = self._resize(block, at)
                 continue
             else:
@@ -149,7 +149,7 @@ class HpackDecoder:
     def _resize(self, block: bytes, at: int) -> int:
         size, at = _integer(block, at, 5)
         if size > TABLE_BYTES_MAX:
-            raise _broken("the table is too large")
+            raise _broken("the HPACK dynamic table size exceeds the limit")
         self.changes += 1
         self._bytes_max = size
         self._evict()
@@ -170,7 +170,7 @@ def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
     shift = 0
     while True:
         if at >= len(block) or shift >= 7 * INTEGER_BYTES_MAX:
-            raise _broken("a number is malformed")
+            raise _broken("an HPACK integer is malformed")
         byte = block[at]
         at += 1
         number += (byte & 0x7F) << shift
@@ -181,12 +181,12 @@ def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
 
 def _text(block: bytes, at: int) -> tuple[bytes, int]:
     if at >= len(block):
-        raise _broken("a header is cut off")
+        raise _broken("a header is truncated")
     is_huffman = block[at] & 0x80
     length, at = _integer(block, at, 7)
     text = block[at : at + length]
     if len(text) != length:
-        raise _broken("a header is cut off")
+        raise _broken("a header is truncated")
     if is_huffman:
         try:
             text = decode_huffman(text)

@@ -89,7 +89,7 @@ class Dialler:
             raise Misconfigured(f"{url}: {error}") from None
         credentials = self._credentials if address.scheme == "https" else None
         if address.scheme == "https" and credentials is None:
-            raise Misconfigured(f"{url}: no certificates are set up for peers")
+            raise Misconfigured(f"{url}: no peer certificates are configured")
         try:
             attempts = [
                 partial(self._open, address, credentials, *socket_address)

@@ -69,7 +69,7 @@ class IncomingLinks:
 
         def deliver(kind: int, body: bytes) -> None:
             if kind != Kind.MESSAGE:
-                raise ProtocolViolation(f"unexpected frame of kind {kind} on a link")
+                raise ProtocolViolation(f"unexpected frame of kind {kind} on a peer connection")
             counted = traffic.get(member)  # None if the member is not a peer yet, or no longer
             if counted is not None:
                 counted.frames_received += 1

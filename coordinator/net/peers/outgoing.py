@@ -63,7 +63,7 @@ class MemberDialler:
             PeerRefused: The member refused our hello, or we refused its answer.
         """
         if not self.urls:
-            raise PeerUnreachable(f"no address of member {self.member:x} is known")
+            raise PeerUnreachable(f"member {self.member:x} has no known address")
         url = self.urls[self._tries % len(self.urls)]
         self._tries += 1
         try:
@@ -90,7 +90,7 @@ class MemberDialler:
             PeerUnreachable: No URL answers.
             PeerRefused: The member refused our hello, or we refused its answer.
         """
-        error = PeerUnreachable(f"no address of member {self.member:x} is known")
+        error = PeerUnreachable(f"member {self.member:x} has no known address")
         for _ in self.urls:
             try:
                 return await self.connect(purpose, on_frame)

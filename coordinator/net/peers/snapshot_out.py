@@ -166,7 +166,7 @@ class OutgoingSnapshot:
                 not self._base <= ready.next <= self._base + len(self._buffer)
                 or ready.chunks_max < 1
             ):
-                raise ProtocolViolation("the receiver asks for an invalid position or window")
+                raise ProtocolViolation("the receiver requested an invalid position or window")
             self._next = ready.next
             self._window = min(ready.chunks_max, self._limits.chunks_in_flight_max)
             self._is_ready = True

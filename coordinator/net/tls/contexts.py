@@ -68,4 +68,4 @@ def _set_up(context: ssl.SSLContext, port: TlsPort) -> None:
 
 def _no_passphrase() -> str:
     """Keep OpenSSL from asking at the terminal."""
-    raise ValueError("the key is encrypted")
+    raise ValueError("the key is encrypted; remove its passphrase")

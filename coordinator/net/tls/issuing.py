@@ -108,7 +108,7 @@ def read_pair(certificate_pem: bytes, key_pem: bytes) -> Pair:
     try:
         key = serialization.load_pem_private_key(key_pem, None)
     except TypeError:
-        raise ValueError("the key is encrypted") from None
+        raise ValueError("the key is encrypted; remove its passphrase") from None
     if key.public_key() != certificate.public_key():
         raise ValueError("the certificate and the key do not match")
     return Pair(certificate, key)  # type: ignore[arg-type]  # keys of certificates can sign

@@ -216,7 +216,7 @@ async def prepare_new_cluster(
     changed = await rewind(store, revision) if revision else []
     machine = await load_machine(domains, store)
     if not machine.index:
-        raise ArchiveDamaged("the backup holds no state")
+        raise ArchiveDamaged("the backup is empty")
     return machine, reset_for_restore(machine, voters, members, changed=changed)
 
 

@@ -310,7 +310,7 @@ class _PendingSnapshot:
 
     def _require_current(self) -> None:
         if self._is_closed or self._receiver._current is not self:
-            raise StorageError("the snapshot was abandoned for another one")
+            raise StorageError("the snapshot was superseded by another snapshot")
 
     def _require_newer(self) -> None:
         """Refuse a snapshot that is not newer than the applied state; the log has the rest."""

@@ -166,7 +166,7 @@ def _check(connection: WebSocketConnection, hello: Hello) -> None:
     if hello.version < 1:
         raise invalid("version", "must be at least 1")
     if hello.client < 0:
-        raise invalid("client", "lease IDs must be positive")
+        raise invalid("client", "must not be negative")
     if len(hello.agent) > 256:
         raise invalid("agent", "must be at most 256 characters")
     if hello.cluster and hello.cluster != node.cluster_id:

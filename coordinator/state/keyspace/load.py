@@ -127,10 +127,10 @@ class Loader:
         """
         keyspace = self._keyspace
         if self._last[0] > meta.revision:
-            raise refusals.damaged("there are rows above the stored revision")
+            raise refusals.damaged("some rows are newer than the stored revision")
         if verify and keyspace.bytes_used != meta.bytes_used:
             raise refusals.damaged(
-                f"the rows are {keyspace.bytes_used} bytes, and not {meta.bytes_used} as stored"
+                f"the rows total {keyspace.bytes_used} bytes, but {meta.bytes_used} were expected"
             )
         for space in range(SPACES):
             yield from self._index_steps(space, in_slices)
@@ -139,7 +139,7 @@ class Loader:
         keyspace.compact_revision = meta.compact_revision
         keyspace.log = RevisionLog(meta.revision, keyspace.log.bytes_max)
         if verify and keyspace.digest & DIGEST_MASK != meta.digest:
-            raise refusals.damaged("the digest of the rows is not the stored one")
+            raise refusals.damaged("the rows do not match their stored digest")
         keyspace.digest = meta.digest
         return keyspace
 
@@ -165,7 +165,7 @@ class Loader:
         for number, record in enumerate(store.live.values()):
             if record.lease:
                 if record.lease not in leases:
-                    raise refusals.damaged(f"lease {record.lease:016x} of a key is missing")
+                    raise refusals.damaged(f"a key refers to missing lease {record.lease:016x}")
                 leases.attach(space, record)
             if verify:
                 total += row_digest(record)

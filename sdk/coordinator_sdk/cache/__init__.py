@@ -325,7 +325,7 @@ class Cache(WarnsIfUnused):
         """
         self._creation_site = None
         if self._task is not None:
-            raise ClientClosed("a copy can be opened only once: create a new one")
+            raise ClientClosed("a cache can be opened only once: call cache() again")
         self._link.loop  # noqa: B018 - raises if the client is not connected
         await self._read_file()
         has_copy = self._copy.revision > 0

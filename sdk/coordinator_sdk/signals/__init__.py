@@ -291,7 +291,7 @@ async def _contain_cancellation(call: Awaitable[Bytes | None]) -> Bytes | None:
         task = asyncio.current_task()
         if task is not None and task.cancelling():
             raise
-        raise RuntimeError("the handler awaited something that was cancelled") from error
+        raise RuntimeError("the handler awaited a canceled task or future") from error
 
 
 class Questions(Reader[Question]):

@@ -281,7 +281,9 @@ class CoordinatorProcess:
             status = process.poll()
             if status is not None:
                 self._process = None
-                raise ConnectFailed(f"the coordinator exited with {status}:\n{self.output()}")
+                raise ConnectFailed(
+                    f"the coordinator exited with status {status}:\n{self.output()}"
+                )
             try:
                 with _open(f"{self.url}/readyz", 1.0):
                     answered_at = answered_at or time.monotonic()

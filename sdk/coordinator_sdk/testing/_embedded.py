@@ -142,7 +142,7 @@ def session_id(holder: Any) -> int:
     session = getattr(inner, "session", None) or getattr(inner, "_session", None) or inner
     if not isinstance(session, int) and not isinstance(getattr(session, "id", None), int):
         raise InvalidRequest(
-            f"session: expected a session, a lease or a held object, got {holder!r}",
+            f"session: expected a session, a lease or a grant such as a lock, got {holder!r}",
             field="session",
         )
     return lease_id(session)

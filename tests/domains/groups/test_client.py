@@ -174,7 +174,7 @@ async def test_a_barrier_wait_can_be_resumed_after_a_timeout(client: Client) -> 
         first, second = await joined(stack, client, "again", 2)
         with pytest.raises(AcquireTimeout, match="not all 2 participants arrived within 0.05 s"):
             await first.barrier("a", timeout=0.05)
-        with pytest.raises(Conflict, match="wait at barrier 'a', not at 'b'"):
+        with pytest.raises(Conflict, match="waiting at barrier 'a', not at 'b'"):
             await second.barrier("b")
         waiting = asyncio.create_task(first.barrier("a"))
         await asyncio.sleep(0)
@@ -203,7 +203,7 @@ async def test_a_timed_out_barrier_must_be_passed_before_the_next(client: Client
         await asyncio.gather(first.barrier("c"), second.barrier("c"))
         with pytest.raises(AcquireTimeout):
             await second.barrier("d", timeout=0.05)
-        with pytest.raises(Conflict, match="wait at barrier 'd', not at 'e'"):
+        with pytest.raises(Conflict, match="waiting at barrier 'd', not at 'e'"):
             await first.barrier("e")
         await asyncio.gather(first.barrier("d"), second.barrier("d"))
 
@@ -247,7 +247,7 @@ async def test_a_join_that_times_out_leaves_the_group(client: Client) -> None:
     while await client.groups.list("few"):  # noqa: ASYNC110 - it leaves in the background
         await asyncio.sleep(0.01)
     async with client.groups.join("few"):
-        with pytest.raises(LimitDiffers, match="any number of members, not for 2"):
+        with pytest.raises(LimitDiffers, match="any number of participants, not 2"):
             await client.groups.join("few", size=2).__aenter__()
     with pytest.raises(InvalidRequest, match="size: must be from 1 to 100000, or 0"):
         client.groups.join("few", size=-1)

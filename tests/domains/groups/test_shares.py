@@ -153,7 +153,7 @@ async def test_a_different_number_of_parts_is_rejected(client: Client) -> None:
     """All programs have to divide the work in the same way."""
     async with client.groups.share("odd", 3) as share:
         await anext(share)
-        with pytest.raises(LimitDiffers, match="has 3 parts, not 4: name the same number"):
+        with pytest.raises(LimitDiffers, match="has 3 parts, not 4: pass the same number"):
             await anext(client.groups.share("odd", 4))
         with pytest.raises(LimitDiffers, match="has 3 parts, not none"):
             await client.groups.join("odd").__aenter__()

@@ -134,7 +134,7 @@ async def test_an_operators_rate_overrides_that_of_programs(client: Client) -> N
         await until_waiting(client, "resized", 1)
     await client.limits.resize("resized", 5, per=0.001)
     assert await asyncio.gather(*waiting) == [7, 7, 7]
-    with pytest.raises(LimitDiffers, match="there will never be 50"):
+    with pytest.raises(LimitDiffers, match="a request for 50 units cannot be granted"):
         async with budget.take(50):
             pass
     assert [(info.rate, info.per_ms) for info in await client.limits.list("res")] == [(5, 1)]

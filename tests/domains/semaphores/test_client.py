@@ -71,7 +71,7 @@ async def test_a_different_limit_is_rejected_with_advice(client: Client) -> None
     """A limit that differs from the others' is rejected; impossible ones are rejected at once."""
     async with client.locks.semaphore("differs", limit=4):
         with pytest.raises(
-            LimitDiffers, match="has a limit of 4, not 8: use one number everywhere"
+            LimitDiffers, match="has a limit of 4, not 8: pass the same limit in every client"
         ):
             await client.locks.semaphore("differs", limit=8).acquire()
     for limit, permits in ((0, 1), (4, 0), (4, 2_000_000), (2_000_000, 1)):

@@ -110,7 +110,7 @@ async def test_waiting_uses_a_fixed_number_of_sessions(pair: Pair, open_log: Ope
         await attempt(log.end(), anext(log.follow(5)))
         for _ in range(10):
             errors = await attempt(log.end(), anext(log.follow(5)))
-            assert all("an earlier statement waits for a lock" in error for error in errors)
+            assert all("an earlier statement is waiting for a lock" in error for error in errors)
         assert await administer(pair.primary, waiting) == 2
     assert await reached(log.end) == 1
     pair.standby.stop(signal.SIGQUIT)

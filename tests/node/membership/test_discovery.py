@@ -106,9 +106,7 @@ async def test_a_duplicate_name_is_refused(client: Client):
     discovery = parse_discovery_url(token)
     first = start_member(discovery, 1, "a")
     await until_joined(client, token, 1)
-    with pytest.raises(
-        DiscoveryRefused, match="'a' is taken by another member .*--name must differ"
-    ):
+    with pytest.raises(DiscoveryRefused, match="'a' is already registered .*choose another --name"):
         await start_member(discovery, 2, "a")
     await asyncio.gather(first, start_member(discovery, 2, "b"))
 

@@ -60,7 +60,9 @@ async def test_a_message_id_is_published_once_across_clients(
         assert (answer.status_code, published["sequence"], published["changed"]) == (201, 1, False)
         refused = await http.post(route, params=space, json=body | {"payload": "43"})
         assert refused.status_code == 409
-        assert refused.json()["error"]["message"].startswith("id: 'order-42' is that of message 1")
+        assert refused.json()["error"]["message"].startswith(
+            "id: 'order-42' is already used by message 1"
+        )
     again = await client.topics.publish("orders", "42", id="order-42")
     assert (again.sequence, again.revision, again.changed) == (1, first.revision, False)
     with pytest.raises(AlreadyExists):

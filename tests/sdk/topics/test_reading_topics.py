@@ -133,7 +133,7 @@ async def test_a_holding_group_applies_backpressure_to_publishers(client: Client
     async with client.topics.consume("audit", group="books", hold=True) as consumer:
         for number in range(2):
             await client.topics.publish("audit", str(number))
-        with pytest.raises(TopicFull, match="'books' holds its messages from 1 on") as refused:
+        with pytest.raises(TopicFull, match="'books' has not .* starts at message 1$") as refused:
             await client.topics.publish("audit", "2")
         assert refused.value.details["group"] == "books"
         async with await anext(consumer) as message:

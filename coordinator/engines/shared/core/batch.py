@@ -87,7 +87,7 @@ def decode_batch(data: bytes) -> BatchContents:
     try:
         return _decode_batch(data)
     except msgspec.MsgspecError as error:
-        raise LogRefused(f"the log holds data that no replica has written: {error}") from error
+        raise LogRefused(f"the shared log contains an unreadable batch: {error}") from error
 
 
 def facts_of(place: LogPlace) -> dict[str, object]:

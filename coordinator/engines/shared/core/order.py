@@ -575,7 +575,7 @@ class SharedOrder:
 
     def apply_change(self, entry: Entry) -> Applied:
         """Fail: no entry of a shared log changes the members."""
-        raise AssertionError(f"entry {entry.index} of a shared log changes the members")
+        raise AssertionError(f"unexpected Raft membership change in shared log entry {entry.index}")
 
     def applied(self, receipt: Any) -> None:
         """Finish the batches whose entries are now all applied."""

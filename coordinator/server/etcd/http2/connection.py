@@ -387,7 +387,7 @@ class Http2Connection(asyncio.Protocol):
 
     def _frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         if self._block is not None and kind != frames.CONTINUATION:
-            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "a header block is interrupted")
+            raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "expected a CONTINUATION frame")
         if kind == frames.DATA:
             self._data(flags, stream, payload)
         elif kind == frames.HEADERS:
@@ -588,7 +588,9 @@ class Http2Connection(asyncio.Protocol):
             for open_stream in self._streams.values():
                 open_stream.send_window += change
                 if open_stream.send_window > frames.WINDOW_MAX:
-                    raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "a window is too large")
+                    raise ConnectionBroken(
+                        H2Error.FLOW_CONTROL_ERROR, "the flow-control window overflowed"
+                    )
         if settings.get(frames.HEADER_TABLE_SIZE, TABLE_BYTES_MAX) < TABLE_BYTES_MAX:
             self.owes_table_size = True
         self.frame_max = min(settings.get(frames.MAX_FRAME_SIZE, self.frame_max), 1 << 16)
@@ -614,7 +616,9 @@ class Http2Connection(asyncio.Protocol):
             if not amount:
                 raise ConnectionBroken(H2Error.PROTOCOL_ERROR, "WINDOW_UPDATE of 0 bytes")
             if self.send_window > frames.WINDOW_MAX:
-                raise ConnectionBroken(H2Error.FLOW_CONTROL_ERROR, "a window is too large")
+                raise ConnectionBroken(
+                    H2Error.FLOW_CONTROL_ERROR, "the flow-control window overflowed"
+                )
             self._pump()
             return
         open_stream = self._streams.get(stream)
