@@ -197,7 +197,7 @@ def test_committed_entries_are_never_replaced() -> None:
     member.step(Message(APP, 1, 2, 1, entries=[entry(1, 1), entry(1, 2)], commit=1))
     [answer] = member.step(Message(APP, 1, 3, 2, entries=[entry(2, 1)]))
     assert answer == Message(APP_RESP, 3, 1, 2, index=1)
-    with pytest.raises(InvariantBroken, match="conflicts with committed"):
+    with pytest.raises(InvariantBroken, match="conflicts with the log, which is committed"):
         member.node.raft.log.maybe_append(0, 0, [entry(2, 1)], 0)
 
 
